@@ -19,8 +19,10 @@ pub enum StatusEvent {
     VotesWon,
     /// The peer has reconnected while DRBD's fencing request was pending.
     PeerReturned,
-    /// The witnesses know a later state of this node's disk than the disk has.
+    /// The DRBD disk lacks changes that it had before.
     DiskRolledBack,
+    /// The peer or a witness knows a later checkpoint of this node than its system disk has.
+    SystemRolledBack,
     /// An operator's command is not allowed in the current state, and has changed nothing.
     CommandRefused,
 }
@@ -37,7 +39,8 @@ impl StatusEvent {
             Self::MasterHangs => "mfsmaster hangs",
             Self::VotesWon => "this node has the votes: it goes on without its peer",
             Self::PeerReturned => "the peer is back",
-            Self::DiskRolledBack => "the disk of this node was rolled back: its data are old",
+            Self::DiskRolledBack => "the DRBD disk of this node was rolled back, and lacks changes that it had before",
+            Self::SystemRolledBack => "the system disk of this node was rolled back: it does not serve until the masters are in sync",
             Self::CommandRefused => "refused",
         }
     }
@@ -111,8 +114,14 @@ pub enum HealthProblem {
     ReplicaNotPromotable,
     /// The masters are in sync again, but the peer has not released its votes yet.
     PeerReleasingVotes,
-    /// The witnesses have not been asked yet whether the local disk was rolled back.
+    /// The peer and the witnesses have not been asked yet whether this node was rolled back.
     RollbackCheckPending,
+    /// The DRBD disk was rolled back to a snapshot.
+    DiskRolledBack,
+    /// This node has used a later set of witnesses than its settings name.
+    WitnessListOutdated,
+    /// This node cannot confirm its votes, and a witness votes for the peer.
+    VotesContested,
 }
 
 impl HealthProblem {
@@ -133,7 +142,10 @@ impl HealthProblem {
             Self::StateUnreadable => "a state file cannot be read",
             Self::ReplicaNotPromotable => "the disk, or replication, is not fit to take over",
             Self::PeerReleasingVotes => "the peer is about to give back its votes",
-            Self::RollbackCheckPending => "the witnesses are asked how old its data are",
+            Self::RollbackCheckPending => "it is checking whether it was restored from a snapshot",
+            Self::DiskRolledBack => "its DRBD disk was rolled back, and must be resynchronised",
+            Self::WitnessListOutdated => "its list of witnesses is outdated: run mfsctl provision",
+            Self::VotesContested => "it cannot confirm its quorum, and a witness votes for the peer",
         }
     }
 }

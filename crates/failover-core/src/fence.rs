@@ -86,6 +86,7 @@ impl FailoverCore {
     /// Handles the result of a claim for a fence request. With a majority the node continues without its peer. Otherwise a standby is
     /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
     pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
+        let (granted, refused) = if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
         let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && !fence.expired) else {
             // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that nobody needs could outlive a disk that
             // fails next.
@@ -166,7 +167,8 @@ mod tests {
             actions_for(&mut core, &peer_lost, CoreEvent::RoleRequested(RequestedRole::Master)),
             [CoreAction::RunStep(FailoverStep::PromoteDrbd)]
         );
-        let granted = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        let granted =
+            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 1, known_report: Default::default() };
         let mut resulting_actions = Vec::new();
         for action in actions_for(&mut core, &peer_lost, CoreEvent::FenceRequested) {
             if let CoreAction::QueryWitness { query_id, witness, .. } = action {

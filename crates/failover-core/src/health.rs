@@ -46,11 +46,13 @@ impl FailoverCore {
             (self.persistent.stay_down, HealthProblem::StoppedByOperator),
             (fault.is_some(), HealthProblem::FaultActive),
             (self.is_yielding(), HealthProblem::Switchover),
+            (self.persistent.rolled_back_offset.is_some(), HealthProblem::DiskRolledBack),
             (observed.role == DrbdRole::Unknown, HealthProblem::DrbdDown),
             (
                 !observed.is_connected() && self.runtime.votes_lost_to_peer && self.persistent.held_votes.is_some(),
                 HealthProblem::VotesSeized,
             ),
+            (self.are_votes_contested(), HealthProblem::VotesContested),
         ];
         if self.is_paused() {
             return None;
@@ -84,7 +86,9 @@ impl FailoverCore {
                         observed.is_in_sync() && self.runtime.peer_may_hold_votes && self.runtime.requested_role != RequestedRole::Master,
                         HealthProblem::PeerReleasingVotes,
                     ),
-                    (!self.runtime.epoch_queried && self.witnesses.members() != 0, HealthProblem::RollbackCheckPending),
+                    // A node that was healthy before an upgrade of the HA agent stays so.
+                    (self.is_rollback_check_pending() && !self.runtime.healthy, HealthProblem::RollbackCheckPending),
+                    (self.is_witness_list_outdated() && !holds_votes, HealthProblem::WitnessListOutdated),
                     (!observed.is_connected() && !holds_votes && !self.has_recent_quorum(), HealthProblem::NoQuorum),
                 ])
             }

@@ -5,7 +5,7 @@
 
 extern crate alloc;
 
-mod epoch;
+mod checkpoint;
 mod events;
 mod fault;
 mod fence;
@@ -15,18 +15,26 @@ mod observation;
 mod operator;
 mod peer;
 mod reconcile;
+mod rollback;
 mod timeouts;
 mod votes;
+mod witness;
+mod witness_memory;
 mod witness_set;
 
 use alloc::vec::Vec;
 
+pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
 pub use events::{FaultCause, HealthProblem, RebootCause, StatusEvent};
 pub use fault::FaultCategory;
-pub use messages::{CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, RequestedRole, WitnessReply, WitnessVerb};
+pub use messages::{
+    CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext, RequestedRole, WitnessReply, WitnessVerb,
+};
 pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation};
 pub use peer::LocalDataState;
+pub use rollback::RollbackCheck;
 pub use timeouts::FailoverTimeouts;
+pub use witness::{VoteRequest, WitnessDecision, WitnessRecord, WitnessVerdict, decide_vote};
 pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
 /// The state of the failover core that survives a reboot. The caller keeps it on the system disk.
@@ -38,17 +46,19 @@ pub struct PersistentState {
     pub votes_forced: bool,
     /// The peer's disk has changes that the local disk lacks.
     pub data_outdated: bool,
-    /// The local disk failed while the HA agent was not running, so the peer may have continued since. The votes are kept, so that neither
-    /// master serves before both have reconnected.
+    /// The peer may have continued without this node's knowledge, because the local disk failed while the HA agent was not running, or the
+    /// system disk was rolled back. This node does not serve before the masters have reconnected.
     pub data_uncertain: bool,
     /// This node continued while its peer was outdated, and no witness has recorded that. The caller of the core sets this field.
     pub newest_without_votes: bool,
     /// An operator has stopped this node on purpose.
     pub stay_down: bool,
-    /// Counts the minutes that this node has run. It is stored on DRBD's backing disk, so a rollback of that disk rolls it back too.
-    pub epoch: u64,
-    /// The witnesses know a higher epoch of this node than its disk has, so the disk was rolled back to a snapshot.
-    pub rolled_back: bool,
+    /// This node's latest checkpoint.
+    pub checkpoint: Checkpoint,
+    /// The offset to which the DRBD disk was rolled back, until it has been repaired.
+    pub rolled_back_offset: Option<u64>,
+    /// For each witness by its index, the highest revision at which it was seen with a vote.
+    pub witness_revisions: Vec<u64>,
 }
 
 /// The state of the failover core that survives a restart of the HA agent, but not a reboot. All times are uptimes.
@@ -81,10 +91,7 @@ pub struct RuntimeState {
     pub yield_until: Millis,
     /// Until when this node keeps serving in a switchover although keepalived no longer elects it.
     pub keep_serving_until: Millis,
-    /// Whether a query of this node's epoch has finished since the boot.
-    pub epoch_queried: bool,
-    /// Whether a majority of the witnesses answered the latest query of the epoch.
-    pub epoch_confirmed: bool,
+    pub rollback_check: RollbackCheck,
     /// The state of the local data at the last observation.
     pub data_state: LocalDataState,
     /// Whether the DRBD resource has been up since the boot.
@@ -102,8 +109,8 @@ pub struct FailoverCore {
     pub externally_controlled: bool,
     /// A state file cannot be read, so the state may lack a reason not to serve. A standby is then unhealthy, and claims no votes.
     pub state_unreadable: bool,
-    /// The witnesses do not store epochs, so none are counted, and a rollback of the disk is not detected.
-    pub epochs_disabled: bool,
+    /// The checkpoint could not be read when the HA agent started, so none is reported or compared.
+    pub checkpoint_unreadable: bool,
     witnesses: WitnessSet,
     // The inputs and outputs of the current call.
     now: Millis,
@@ -115,9 +122,8 @@ pub struct FailoverCore {
     pending_fence: Option<fence::PendingFence>,
     /// Until when a standby refuses fence requests without querying the witnesses again.
     fence_refused_until: Millis,
-    epochs: epoch::EpochTracker,
-    /// Whether the step `FullResync` is running.
-    full_resync_requested: bool,
+    witness_memory: witness_memory::WitnessMemory,
+    checkpoints: rollback::CheckpointTracker,
     // Promotion, demotion and health.
     job: Option<reconcile::RoleJob>,
     lost_election: reconcile::LostElection,
@@ -155,8 +161,12 @@ impl FailoverCore {
     /// Processes one event, given the current uptime and observation of the node, and appends the resulting actions to `actions`.
     pub fn handle_event(&mut self, now: Millis, observed: &NodeObservation, event: CoreEvent, actions: &mut Vec<CoreAction>) {
         // Ticks arrive once a second, so a longer interval means that this machine was stalled.
-        self.extend_fence_deadline(now.saturating_sub(self.now + 2_000));
+        let stalled_for = now.saturating_sub(self.now + 2_000);
+        self.extend_fence_deadline(stalled_for);
         self.set_observation(now, observed);
+        let in_sync_since = self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
+        self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
+        self.initialise_checkpoints();
         match event {
             CoreEvent::Tick => self.on_tick(),
             CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => self.monitor_peer(),
@@ -166,14 +176,15 @@ impl FailoverCore {
             CoreEvent::RoleRequested(role) => self.on_role_requested(role),
             CoreEvent::FenceRequested => self.on_fence_requested(),
             CoreEvent::WitnessReplied { query_id, witness, reply } => self.on_witness_reply(query_id, witness, reply),
+            CoreEvent::PeerReplied(reply) => self.on_peer_reply(reply),
+            CoreEvent::DiskPositionRead(position) => self.on_disk_position_read(position),
             CoreEvent::StepFinished { step, succeeded } => self.on_step_finished(step, succeeded),
             CoreEvent::Operator(command) => self.on_operator_command(command),
-            CoreEvent::WitnessesChanged(witnesses) => self.witnesses = witnesses,
         }
         actions.append(&mut self.pending_actions);
     }
 
-    /// Runs all periodic checks: of the peer, a pending fence request, mfsmaster, the virtual IP, the role, the node's health and
+    /// Runs all periodic checks: of the peer, a pending fence request, the checkpoint, mfsmaster, the virtual IP, the role, the node's health and
     /// keepalived.
     fn on_tick(&mut self) {
         self.expire_yield();
@@ -184,6 +195,8 @@ impl FailoverCore {
             self.monitor_peer();
         }
         self.advance_fence();
+        self.advance_checkpoint();
+        self.save_witness_revisions();
         self.monitor_master();
         self.monitor_vip();
         self.on_wakeup();
@@ -212,6 +225,7 @@ impl FailoverCore {
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
             Notification::SelfFenceSkipped => self.abandon_demotion(),
             Notification::DrbdBindFailed => self.peer.may_reconnect = true,
+            Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
         }
     }
 

@@ -1,8 +1,9 @@
 //! The interface of the failover core: a [`CoreEvent`] goes in, and any number of [`CoreAction`]s come out.
 
+use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
 use crate::events::{RebootCause, StatusEvent};
 use crate::observation::Millis;
-use crate::witness_set::{VoteToken, WitnessSet};
+use crate::witness_set::VoteToken;
 
 /// The role that keepalived has requested for this node with its latest notification.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -55,8 +56,11 @@ pub enum FailoverStep {
     ReconnectDrbd,
     /// Restarts a keepalived that takes no part in elections although this node is healthy.
     RestartKeepalived,
-    /// Discards this node's data: brings DRBD up and resyncs the whole volume from the peer.
+    /// Discards this node's data while DRBD is down, so that the whole volume is copied from the peer when it connects.
     FullResync,
+    /// Makes the data on a rolled-back disk a new, up-to-date volume while DRBD is down. DRBD then refuses to connect it to any copy but an
+    /// empty one.
+    KeepRolledBackDisk,
 }
 
 /// A request from an operator, or from a command that an operator has run.
@@ -91,6 +95,10 @@ pub enum OperatorCommand {
     MetadataRestored,
     /// Releases this node's votes at once. Allowed only while the masters are in sync.
     ReleaseVotes,
+    /// Gives up the data on a rolled-back disk, which is then copied from the peer.
+    DiscardRolledBackDisk,
+    /// Gives up the changes that a rolled-back disk lacks, so that this node may serve it.
+    KeepRolledBackDisk,
 }
 
 /// A fact that the caller has learnt and that the core cannot derive from an observation of the node.
@@ -106,6 +114,8 @@ pub enum Notification {
     SelfFenceSkipped,
     /// DRBD is `StandAlone` because it could not bind to the node's address, and not because an operator disconnected it.
     DrbdBindFailed,
+    /// The persistent state is on the system disk, with the checkpoint of this sequence.
+    CheckpointSaved(u64),
 }
 
 /// An input of the failover core: something that has happened on or around this node.
@@ -125,12 +135,14 @@ pub enum CoreEvent {
     FenceRequested,
     /// The outcome of one [`CoreAction::QueryWitness`].
     WitnessReplied { query_id: u64, witness: u8, reply: WitnessReply },
+    /// The outcome of one [`CoreAction::QueryPeer`]. `None` means that no valid answer arrived in time.
+    PeerReplied(Option<PeerReply>),
+    /// The outcome of one [`CoreAction::ReadDiskPosition`]. `None` means that the disk could not be read.
+    DiskPositionRead(Option<DiskPosition>),
     /// The outcome of one [`CoreAction::RunStep`].
     StepFinished { step: FailoverStep, succeeded: bool },
     /// An operator has issued a command.
     Operator(OperatorCommand),
-    /// The set of witnesses has changed. During the transition, a majority of both the old and the new list is needed.
-    WitnessesChanged(WitnessSet),
 }
 
 /// The operation that a master requests from a witness.
@@ -138,7 +150,7 @@ pub enum CoreEvent {
 pub enum WitnessVerb {
     /// Reads who holds the witness's vote.
     Get,
-    /// Like `ReportEpoch`, from a master that is in sync with its peer. In that state nobody is entitled to a vote.
+    /// Like `Get`, from a master that is in sync with its peer. In that state nobody is entitled to a vote.
     ReportInSync,
     /// Requests the vote. The witness refuses if the other master holds it.
     Claim,
@@ -148,8 +160,26 @@ pub enum WitnessVerb {
     Release,
     /// Like `Claim`, but succeeds even if the other master holds the vote.
     Seize,
-    /// Reports this node's epoch. The witness keeps the highest one that it has received from this node.
-    ReportEpoch,
+}
+
+/// What accompanies every request to a witness.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct RequestContext {
+    /// The highest revision at which the master has seen this witness with a vote. A witness with a lower one was rolled back.
+    pub known_revision: u64,
+    /// Ends the abstention that began with this revision. The witness then has no vote, and handles the request as usual.
+    pub recovers_revision: Option<u64>,
+    /// The master's own state, or `None` if it cannot read its checkpoint.
+    pub report: Option<MasterReport>,
+}
+
+/// The peer's answer to this node's report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PeerReply {
+    /// What the peer had stored about this node before the request.
+    pub known_report: MasterReport,
+    /// The peer's own checkpoint, if it is [a safe source for a resync](crate::FailoverCore::is_safe_resync_source).
+    pub serving_checkpoint: Option<Checkpoint>,
 }
 
 /// The outcome of one request to one witness.
@@ -157,6 +187,8 @@ pub enum WitnessVerb {
 pub enum WitnessReply {
     /// No valid answer arrived in time.
     Silent,
+    /// The witness has lost its state, and gives no vote until it has been brought up to date. It counts as silent.
+    Abstained { revision: u64 },
     /// The witness has answered.
     Answered {
         /// Whether the witness granted the request.
@@ -165,8 +197,10 @@ pub enum WitnessReply {
         own_token: Option<VoteToken>,
         /// Whether another node holds the witness's vote.
         held_by_other: bool,
-        /// The highest epoch that the witness knows: of this node or, for [`WitnessVerb::Get`], of the holder of the vote.
-        epoch: u64,
+        /// The revision of the witness's record. It is 0 for a witness of a release without revisions.
+        revision: u64,
+        /// What the witness had stored about this node before the request. It is the default if the witness knows nothing.
+        known_report: MasterReport,
     },
 }
 
@@ -181,13 +215,23 @@ pub enum CoreAction {
         /// The index of the witness, which is its bit in a `WitnessMask`.
         witness: u8,
         verb: WitnessVerb,
-        /// The token of the claim or, for `ReportEpoch` and `ReportInSync`, this node's epoch.
+        /// The token of the claim, or 0 for a request that refers to none.
         token: VoteToken,
+        context: RequestContext,
         /// Unless it is 0, the uptime before which the request must not be sent, which gives the other master a head start. Such a request
         /// is sent only if the peer is still lost by then.
         not_before: Millis,
         timeout: Millis,
     },
+    /// Sends this node's report to the peer's HA agent. The caller answers with exactly one [`CoreEvent::PeerReplied`], at the latest when
+    /// the timeout expires.
+    QueryPeer {
+        report: MasterReport,
+        timeout: Millis,
+    },
+    /// Reads a position that DRBD's backing disk has reached, and would keep after a power cut. The caller answers with
+    /// [`CoreEvent::DiskPositionRead`].
+    ReadDiskPosition,
     /// Answers DRBD's fence request. `true` lets this node stay or become Primary without its peer.
     AnswerFence(bool),
     /// Runs a step. The caller reports its end with [`CoreEvent::StepFinished`].
@@ -197,7 +241,8 @@ pub enum CoreAction {
     SetHealthy(bool),
     /// Sets whether this node serves. A node that serves has a higher VRRP priority than any node that does not.
     SetServing(bool),
-    /// Writes the persistent state to disk, because it has changed.
+    /// Writes the persistent state to disk, because it has changed. The checkpoint is written last, and the caller then sends
+    /// [`Notification::CheckpointSaved`].
     PersistState,
     /// Reports an event, for the log and for alerts.
     Report(StatusEvent),

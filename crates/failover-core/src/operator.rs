@@ -34,6 +34,7 @@ impl FailoverCore {
             OperatorCommand::AcceptDataLoss => !observed.is_connected(),
             OperatorCommand::MetadataRestored => observed.disk == DrbdDiskState::UpToDate,
             OperatorCommand::ReleaseVotes => observed.is_in_sync(),
+            OperatorCommand::DiscardRolledBackDisk | OperatorCommand::KeepRolledBackDisk => self.can_repair_rollback(),
             OperatorCommand::EndSwitchover | OperatorCommand::Hold(_) | OperatorCommand::ReleaseHold | OperatorCommand::ClearStayDown => {
                 true
             }
@@ -80,6 +81,8 @@ impl FailoverCore {
             }
             OperatorCommand::SeizeVotes => self.seize_votes(),
             OperatorCommand::ReleaseVotes => self.release_held_votes(),
+            OperatorCommand::DiscardRolledBackDisk => self.start_rollback_repair(FailoverStep::FullResync, 0),
+            OperatorCommand::KeepRolledBackDisk => self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0),
             OperatorCommand::ForceWithoutWitnesses => {
                 (self.fence_refused_until, self.runtime.fault, self.persistent.votes_forced) = (0, None, true);
                 let token = self.token_for_claim();
@@ -89,7 +92,7 @@ impl FailoverCore {
                 }
             }
             OperatorCommand::AcceptDataLoss | OperatorCommand::MetadataRestored => {
-                (self.persistent.data_outdated, self.persistent.data_uncertain, self.persistent.rolled_back) = (false, false, false);
+                (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
                 self.emit(CoreAction::PersistState);
                 if observed.has_diskless_peer() {
                     self.seize_votes();

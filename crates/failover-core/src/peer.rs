@@ -30,6 +30,8 @@ pub(crate) struct PeerTracker {
     quorum_grace_until: Millis,
     next_quorum_check_at: Millis,
     next_vote_refresh_at: Millis,
+    /// The number of consecutive queries in which the held votes were not confirmed and a witness voted for the peer.
+    contested_checks: u32,
     next_newest_data_claim_at: Millis,
     /// Whether DRBD was waiting for the peer before it became `StandAlone`, which shows that no operator disconnected it.
     pub may_reconnect: bool,
@@ -46,8 +48,11 @@ impl FailoverCore {
         let (now, observed) = (self.now, self.observed);
         self.track_data_state();
         self.runtime.drbd_was_up = true;
-        self.advance_epoch();
         if observed.is_connected() {
+            if self.runtime.peer_lost_at.is_some() {
+                self.repeat_checkpoint_report();
+            }
+            self.peer.contested_checks = 0;
             self.peer.may_reconnect = false;
             self.peer.reconnect_attempts = 0;
             (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
@@ -109,6 +114,23 @@ impl FailoverCore {
             }
             _ => self.query_witnesses(QueryPurpose::QuorumCheck, WitnessVerb::Get, 0, 0, self.timeouts.witness),
         }
+    }
+
+    /// Makes a Primary that holds the votes claim them again at its next check.
+    pub(crate) fn schedule_vote_refresh(&mut self) {
+        self.peer.next_vote_refresh_at = self.now;
+    }
+    /// Records whether a query has confirmed the held votes, and whether a witness voted for the peer in it.
+    pub(crate) fn on_held_votes_checked(&mut self, confirmed: bool, names_peer: bool) {
+        self.peer.contested_checks = if names_peer && !confirmed { self.peer.contested_checks.saturating_add(1) } else { 0 };
+        if !confirmed {
+            self.schedule_vote_refresh();
+        }
+    }
+    /// Returns whether this node must stop relying on its votes: twice in a row it could not confirm them while a witness voted for the
+    /// peer. A witness that has forgotten its vote may have given the peer a majority. A single query may just have lost a packet.
+    pub(crate) fn are_votes_contested(&self) -> bool {
+        self.peer.contested_checks >= 2 && self.persistent.held_votes.is_some()
     }
 
     /// Returns whether the local disk has failed while it alone had the newest data, and no votes record that.
@@ -194,7 +216,7 @@ impl FailoverCore {
     /// votes override the marker for outdated data: they belong to the newest data, or an operator has granted them.
     pub fn may_lack_changes(&self) -> bool {
         let newer_elsewhere = self.persistent.data_uncertain || (self.persistent.data_outdated && self.persistent.held_votes.is_none());
-        self.persistent.rolled_back
+        self.persistent.rolled_back_offset.is_some()
             || (newer_elsewhere && !matches!(self.observed.peer_disk, DrbdDiskState::UpToDate | DrbdDiskState::Inconsistent))
     }
 

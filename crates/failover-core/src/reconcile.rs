@@ -256,7 +256,9 @@ impl FailoverCore {
     /// step that no job is waiting for is ignored.
     pub(crate) fn on_step_finished(&mut self, step: FailoverStep, succeeded: bool) {
         match self.job {
-            _ if step == FailoverStep::FullResync => self.on_full_resync_finished(succeeded),
+            _ if matches!(step, FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk) => {
+                self.on_rollback_repair_finished(step, succeeded)
+            }
             _ if step == FailoverStep::ReconnectDrbd && !succeeded => self.discount_reconnect_attempt(),
             Some(RoleJob::Promote(current, true)) if current == step => self.on_promotion_step_finished(step, succeeded),
             Some(RoleJob::Demote(current)) if current == step => {

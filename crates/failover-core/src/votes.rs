@@ -35,10 +35,8 @@ pub(crate) enum QueryPurpose {
     Release,
     /// Takes the votes by force, for an operator.
     Seize,
-    /// Reports this node's epoch, and learns the highest one that the witnesses know.
-    EpochReport,
-    /// Checks whether the peer serves alone, so that a rolled-back disk can be resynced from it.
-    ResyncSourceCheck,
+    /// Reports this node's checkpoint, and learns the latest one that the witnesses know.
+    CheckpointReport,
 }
 
 /// A query that was sent to all witnesses, with the replies received so far.
@@ -55,7 +53,8 @@ pub(crate) struct PendingQuery {
     held_by_other: WitnessMask,
     /// The token of a vote for this node that some witness has reported.
     own_token: Option<VoteToken>,
-    max_epoch: u64,
+    /// The witnesses whose vote this node holds.
+    held_by_self: WitnessMask,
 }
 
 /// The pending queries to the witnesses, and the state of the cleanup of leftover votes.
@@ -110,10 +109,11 @@ impl FailoverCore {
             silent: 0,
             held_by_other: 0,
             own_token: None,
-            max_epoch: 0,
+            held_by_self: 0,
         });
         for witness in (0..128).take_while(|witness| members >> witness != 0).filter(|witness| members >> witness & 1 == 1) {
-            self.emit(CoreAction::QueryWitness { query_id, witness, verb, token, not_before, timeout });
+            let context = self.request_context(purpose, witness);
+            self.emit(CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout });
         }
     }
     /// Returns the token of the held votes, or a new one if this node holds none. Reusing the token ensures that held votes are never
@@ -157,19 +157,18 @@ impl FailoverCore {
     pub(crate) fn on_witness_reply(&mut self, query_id: u64, witness: u8, reply: WitnessReply) {
         let bit = WitnessMask::checked_shl(1, witness.into()).unwrap_or(0);
         let is_primary = self.observed.is_primary();
-        // A reply that arrives after its query has finished is ignored.
+        self.note_witness_reply(witness, reply);
+        let holds_votes = self.persistent.held_votes.is_some();
+        // A reply that arrives after its query has finished is not counted.
         let Some(index) = self.votes.queries.iter().position(|query| query.id == query_id) else { return };
         let Some(query) = self.votes.queries.get_mut(index) else { return };
         if (query.granted_by | query.refused_by | query.silent) & bit != 0 {
             return;
         }
-        if let (QueryPurpose::ResyncSourceCheck, WitnessReply::Answered { epoch, .. }) = (query.purpose, reply) {
-            self.epochs.record_peer_epoch(self.now, witness, epoch);
-        }
         let mut leftover_token = None;
         match reply {
-            WitnessReply::Silent => query.silent |= bit,
-            WitnessReply::Answered { granted, own_token, held_by_other, epoch } => {
+            WitnessReply::Silent | WitnessReply::Abstained { .. } => query.silent |= bit,
+            WitnessReply::Answered { granted, own_token, held_by_other, .. } => {
                 if granted {
                     query.granted_by |= bit;
                 } else {
@@ -181,7 +180,9 @@ impl FailoverCore {
                 if held_by_other {
                     query.held_by_other |= bit;
                 }
-                query.max_epoch = query.max_epoch.max(epoch);
+                if own_token.is_some() {
+                    query.held_by_self |= bit;
+                }
             }
         }
         let witnesses = query.witnesses;
@@ -192,10 +193,12 @@ impl FailoverCore {
         let is_decided =
             matches!(query.purpose, QueryPurpose::Fence | QueryPurpose::NewestData | QueryPurpose::Promotion | QueryPurpose::LostElection)
                 && (tally.granted || tally.refused);
-        let has_quorum = matches!(
-            query.purpose,
-            QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck | QueryPurpose::EpochReport | QueryPurpose::ResyncSourceCheck
-        ) && tally.quorate;
+        let has_quorum = match query.purpose {
+            // A node that holds the votes needs a majority that still votes for it.
+            QueryPurpose::QuorumCheck if holds_votes => witnesses.tally(query.held_by_self, 0, is_primary).granted,
+            QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck | QueryPurpose::CheckpointReport => tally.quorate,
+            _ => false,
+        };
         if all_replied || is_decided || has_quorum {
             let query = self.votes.queries.swap_remove(index);
             self.on_query_finished(&query, tally);
@@ -212,13 +215,28 @@ impl FailoverCore {
     /// Records and persists that this node holds the votes for `token`.
     pub(crate) fn record_votes(&mut self, token: VoteToken) {
         (self.persistent.held_votes, self.runtime.votes_lost_to_peer) = (Some(token), false);
+        self.on_held_votes_checked(true, false);
+        self.copy_revisions_to_persistent_state();
         self.emit(CoreAction::PersistState);
+    }
+    /// Returns whether votes that a claim has won must not be used, because this node has turned out to be rolled back. A majority may have
+    /// granted them while only a minority knew that.
+    pub(crate) fn is_claim_discredited(&self) -> bool {
+        let is_system_rolled_back = self.runtime.rollback_check.system_rolled_back && self.may_lack_changes();
+        self.persistent.held_votes.is_none()
+            && (self.persistent.rolled_back_offset.is_some() || is_system_rolled_back || self.is_witness_list_outdated())
     }
     /// Applies the result of a finished query according to its purpose.
     fn on_query_finished(&mut self, query: &PendingQuery, tally: VoteTally) {
         let VoteTally { granted, refused, quorate } = tally;
-        if granted && matches!(query.purpose, QueryPurpose::NewestData | QueryPurpose::Promotion | QueryPurpose::Seize) {
+        let is_claim = matches!(query.purpose, QueryPurpose::NewestData | QueryPurpose::Promotion);
+        let (granted, refused) = if is_claim && self.is_claim_discredited() { (false, true) } else { (granted, refused) };
+        if granted && (is_claim || query.purpose == QueryPurpose::Seize) {
             self.record_votes(query.token);
+        }
+        if matches!(query.purpose, QueryPurpose::QuorumCheck | QueryPurpose::RefreshVotes) && self.persistent.held_votes.is_some() {
+            let is_confirmed = query.witnesses.tally(query.held_by_self, 0, true).granted;
+            self.on_held_votes_checked(is_confirmed, query.held_by_other != 0);
         }
         if granted && self.persistent.votes_forced && self.persistent.held_votes == Some(query.token) {
             self.persistent.votes_forced = false;
@@ -235,8 +253,7 @@ impl FailoverCore {
                 self.runtime.votes_lost_to_peer |= refused;
             }
             QueryPurpose::Cleanup => self.votes.is_clean = query.own_token.is_none() && query.silent == 0,
-            QueryPurpose::EpochReport => self.on_epoch_reported(query.token, query.max_epoch, quorate),
-            QueryPurpose::ResyncSourceCheck => self.on_resync_source_checked(query.witnesses.tally(query.held_by_other, 0, false).granted),
+            QueryPurpose::CheckpointReport => self.on_checkpoint_reported(quorate),
             QueryPurpose::NewestData | QueryPurpose::Release | QueryPurpose::Seize => {}
         }
     }
@@ -255,7 +272,7 @@ impl FailoverCore {
         if self.now >= self.votes.next_cleanup_at {
             let is_settled = self.votes.is_clean && self.now >= self.votes.last_claim_at + LATE_VOTE_WINDOW_MS;
             self.votes.next_cleanup_at = self.now + if is_settled { 60_000 } else { 5_000 };
-            self.query_witnesses(QueryPurpose::Cleanup, WitnessVerb::ReportInSync, self.persistent.epoch, 0, self.timeouts.witness);
+            self.query_witnesses(QueryPurpose::Cleanup, WitnessVerb::ReportInSync, 0, 0, self.timeouts.witness);
         }
     }
     /// Drops the held votes, if there are any, and releases them at the witnesses. Called when the peer has all data.

@@ -14,6 +14,8 @@ pub struct WitnessSet {
     pub previous: Option<WitnessMask>,
     /// Further old lists, which exist if a change was interrupted and another one followed.
     pub older: &'static [WitnessMask],
+    /// Grows with every change of the configured witnesses, so that a master with an outdated list can be recognised.
+    pub epoch: u64,
 }
 
 /// The result of counting the witnesses' replies to one query.

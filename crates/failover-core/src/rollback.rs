@@ -1,0 +1,326 @@
+//! Detects a master that was restored from a snapshot, and repairs it. The entry points are [`FailoverCore::advance_checkpoint`] and
+//! [`FailoverCore::bring_drbd_up`].
+//!
+//! A rolled-back disk looks in sync to DRBD, which resyncs only what has changed since the peer was lost. So each master saves a
+//! [`Checkpoint`] twice a minute, and reports it to its peer and to the witnesses. If one of them knows a checkpoint that the master lacks,
+//! its system disk was rolled back. If its DRBD disk is behind the latest checkpoint, that disk was rolled back. Both are checked before
+//! DRBD comes up, because a resync would hide the evidence.
+
+use crate::FailoverCore;
+use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
+use crate::events::StatusEvent;
+use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis};
+use crate::votes::QueryPurpose;
+
+/// The uptime after which DRBD is brought up even without an answer. After a general power cut, the peer and the witnesses may be the last
+/// machines to return.
+const BOOT_WAIT_MS: Millis = 120_000;
+const CHECKPOINT_INTERVAL_MS: Millis = 31_000;
+/// How soon an unanswered report or a failed read of the disk is repeated.
+const RETRY_INTERVAL_MS: Millis = 5_000;
+const REPORT_TIMEOUT_MS: Millis = 3_000;
+/// How far the sequence is raised after a repair. A node that is unreachable may know later checkpoints than those that revealed the
+/// rollback.
+const SEQUENCE_GAP_AFTER_REPAIR: u64 = 1_000;
+/// The offset of a rolled-back disk that may have changes which the peer lacks. Such a disk is never overwritten automatically.
+const UNKNOWN_OFFSET: u64 = u64::MAX;
+
+/// What a master has established about rollbacks since its boot.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct RollbackCheck {
+    /// The position up to which the DRBD disk has every change: where it was at the boot, or at the last confirmed checkpoint. It is `None`
+    /// until the disk has been read.
+    pub trusted_position: Option<DiskPosition>,
+    /// The peer or a majority of the witnesses has compared this node's checkpoint with its own record.
+    pub confirmed: bool,
+    /// This node was Primary before that, so its disk may have changed since it was read.
+    pub was_primary_unconfirmed: bool,
+    /// The system disk was rolled back, and the masters have not been in sync since.
+    pub system_rolled_back: bool,
+}
+
+/// How far the report of one checkpoint to the peer, or to the witnesses, has got.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum ReportProgress {
+    Pending,
+    #[default]
+    Unanswered,
+    Answered,
+}
+
+/// The timers and the pending work for this node's checkpoints.
+#[derive(Default)]
+pub(crate) struct CheckpointTracker {
+    /// The latest checkpoint that is known to be on the system disk. Only this one is reported, so nobody else knows a later checkpoint
+    /// than a node that was not rolled back. It is `None` until the first event.
+    saved: Option<Checkpoint>,
+    /// Whether this process has made the latest checkpoint, instead of loading it or learning it from another node.
+    is_own_checkpoint: bool,
+    /// The sequence of the checkpoint in the last report.
+    reported_sequence: u64,
+    peer_progress: ReportProgress,
+    witness_progress: ReportProgress,
+    is_confirmed: bool,
+    /// Whether a report has ended since the HA agent started, with or without an answer.
+    has_finished_report: bool,
+    next_report_at: Millis,
+    next_checkpoint_at: Millis,
+    /// While the disk is being read: whether the masters were in sync when that began.
+    pending_read: Option<bool>,
+    next_up_attempt_at: Millis,
+    /// While a repair step is running: the offset that both masters will have in common after it.
+    pending_repair: Option<u64>,
+    /// The highest epoch of the set of witnesses that anybody has stored for this node.
+    known_witness_epoch: u64,
+}
+
+impl FailoverCore {
+    /// Returns the report that accompanies this node's requests, or `None` if its checkpoint cannot be read.
+    pub fn own_report(&self) -> Option<MasterReport> {
+        let checkpoint = self.checkpoints.saved.unwrap_or(self.persistent.checkpoint);
+        (!self.checkpoint_unreadable).then_some(MasterReport { witness_epoch: self.witnesses.epoch, checkpoint })
+    }
+    /// Returns whether this node serves data that are known not to be rolled back, so that its peer may be overwritten with them.
+    pub fn is_safe_resync_source(&self) -> bool {
+        self.is_serving()
+            && self.observed.disk == DrbdDiskState::UpToDate
+            && self.runtime.rollback_check.confirmed
+            && !self.may_lack_changes()
+    }
+    /// Returns whether this node has used a later set of witnesses than its settings name. A majority of the old set proves nothing.
+    pub fn is_witness_list_outdated(&self) -> bool {
+        self.checkpoints.known_witness_epoch > self.witnesses.epoch
+    }
+    /// Returns whether the disk has been compared with the checkpoints that others know, and is not rolled back.
+    pub fn has_passed_rollback_check(&self) -> bool {
+        let check = self.runtime.rollback_check;
+        check.confirmed && check.trusted_position.is_some() && self.persistent.rolled_back_offset.is_none()
+    }
+    /// Returns whether the first attempt to compare this node's checkpoint with those that others know is still in progress.
+    pub fn is_rollback_check_pending(&self) -> bool {
+        !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
+    }
+
+    /// Brings DRBD up after a boot, once the rollback check has passed or the wait for it is over. A rolled-back disk stays down.
+    ///
+    /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose.
+    pub(crate) fn bring_drbd_up(&mut self) {
+        let may_come_up = self.has_passed_rollback_check() || (self.now >= BOOT_WAIT_MS && self.persistent.rolled_back_offset.is_none());
+        if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
+            self.checkpoints.next_up_attempt_at = self.now + 30_000;
+            self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
+        }
+    }
+
+    /// Does the periodic work: reads the disk for a new checkpoint, reports the saved one until it is confirmed, and takes DRBD down on a
+    /// standby whose disk has turned out to be rolled back.
+    pub(crate) fn advance_checkpoint(&mut self) {
+        let (now, observed) = (self.now, self.observed);
+        let check = &mut self.runtime.rollback_check;
+        check.was_primary_unconfirmed |= observed.is_primary() && !check.confirmed;
+        check.system_rolled_back &= self.persistent.data_uncertain;
+        let (latest, is_rolled_back) = (self.persistent.checkpoint, self.persistent.rolled_back_offset.is_some());
+        let tracker = &mut self.checkpoints;
+        // The next checkpoint waits for the confirmation. Otherwise a rolled-back node that reaches nobody would catch up with its old
+        // sequence, and the evidence would be lost.
+        let may_advance = tracker.is_confirmed && tracker.saved == Some(latest) && !is_rolled_back && self.pending_fence.is_none();
+        // A resync may discard changes that only this disk had, so the checkpoint must stop promising them.
+        let is_being_overwritten = observed.disk == DrbdDiskState::Inconsistent && latest.position.offset > latest.replicated_offset;
+        let is_read_due = match check.trusted_position {
+            None => now >= tracker.next_checkpoint_at,
+            Some(_) => may_advance && observed.role != DrbdRole::Unknown && (now >= tracker.next_checkpoint_at || is_being_overwritten),
+        };
+        if is_read_due && tracker.pending_read.is_none() {
+            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_in_sync()), now + RETRY_INTERVAL_MS);
+            self.emit(CoreAction::ReadDiskPosition);
+        }
+        self.report_checkpoint();
+        if is_rolled_back && observed.role == DrbdRole::Secondary && self.job.is_none() && self.checkpoints.pending_repair.is_none() {
+            // Nobody could be reached at the boot, or the snapshot included the machine's memory.
+            self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
+        }
+    }
+
+    /// Reports the saved checkpoint to the peer and the witnesses, unless it is confirmed. A rolled-back node keeps asking its peer,
+    /// because it needs a source for its resync.
+    fn report_checkpoint(&mut self) {
+        let (can_query, has_witnesses) = (!self.has_pending_query() && self.pending_fence.is_none(), self.witnesses.members() != 0);
+        let (report, tracker) = (self.own_report(), &mut self.checkpoints);
+        let is_reading_first_time = tracker.pending_read.is_some() && self.runtime.rollback_check.trusted_position.is_none();
+        let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
+        let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
+        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || (is_reading_first_time && self.now < BOOT_WAIT_MS)
+        {
+            return;
+        }
+        let Some(report) = report else { return tracker.has_finished_report = true };
+        let asks_witnesses = has_witnesses && !tracker.is_confirmed;
+        (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, report.checkpoint.sequence);
+        tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
+        self.emit(CoreAction::QueryPeer { report, timeout: REPORT_TIMEOUT_MS });
+        if asks_witnesses {
+            self.query_witnesses(QueryPurpose::CheckpointReport, WitnessVerb::Get, 0, 0, REPORT_TIMEOUT_MS);
+        }
+    }
+    /// Makes the saved checkpoint due for another report. Called when the peer reconnects, because that is how a machine returns that was
+    /// restored with its memory.
+    pub(crate) fn repeat_checkpoint_report(&mut self) {
+        (self.checkpoints.is_confirmed, self.checkpoints.next_report_at) = (false, 0);
+    }
+    /// Takes the checkpoint that the HA agent started with as saved. Called before every event.
+    pub(crate) fn initialise_checkpoints(&mut self) {
+        self.checkpoints.saved.get_or_insert(self.persistent.checkpoint);
+    }
+    /// Starts to report the latest checkpoint if `sequence`, which is on the system disk now, belongs to it.
+    pub(crate) fn on_checkpoint_saved(&mut self, sequence: u64) {
+        let latest = self.persistent.checkpoint;
+        if sequence == latest.sequence && self.checkpoints.saved.replace(latest) != Some(latest) {
+            self.repeat_checkpoint_report();
+        }
+    }
+
+    /// Handles the end of a report to the witnesses.
+    pub(crate) fn on_checkpoint_reported(&mut self, quorate: bool) {
+        self.checkpoints.witness_progress = if quorate { ReportProgress::Answered } else { ReportProgress::Unanswered };
+        self.finish_report();
+    }
+    /// Handles the peer's reply to a report, or its absence. Starts the full resync of a rolled-back disk that is provably older than the
+    /// data that the peer serves.
+    pub(crate) fn on_peer_reply(&mut self, reply: Option<PeerReply>) {
+        if self.checkpoints.peer_progress != ReportProgress::Pending {
+            return;
+        }
+        self.checkpoints.peer_progress = if reply.is_some() { ReportProgress::Answered } else { ReportProgress::Unanswered };
+        if let Some(reply) = reply {
+            self.compare_with_known_report(reply.known_report);
+        }
+        self.finish_report();
+        let (Some(offset), Some(PeerReply { serving_checkpoint: Some(source), .. })) = (self.persistent.rolled_back_offset, reply) else {
+            return;
+        };
+        // The peer still has everything that both masters had, unless an operator has made it keep a rolled-back disk of its own.
+        let own = self.persistent.checkpoint;
+        let replicated_offset = own.replicated_offset.max(source.replicated_offset);
+        let is_provably_older =
+            source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
+        if is_provably_older && self.can_repair_rollback() && !self.is_paused() {
+            self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
+        }
+    }
+    /// Confirms the saved checkpoint once the peer and the witnesses have had their time, if either has answered.
+    fn finish_report(&mut self) {
+        let tracker = &mut self.checkpoints;
+        let progress = [tracker.peer_progress, tracker.witness_progress];
+        if progress.contains(&ReportProgress::Pending) {
+            return;
+        }
+        let Some(saved) = tracker.saved.filter(|saved| saved.sequence == tracker.reported_sequence) else { return };
+        (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + RETRY_INTERVAL_MS);
+        if progress.contains(&ReportProgress::Answered) {
+            let check = &mut self.runtime.rollback_check;
+            (tracker.is_confirmed, check.confirmed) = (true, true);
+            if tracker.is_own_checkpoint {
+                (check.trusted_position, check.was_primary_unconfirmed) = (Some(saved.position), false);
+            }
+        }
+    }
+
+    /// Handles the result of [`CoreAction::ReadDiskPosition`]. The first position of a boot is compared with the latest checkpoint, and
+    /// each later one becomes a new checkpoint.
+    pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
+        let Some(was_in_sync) = self.checkpoints.pending_read.take() else { return };
+        let (observed, latest) = (self.observed, self.persistent.checkpoint);
+        let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
+        if self.runtime.rollback_check.trusted_position.is_none() {
+            // The target of a resync holds a mixture of old and new blocks, which has no position.
+            let Some(position) = position.map(|position| if is_resync_target { DiskPosition::default() } else { position }) else { return };
+            (self.runtime.rollback_check.trusted_position, self.checkpoints.next_checkpoint_at) = (Some(position), self.now);
+            if position.is_behind(latest.position) {
+                self.mark_disk_rolled_back(position.offset);
+            }
+            return self.report_checkpoint();
+        }
+        if self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest) {
+            return;
+        }
+        let mut next = Checkpoint { sequence: latest.sequence + 1, ..latest };
+        if is_resync_target {
+            next.position.offset = latest.replicated_offset;
+        } else if let Some(position) = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk != DrbdDiskState::Diskless) {
+            let earlier_offset = if position.is_comparable_to(latest.position) { latest.replicated_offset.min(position.offset) } else { 0 };
+            next.position = position;
+            next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
+        }
+        (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
+        self.checkpoints.next_checkpoint_at = self.now + CHECKPOINT_INTERVAL_MS;
+        self.emit(CoreAction::PersistState);
+    }
+
+    /// Compares what a witness or the peer has stored about this node with this node's own state. If it knows a checkpoint that this node
+    /// lacks, the system disk was rolled back: this node takes that checkpoint as its latest, and examines its DRBD disk against it.
+    pub(crate) fn compare_with_known_report(&mut self, known: MasterReport) {
+        self.checkpoints.known_witness_epoch = self.checkpoints.known_witness_epoch.max(known.witness_epoch);
+        let (own, known) = (self.persistent.checkpoint, known.checkpoint);
+        if self.checkpoint_unreadable || !known.is_missing_from(own) {
+            return;
+        }
+        // The sequence is raised if both have the same, because some nodes may have stored one and some the other.
+        let adopted = Checkpoint { sequence: known.sequence.max(own.sequence + 1), ..known };
+        (self.persistent.checkpoint, self.checkpoints.saved, self.checkpoints.is_own_checkpoint) = (adopted, Some(adopted), false);
+        self.repeat_checkpoint_report();
+        self.emit(CoreAction::PersistState);
+        let (trusted, is_reinstalled) = (self.runtime.rollback_check.trusted_position, own.sequence == 0);
+        if is_reinstalled && trusted.is_some_and(|trusted| !trusted.is_comparable_to(known.position)) {
+            // This is a new machine with a new disk, which has nothing from before.
+            return;
+        }
+        // The votes and the markers on the system disk describe a past situation.
+        (self.persistent.held_votes, self.persistent.votes_forced, self.persistent.data_uncertain) = (None, false, true);
+        if !core::mem::replace(&mut self.runtime.rollback_check.system_rolled_back, true) {
+            self.emit(CoreAction::Report(StatusEvent::SystemRolledBack));
+        }
+        match trusted.filter(|trusted| trusted.file_system != 0 && known.position.file_system != 0) {
+            Some(trusted) if !trusted.is_comparable_to(known.position) => self.mark_disk_rolled_back(UNKNOWN_OFFSET),
+            // A disk that is exactly at the checkpoint may still lack what followed it, and a full resync costs no data.
+            Some(trusted) if trusted.is_behind(known.position) || (!is_reinstalled && trusted.offset <= known.replicated_offset) => {
+                self.mark_disk_rolled_back(trusted.offset)
+            }
+            _ => {}
+        }
+    }
+    /// Records and reports that the DRBD disk was rolled back to `offset`, unless that is known already.
+    fn mark_disk_rolled_back(&mut self, offset: u64) {
+        if self.persistent.rolled_back_offset.is_none() {
+            let offset = if self.runtime.rollback_check.was_primary_unconfirmed { UNKNOWN_OFFSET } else { offset };
+            (self.persistent.rolled_back_offset, self.persistent.held_votes, self.persistent.votes_forced) = (Some(offset), None, false);
+            self.emit(CoreAction::PersistState);
+            self.emit(CoreAction::Report(StatusEvent::DiskRolledBack));
+        }
+    }
+
+    /// Returns whether the disk is rolled back, DRBD is down, and no repair is running.
+    pub(crate) fn can_repair_rollback(&self) -> bool {
+        self.persistent.rolled_back_offset.is_some() && self.observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
+    }
+    /// Starts the step `FullResync` or `KeepRolledBackDisk`. `replicated_offset` is what both masters will have in common afterwards.
+    pub(crate) fn start_rollback_repair(&mut self, step: FailoverStep, replicated_offset: u64) {
+        self.checkpoints.pending_repair = Some(replicated_offset);
+        self.emit(CoreAction::RunStep(step));
+    }
+    /// Handles the end of a repair step. If it succeeded, this node begins a new series of checkpoints, and DRBD may come up.
+    pub(crate) fn on_rollback_repair_finished(&mut self, step: FailoverStep, succeeded: bool) {
+        let Some(offset) = self.checkpoints.pending_repair.take().filter(|_| succeeded) else { return };
+        let Checkpoint { sequence, position, .. } = self.persistent.checkpoint;
+        let position = DiskPosition { offset, ..position };
+        self.persistent.checkpoint = Checkpoint { sequence: sequence + SEQUENCE_GAP_AFTER_REPAIR, position, replicated_offset: offset };
+        self.persistent.rolled_back_offset = None;
+        if step == FailoverStep::KeepRolledBackDisk {
+            (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
+        }
+        let check = &mut self.runtime.rollback_check;
+        (check.trusted_position, check.was_primary_unconfirmed) = (Some(DiskPosition::default()), false);
+        (self.runtime.drbd_was_up, self.checkpoints.next_up_attempt_at) = (false, 0);
+        self.emit(CoreAction::PersistState);
+    }
+}
