@@ -22,7 +22,7 @@ pub enum StatusEvent {
     /// The witnesses know a later state of this node's disk than the disk has.
     DiskRolledBack,
     /// An operator's command is not allowed in the current state, and has changed nothing.
-    CommandRefused,
+    CommandRefused(RefusalReason),
 }
 
 impl StatusEvent {
@@ -38,7 +38,53 @@ impl StatusEvent {
             Self::VotesWon => "this node has the votes: it goes on without its peer",
             Self::PeerReturned => "the peer is back",
             Self::DiskRolledBack => "the disk of this node was rolled back: its data are old",
-            Self::CommandRefused => "refused",
+            Self::CommandRefused(reason) => reason.message(),
+        }
+    }
+}
+
+/// Why the core refuses an operator's command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RefusalReason {
+    /// The command applies only to the Primary.
+    NotPrimary,
+    /// The command does not apply to the Primary.
+    IsPrimary,
+    /// The masters are not connected with both disks up to date.
+    NotInSync,
+    /// The peer is lost, or its disk is not up to date.
+    PeerNotUpToDate,
+    /// The command declares the peer dead, but it is connected.
+    PeerConnected,
+    /// The local disk is not up to date.
+    DiskNotUpToDate,
+    /// A hold or a requested restart of mfsmaster pauses failover.
+    Paused,
+    /// A promotion or a demotion is in progress, in this process or in another.
+    Busy,
+    /// An operator has stopped this node.
+    StoppedByOperator,
+    /// No operator has stopped this node.
+    NotStopped,
+    /// No switchover has begun, or its time is over.
+    NoSwitchover,
+}
+
+impl RefusalReason {
+    /// Describes the refusal in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::NotPrimary => "refused: this node is not Primary",
+            Self::IsPrimary => "refused: this node is Primary",
+            Self::NotInSync => "refused: the masters are not in sync",
+            Self::PeerNotUpToDate => "refused: the peer is not up to date",
+            Self::PeerConnected => "refused: the peer is connected",
+            Self::DiskNotUpToDate => "refused: the disk is not up to date",
+            Self::Paused => "refused: the takeover is paused",
+            Self::Busy => "refused: a promotion or demotion is in progress",
+            Self::StoppedByOperator => "refused: this node is stopped on purpose",
+            Self::NotStopped => "refused: this node is not stopped on purpose",
+            Self::NoSwitchover => "refused: there is no switchover",
         }
     }
 }

@@ -21,7 +21,7 @@ mod witness_set;
 
 use alloc::vec::Vec;
 
-pub use events::{FaultCause, HealthProblem, RebootCause, StatusEvent};
+pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
 pub use fault::FaultCategory;
 pub use messages::{CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, RequestedRole, WitnessReply, WitnessVerb};
 pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation};

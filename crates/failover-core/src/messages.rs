@@ -70,6 +70,8 @@ pub enum OperatorCommand {
     EndSwitchover,
     /// Keeps this standby out of the next election by setting a fault.
     DeclineElection,
+    /// Ends the current fault, and resets the backoff of faults.
+    ClearFault,
     /// Pauses automatic failover for the given time, whatever happens.
     Hold(Millis),
     /// Ends a hold, and reconciles the node with its requested role.

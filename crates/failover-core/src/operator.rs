@@ -2,10 +2,10 @@
 //! [`FailoverCore::on_operator_command`].
 
 use crate::FailoverCore;
-use crate::events::{FaultCause, StatusEvent};
+use crate::events::{FaultCause, RefusalReason, StatusEvent};
 use crate::fault::FaultCategory;
 use crate::messages::{CoreAction, FailoverStep, OperatorCommand, WitnessVerb};
-use crate::observation::{DrbdDiskState, DrbdRole};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::reconcile::RoleJob;
 use crate::votes::QueryPurpose;
 
@@ -13,33 +13,58 @@ impl FailoverCore {
     /// Returns whether automatic failover is paused: by a hold, by a requested restart of mfsmaster, or because the node is controlled
     /// externally.
     pub fn is_paused(&self) -> bool {
-        self.externally_controlled || self.now < self.runtime.hold_until || self.now < self.runtime.restarting_until
+        self.externally_controlled || self.has_pause_timer(self.now)
+    }
+    /// Returns whether a hold or a requested restart of mfsmaster is in force at the uptime `now`.
+    fn has_pause_timer(&self, now: Millis) -> bool {
+        now < self.runtime.hold_until || now < self.runtime.restarting_until
+    }
+
+    /// Checks whether the node's state allows an operator's command, and changes nothing. A caller that has to write to a disk before the
+    /// command may take effect asks this first.
+    ///
+    /// # Errors
+    /// The first reason for which the core would refuse the command.
+    pub fn check_operator_command(&self, now: Millis, observed: &NodeObservation, command: OperatorCommand) -> Result<(), RefusalReason> {
+        let require = |condition: bool, reason: RefusalReason| if condition { Ok(()) } else { Err(reason) };
+        let primary = require(observed.is_primary(), RefusalReason::NotPrimary);
+        let in_sync = require(observed.is_in_sync(), RefusalReason::NotInSync);
+        let not_paused = require(!self.has_pause_timer(now), RefusalReason::Paused);
+        match command {
+            OperatorCommand::BeginSwitchover(_) => {
+                primary.and(in_sync).and(not_paused)?;
+                require(self.job.is_none() && !self.externally_controlled, RefusalReason::Busy)?;
+                require(!self.persistent.stay_down, RefusalReason::StoppedByOperator)
+            }
+            // A short network outage since the switchover began leaves the peer behind.
+            OperatorCommand::CommitSwitchover => {
+                require(observed.has_up_to_date_peer(), RefusalReason::PeerNotUpToDate)?;
+                require(now < self.runtime.yield_until, RefusalReason::NoSwitchover)
+            }
+            OperatorCommand::DeclineElection => require(!observed.is_primary(), RefusalReason::IsPrimary),
+            OperatorCommand::RestartMaster => primary.and(require(self.job.is_none(), RefusalReason::Busy)),
+            OperatorCommand::StayDown => not_paused,
+            // The state that cannot be read may be the record of the stop.
+            OperatorCommand::ClearStayDown => require(self.persistent.stay_down || self.state_unreadable, RefusalReason::NotStopped),
+            // A connected peer without a disk cannot serve, but may still hold the votes.
+            OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => require(
+                !observed.is_connected() || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer()),
+                RefusalReason::PeerConnected,
+            ),
+            OperatorCommand::AcceptDataLoss => require(!observed.is_connected(), RefusalReason::PeerConnected),
+            OperatorCommand::MetadataRestored => require(observed.disk == DrbdDiskState::UpToDate, RefusalReason::DiskNotUpToDate),
+            OperatorCommand::ReleaseVotes => in_sync,
+            OperatorCommand::EndSwitchover | OperatorCommand::Hold(_) | OperatorCommand::ReleaseHold | OperatorCommand::ClearFault => {
+                Ok(())
+            }
+        }
     }
 
     /// Executes an operator's command if the node's state allows it. Otherwise reports a refusal and changes nothing.
     pub(crate) fn on_operator_command(&mut self, command: OperatorCommand) {
         let (now, observed) = (self.now, self.observed);
-        let can_switch_over =
-            observed.is_primary() && observed.is_in_sync() && !self.is_paused() && self.job.is_none() && !self.persistent.stay_down;
-        let allowed = match command {
-            OperatorCommand::BeginSwitchover(_) => can_switch_over,
-            OperatorCommand::CommitSwitchover => now < self.runtime.yield_until && observed.has_up_to_date_peer(),
-            OperatorCommand::DeclineElection => !observed.is_primary(),
-            OperatorCommand::RestartMaster => observed.is_primary() && self.job.is_none(),
-            OperatorCommand::StayDown => !self.is_paused(),
-            // A connected peer without a disk cannot serve, but may still hold the votes.
-            OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => {
-                !observed.is_connected() || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer())
-            }
-            OperatorCommand::AcceptDataLoss => !observed.is_connected(),
-            OperatorCommand::MetadataRestored => observed.disk == DrbdDiskState::UpToDate,
-            OperatorCommand::ReleaseVotes => observed.is_in_sync(),
-            OperatorCommand::EndSwitchover | OperatorCommand::Hold(_) | OperatorCommand::ReleaseHold | OperatorCommand::ClearStayDown => {
-                true
-            }
-        };
-        if !allowed {
-            return self.emit(CoreAction::Report(StatusEvent::CommandRefused));
+        if let Err(reason) = self.check_operator_command(now, &observed, command) {
+            return self.emit(CoreAction::Report(StatusEvent::CommandRefused(reason)));
         }
         match command {
             OperatorCommand::BeginSwitchover(duration) => {
@@ -58,6 +83,7 @@ impl FailoverCore {
                     if now < self.runtime.keep_serving_until { now + self.timeouts.reelection_timeout() } else { 0 };
             }
             OperatorCommand::DeclineElection => self.set_fault(FaultCategory::Other, FaultCause::Declined),
+            OperatorCommand::ClearFault => self.clear_faults(),
             OperatorCommand::Hold(duration) => self.runtime.hold_until = now + duration,
             OperatorCommand::ReleaseHold => {
                 self.runtime.hold_until = 0;
@@ -74,7 +100,7 @@ impl FailoverCore {
                 if self.persistent.stay_down {
                     self.set_healthy(false);
                 } else {
-                    self.runtime.fault = None;
+                    self.clear_faults();
                 }
                 self.reconcile();
             }
@@ -82,6 +108,7 @@ impl FailoverCore {
             OperatorCommand::ReleaseVotes => self.release_held_votes(),
             OperatorCommand::ForceWithoutWitnesses => {
                 (self.fence_refused_until, self.runtime.fault, self.persistent.votes_forced) = (0, None, true);
+                self.persistent.data_uncertain = false;
                 let token = self.token_for_claim();
                 self.record_votes(token);
                 if self.pending_fence.is_some() {
@@ -97,12 +124,23 @@ impl FailoverCore {
             }
         }
     }
+    /// Ends the current fault, and lets the backoff of faults start from its beginning.
+    fn clear_faults(&mut self) {
+        (self.runtime.fault, self.runtime.fault_history) = (None, (0, 0));
+    }
     /// Clears any fault or cached refusal, and takes the witnesses' votes even if the peer holds them.
     fn seize_votes(&mut self) {
         (self.fence_refused_until, self.runtime.fault) = (0, None);
         let token = self.token_for_claim();
         self.schedule_vote_cleanup();
         self.query_witnesses(QueryPurpose::Seize, WitnessVerb::Seize, token, 0, self.timeouts.witness);
+    }
+    /// Handles the witnesses' answer to a seizure. With votes that an operator has granted, this node serves the data that it has.
+    pub(crate) fn on_seize_finished(&mut self, granted: bool) {
+        if granted && self.persistent.data_uncertain {
+            self.persistent.data_uncertain = false;
+            self.emit(CoreAction::PersistState);
+        }
     }
 
     /// Returns whether this node still reports itself unhealthy for a switchover. Once the peer is Primary, lost or behind, this node must
@@ -116,5 +154,109 @@ impl FailoverCore {
         if !self.is_yielding() {
             self.runtime.yield_until = 0;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::{CoreEvent, DrbdLinkState, PersistentState, RuntimeState, WitnessReply, WitnessSet};
+
+    const NOW: Millis = 100_000;
+    const BEGIN_SWITCHOVER: OperatorCommand = OperatorCommand::BeginSwitchover(60_000);
+
+    /// Returns the observation of a node in `role` that is in sync with its peer.
+    fn in_sync(role: DrbdRole) -> NodeObservation {
+        let disk = DrbdDiskState::UpToDate;
+        NodeObservation { role, link: DrbdLinkState::Connected, disk, peer_disk: disk, ..NodeObservation::default() }
+    }
+
+    /// Returns the observation of a node in `role` that has lost its peer.
+    fn without_peer(role: DrbdRole) -> NodeObservation {
+        NodeObservation { role, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() }
+    }
+
+    /// Passes `event` to `core`, and returns the actions.
+    fn send(core: &mut FailoverCore, observed: NodeObservation, event: CoreEvent) -> Vec<CoreAction> {
+        let mut actions = Vec::new();
+        core.handle_event(NOW, &observed, event, &mut actions);
+        actions
+    }
+
+    /// Asserts that `command` is refused for `reason`, and has no other effect.
+    #[track_caller]
+    fn assert_refused(core: &mut FailoverCore, observed: NodeObservation, command: OperatorCommand, reason: RefusalReason) {
+        let state = |core: &FailoverCore| alloc::format!("{:?} {:?}", core.persistent, core.runtime);
+        let before = state(core);
+        assert_eq!(send(core, observed, CoreEvent::Operator(command)), [CoreAction::Report(StatusEvent::CommandRefused(reason))]);
+        assert_eq!(state(core), before);
+    }
+
+    #[test]
+    fn a_refusal_names_its_reason_and_changes_nothing() {
+        let (active, standby, alone) = (in_sync(DrbdRole::Primary), in_sync(DrbdRole::Secondary), without_peer(DrbdRole::Primary));
+        for (observed, command, reason) in [
+            (standby, BEGIN_SWITCHOVER, RefusalReason::NotPrimary),
+            (alone, BEGIN_SWITCHOVER, RefusalReason::NotInSync),
+            (alone, OperatorCommand::CommitSwitchover, RefusalReason::PeerNotUpToDate),
+            (active, OperatorCommand::CommitSwitchover, RefusalReason::NoSwitchover),
+            (active, OperatorCommand::DeclineElection, RefusalReason::IsPrimary),
+            (standby, OperatorCommand::ClearStayDown, RefusalReason::NotStopped),
+            (standby, OperatorCommand::SeizeVotes, RefusalReason::PeerConnected),
+            (standby, OperatorCommand::ForceWithoutWitnesses, RefusalReason::PeerConnected),
+            (alone, OperatorCommand::ReleaseVotes, RefusalReason::NotInSync),
+            (NodeObservation::default(), OperatorCommand::MetadataRestored, RefusalReason::DiskNotUpToDate),
+        ] {
+            assert_refused(&mut FailoverCore::default(), observed, command, reason);
+        }
+    }
+
+    #[test]
+    fn a_hold_forbids_a_stop_but_a_manual_step_does_not() {
+        let (mut core, active) = (FailoverCore::default(), in_sync(DrbdRole::Primary));
+        core.runtime.hold_until = NOW + 1;
+        assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::Paused);
+        assert_refused(&mut core, active, OperatorCommand::StayDown, RefusalReason::Paused);
+        (core.runtime.hold_until, core.externally_controlled) = (NOW, true);
+        assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::Busy);
+        assert_eq!(send(&mut core, active, CoreEvent::Operator(OperatorCommand::StayDown)), [CoreAction::PersistState]);
+        core.externally_controlled = false;
+        assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::StoppedByOperator);
+    }
+
+    #[test]
+    fn clearing_a_fault_or_a_stop_resets_the_backoff() {
+        for command in [OperatorCommand::ClearFault, OperatorCommand::ClearStayDown] {
+            let mut core = FailoverCore::default();
+            core.persistent.stay_down = true;
+            (core.runtime.fault, core.runtime.fault_history) = (Some((NOW + 1, FaultCategory::Other)), (3, NOW));
+            send(&mut core, in_sync(DrbdRole::Secondary), CoreEvent::Operator(command));
+            assert_eq!((core.runtime.fault, core.runtime.fault_history), (None, (0, 0)));
+        }
+    }
+
+    #[test]
+    fn uncertain_data_are_accepted_only_with_forced_votes() {
+        let standby = without_peer(DrbdRole::Secondary);
+        let uncertain_core = || {
+            let persistent = PersistentState { data_uncertain: true, ..PersistentState::default() };
+            FailoverCore::new(1, 1, WitnessSet { current: 1, ..WitnessSet::default() }, persistent, RuntimeState::default())
+        };
+        for granted in [false, true] {
+            let mut core = uncertain_core();
+            for action in send(&mut core, standby, CoreEvent::Operator(OperatorCommand::SeizeVotes)) {
+                if let CoreAction::QueryWitness { query_id, witness, .. } = action {
+                    assert!(core.persistent.data_uncertain);
+                    let answer = WitnessReply::Answered { granted, own_token: None, held_by_other: !granted, epoch: 0 };
+                    send(&mut core, standby, CoreEvent::WitnessReplied { query_id, witness, reply: answer });
+                }
+            }
+            assert_eq!(core.persistent.data_uncertain, !granted);
+        }
+        let mut core = uncertain_core();
+        send(&mut core, standby, CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses));
+        assert!(!core.persistent.data_uncertain);
     }
 }

@@ -237,7 +237,8 @@ impl FailoverCore {
             QueryPurpose::Cleanup => self.votes.is_clean = query.own_token.is_none() && query.silent == 0,
             QueryPurpose::EpochReport => self.on_epoch_reported(query.token, query.max_epoch, quorate),
             QueryPurpose::ResyncSourceCheck => self.on_resync_source_checked(query.witnesses.tally(query.held_by_other, 0, false).granted),
-            QueryPurpose::NewestData | QueryPurpose::Release | QueryPurpose::Seize => {}
+            QueryPurpose::Seize => self.on_seize_finished(granted),
+            QueryPurpose::NewestData | QueryPurpose::Release => {}
         }
     }
 

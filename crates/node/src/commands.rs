@@ -1,6 +1,7 @@
 //! The `mfs-ha` commands that operators, mfsctl and keepalived run on a master. The entry point is [`dispatch_master_command`].
 //!
-//! A command writes the files that the HA agent reads, and then wakes the agent. So it also takes effect if the agent is not running yet.
+//! The failover core decides on holds, switchovers and planned stops. The other commands that change something write the files that the HA
+//! agent reads, and then wake the agent. Both kinds also take effect if the agent is not running yet.
 
 mod down;
 mod drbd_event;
@@ -20,6 +21,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use crate::files::to_single_line;
+use crate::ha_agent::{OperatorRequest, submit_operator_request};
 use crate::monitors::readiness;
 use crate::settings::HaSettings;
 use crate::start::trial;
@@ -86,6 +88,11 @@ fn uptime_seconds() -> u64 {
 fn write_run_file(settings: &HaSettings, command: &str, name: &str, text: &str) -> CommandResult {
     let full = |_| refuse_command(format!("{command}: refused: {} cannot be written: is it full?", settings.run_dir.display()));
     files::write_atomically(&settings.run_dir.join(name), text).or_else(full)
+}
+
+/// Submits `request` to the failover core. A refusal has the exit status 1.
+fn submit_to_core(settings: &HaSettings, request: &OperatorRequest) -> CommandResult {
+    submit_operator_request(settings, request).or_else(refuse_command)
 }
 
 /// Writes `text` to standard output. Errors are ignored, because the reader may be gone.

@@ -7,6 +7,8 @@ mod actions;
 mod commands;
 mod control_socket;
 mod observe;
+mod operator_commands;
+mod operator_request;
 mod reporting;
 mod requests;
 mod retry;
@@ -21,17 +23,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-pub use commands::run_agent_command;
+pub use commands::{run_agent_command, submit_operator_request};
 use control_socket::ControlRequest;
 use failover_core::{
     CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
 };
+pub use operator_request::OperatorRequest;
 
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::AgentMonitors;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
+use crate::state_files::stop_marker::StopMarkerResult;
 use crate::steps::StepError;
 use crate::tick::TickContext;
 use crate::witness_client::TokenRegistry;
@@ -55,6 +59,8 @@ enum AgentMessage {
     ForCore(CoreEvent),
     /// A step has ended, successfully or with an error message.
     StepFinished(FailoverStep, Result<(), StepError>),
+    /// The background write for the `stay-down` or `come-back` request with this id has ended.
+    StopMarkerWritten(u64, OperatorRequest, StopMarkerResult),
 }
 
 /// The purpose for which this process runs the failover core. It limits the steps that the process may run.
@@ -66,6 +72,9 @@ enum AgentMode {
     RoleCommand,
     /// A command about votes or faults that stands in for the agent. It may move only the virtual IP.
     VotesCommand,
+    /// A command for a hold, a switchover or a planned stop that stands in for the agent. It only stores the core's decision, and runs no
+    /// step.
+    StateCommand,
 }
 
 /// The failover core, together with everything that feeds it and executes its actions.
@@ -123,6 +132,7 @@ impl HaAgent {
                 Ok(AgentMessage::ControlRequest(request, stream)) => self.accept_request(request, Some(stream)),
                 Ok(AgentMessage::ForCore(event)) => self.dispatch_event(event),
                 Ok(AgentMessage::StepFinished(step, result)) => self.on_step_finished(step, result),
+                Ok(AgentMessage::StopMarkerWritten(id, request, result)) => self.on_stop_marker_written(id, &request, result),
                 Err(_) if uptime_ms() >= self.next_tick_at => {}
                 Ok(AgentMessage::DrbdEvent) | Err(_) if self.machine.may_drbd_state_have_changed(&self.settings) => self.handle_wakeup(),
                 Ok(AgentMessage::DrbdEvent) | Err(_) if awaits_write => self.files.load_core_state(&mut self.core, &self.tokens),
@@ -158,9 +168,15 @@ impl HaAgent {
         self.dispatch_event(CoreEvent::Wakeup);
     }
 
-    /// Observes the machine and the state files, and passes `event` to the core. A new request from keepalived is passed first, so that
-    /// nothing is done for an outdated one.
+    /// Observes the machine and the state files, and passes `event` to the core.
     fn dispatch_event(&mut self, event: CoreEvent) {
+        self.prepare_event(event);
+        self.run_core(event);
+        self.finish_event();
+    }
+
+    /// Brings the core up to date for `event`. A new request from keepalived is passed first, so that nothing is done for an outdated one.
+    fn prepare_event(&mut self, event: CoreEvent) {
         self.refresh_observation(event);
         let role = self.files.requested_role();
         if role != std::mem::replace(&mut self.requested_role, role) {
@@ -168,7 +184,10 @@ impl HaAgent {
             self.run_core(CoreEvent::RoleRequested(role));
             self.files.load_core_state(&mut self.core, &self.tokens);
         }
-        self.run_core(event);
+    }
+
+    /// Reacts to the end of a pause or of an election that the last event has brought.
+    fn finish_event(&mut self) {
         // Whatever was skipped during a pause is done when it ends.
         let paused = self.core.is_paused();
         if std::mem::replace(&mut self.was_paused, paused) && !paused {

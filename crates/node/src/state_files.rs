@@ -6,8 +6,10 @@
 mod cache;
 pub mod codes;
 mod core_state;
+mod operator_state;
 mod persistent_writer;
 mod run_directory;
+pub mod stop_marker;
 
 use cache::StateFileCache;
 use failover_core::{Millis, RequestedRole, RuntimeState};

@@ -2,17 +2,34 @@
 //! [`HaAgent::run_core`].
 
 use agent_status::code_line;
-use failover_core::{CoreAction, CoreEvent, StatusEvent, WitnessVerb};
+use failover_core::{CoreAction, CoreEvent, StatusEvent, VoteToken, WitnessVerb};
 
 use super::step_runner::REPAIR_RESTART_REASON;
 use super::{AgentMode, HaAgent};
 use crate::machine::uptime_ms;
 use crate::monitors::transitions;
+use crate::monitors::vote_counts::VoteCount;
 use crate::state_files::codes::HEALTH_CODES;
+
+/// The core's reaction to one event, before anything of it is saved or executed.
+pub struct CoreDecision {
+    pub actions: Vec<CoreAction>,
+    event: CoreEvent,
+    /// The query to the witnesses that the event has completed.
+    finished_query: Option<(WitnessVerb, VoteCount)>,
+    votes_before: Option<VoteToken>,
+    was_in_grace: bool,
+}
 
 impl HaAgent {
     /// Passes `event` to the core with the existing observation, saves the changed state, and executes and logs the resulting actions.
     pub(super) fn run_core(&mut self, event: CoreEvent) {
+        let decision = self.decide(event);
+        self.carry_out(decision);
+    }
+
+    /// Passes `event` to the core with the existing observation, and returns its decision.
+    pub(super) fn decide(&mut self, event: CoreEvent) -> CoreDecision {
         let witnesses = self.witnesses;
         if matches!(event, CoreEvent::WitnessReplied { .. }) {
             self.queries.outstanding_replies = self.queries.outstanding_replies.saturating_sub(1);
@@ -21,6 +38,12 @@ impl HaAgent {
         self.note_requested_master_stop(event);
         let (votes_before, was_in_grace, mut actions) = (self.core.persistent.held_votes, self.core.is_in_reelection_grace(), Vec::new());
         self.core.handle_event(uptime_ms(), &self.observed, event, &mut actions);
+        CoreDecision { actions, event, finished_query, votes_before, was_in_grace }
+    }
+
+    /// Saves the state that a decision has changed, and executes and logs its actions.
+    pub(super) fn carry_out(&mut self, decision: CoreDecision) {
+        let (CoreDecision { actions, event, finished_query, votes_before, was_in_grace }, witnesses) = (decision, self.witnesses);
         self.queries.last_held_token = self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
         self.files.save_persistent_state(&self.core.persistent, &self.tokens);
         // The requests to the witnesses go first, because clients are waiting for them.

@@ -1,7 +1,9 @@
-//! The `mfs-ha` commands that need a decision of the failover core. The entry point is [`run_agent_command`].
+//! The `mfs-ha` commands that need a decision of the failover core. The entry points are [`run_agent_command`] and
+//! [`submit_operator_request`].
 //!
 //! They send a request to the HA agent, so that only one process decides. If no agent answers, they run the same core themselves.
 
+use std::io::{IsTerminal, Write};
 use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Duration;
@@ -9,7 +11,7 @@ use std::time::Duration;
 use failover_core::RequestedRole;
 
 use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse};
-use super::startup;
+use super::{AgentMode, HaAgent, OperatorRequest, startup};
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
@@ -18,6 +20,8 @@ use crate::{files, log_failure, log_message, print_with_status, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
 const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
+/// How long an [`OperatorRequest`] waits for a silent agent. It is short because clients may be waiting for a switchover.
+const OPERATOR_SILENCE_TIMEOUT_SECS: u32 = 3;
 
 /// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of this module's commands.
 pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
@@ -101,6 +105,27 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
     let response = startup::handle_request_locally(settings, request);
     drop(lock);
     response
+}
+
+/// Has the failover core decide on a hold, a switchover or a planned stop: in the HA agent, or in this process if the agent is not running,
+/// hangs, or belongs to a release that does not know the request.
+///
+/// This process then only stores the decision in the state files, from which the agent of every release takes it up. So it needs neither a
+/// second attempt nor the lock of the core.
+///
+/// # Errors
+/// The message for the operator if the core refuses the request, or its result cannot be stored.
+pub fn submit_operator_request(settings: &HaSettings, request: &OperatorRequest) -> Result<(), String> {
+    let control_request = ControlRequest::Operator(request.clone());
+    match control_socket::send_request(settings, &control_request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX) {
+        // The agent has written this line to the journal, and an operator at a terminal sees it too.
+        Ok((0, line)) if !line.is_empty() && std::io::stderr().is_terminal() => drop(writeln!(std::io::stderr(), "{line}")),
+        Ok((0, _)) => {}
+        Ok((_, refusal)) => return Err(refusal),
+        Err(_) => HaAgent::new(settings, AgentMode::StateCommand).handle_operator_request_locally(request)?,
+    }
+    wake_agent(settings);
+    Ok(())
 }
 
 /// Runs `drbdadm primary --force`, which makes data that are not up to date the only valid data, and tells the core to accept the loss.

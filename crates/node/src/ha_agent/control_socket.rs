@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
-use super::AgentMessage;
+use super::{AgentMessage, OperatorRequest};
 use crate::files::to_single_line;
 use crate::settings::HaSettings;
 
@@ -52,6 +52,8 @@ pub enum ControlRequest {
     DeclineElection(String),
     /// Reports that mfsmaster has exited, with a description of how.
     MasterExited(String),
+    /// Begins or ends a hold, a switchover or a planned stop. Release 04b1f27b closes the connection without a response.
+    Operator(OperatorRequest),
 }
 
 /// The keyword of each request that has no argument.
@@ -74,12 +76,16 @@ impl ControlRequest {
         match self {
             Self::DeclineElection(reason) => format!("decline {}\n", to_single_line(reason)),
             Self::MasterExited(description) => format!("exited {}\n", to_single_line(description)),
+            Self::Operator(request) => format!("{}\n", request.encode()),
             plain => format!("{}\n", REQUEST_KEYWORDS.iter().find(|(_, known)| known == plain).map_or("", |(keyword, _)| keyword)),
         }
     }
 
     /// Parses a line of the protocol without its newline. Returns `None` for an unknown request.
     fn parse(line: &str) -> Option<Self> {
+        if let Some(request) = OperatorRequest::parse(line) {
+            return Some(Self::Operator(request));
+        }
         match line.split_once(' ') {
             Some(("decline", reason)) => Some(Self::DeclineElection(reason.to_owned())),
             Some(("exited", description)) => Some(Self::MasterExited(description.to_owned())),

@@ -48,8 +48,10 @@ impl HaAgent {
         self.observed = self.machine.observe(&self.settings, &self.drbd_state);
         // The files are read after the machine, because a process that changes the machine writes its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
-        let manual_step_running =
-            !self.steps.is_changing_role() && self.files.exists("busy") && steps::is_manual_step_running(&self.settings);
+        // An agent that runs beside a `StateCommand` does not hold the lock between its steps.
+        let manual_step_running = !self.steps.is_changing_role()
+            && self.files.exists("busy")
+            && (self.mode == AgentMode::StateCommand || steps::is_manual_step_running(&self.settings));
         self.core.externally_controlled = manual_step_running || self.mode == AgentMode::VotesCommand;
         self.queries.set_peer_connected(self.observed.is_connected());
         self.mask_standalone_without_address();

@@ -3,9 +3,10 @@
 
 use std::os::unix::net::UnixStream;
 
-use failover_core::{CoreEvent, DrbdRole, Millis, Notification, OperatorCommand, RequestedRole};
+use failover_core::{CoreEvent, Millis, Notification, OperatorCommand, RefusalReason, RequestedRole};
 
 use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
+use super::operator_commands::{OperatorOutcome, OperatorProgress};
 use super::{AgentMode, HaAgent};
 use crate::log_message;
 use crate::machine::uptime_ms;
@@ -34,6 +35,10 @@ enum CompletionCondition {
     VotesReleased,
     /// The agent has done all it can to reach the requested role.
     RoleReached,
+    /// The background write with this id has ended, and the core has handled the `stay-down` or `come-back`.
+    StopMarkerWritten(u64),
+    /// The agent cannot handle the request. It closes the connection, so that the client runs the core itself.
+    LeftToClient,
 }
 
 /// A request that has not had its response yet.
@@ -52,6 +57,8 @@ pub struct PendingRequests {
     pub local_response: Option<ControlResponse>,
     /// Whether a fence request has been passed to the core and is not answered yet.
     fence_pending: bool,
+    /// The id of the last background write of the stop marker.
+    pub last_write_id: u64,
 }
 
 impl PendingRequests {
@@ -79,6 +86,21 @@ impl PendingRequests {
             (*condition == CompletionCondition::RoleReached).then(|| CompletionCondition::Immediately(success_response("")))
         });
     }
+
+    /// Completes the request that waits for the background write `write_id`.
+    pub fn complete_stop_marker_request(&mut self, write_id: u64, outcome: &OperatorOutcome) {
+        self.advance_conditions(|condition| {
+            (*condition == CompletionCondition::StopMarkerWritten(write_id)).then(|| immediate_outcome(outcome))
+        });
+    }
+}
+
+/// Returns the condition that responds at once with the outcome of an operator's request.
+fn immediate_outcome(outcome: &OperatorOutcome) -> CompletionCondition {
+    match outcome {
+        Ok(line) => CompletionCondition::Immediately(success_response(line)),
+        Err(refusal) => immediate_refusal(refusal),
+    }
 }
 
 /// Returns a response with the exit status 0.
@@ -102,6 +124,9 @@ impl HaAgent {
         self.refresh_observation(CoreEvent::Wakeup);
         let is_fence = request == ControlRequest::Fence;
         let condition = self.start_request(request);
+        if condition == CompletionCondition::LeftToClient {
+            return;
+        }
         let starts_fence =
             is_fence && condition == CompletionCondition::FenceAnswered && !std::mem::replace(&mut self.requests.fence_pending, true);
         self.requests.waiting.push(PendingRequest { stream, condition, since: uptime_ms() });
@@ -125,44 +150,46 @@ impl HaAgent {
                     CompletionCondition::FenceAnswered
                 }
             }
-            // A connected peer without a disk cannot serve, but may still hold the votes.
-            ControlRequest::SeizeVotes | ControlRequest::ForceWithoutWitnesses
-                if observed.is_connected() && (observed.peer_role == DrbdRole::Primary || !observed.has_diskless_peer()) =>
-            {
-                immediate_refusal("seize: refused: the peer is connected")
-            }
             ControlRequest::SeizeVotes => {
                 let failed = (1, "seize: no majority of the witnesses answered".to_owned());
                 self.start_seize(OperatorCommand::SeizeVotes, success_response("this node has the votes"), failed)
+                    .unwrap_or_else(|reason| self.refuse_request("seize", reason))
             }
-            ControlRequest::ForceWithoutWitnesses => self.force_without_witnesses(),
-            ControlRequest::AcceptDataLoss => {
-                self.dispatch_event(CoreEvent::Operator(OperatorCommand::AcceptDataLoss));
-                CompletionCondition::StateSaved(success_response(""))
+            ControlRequest::ForceWithoutWitnesses => {
+                self.force_without_witnesses().unwrap_or_else(|reason| self.refuse_request("seize", reason))
             }
-            ControlRequest::ReleaseVotes if !observed.is_in_sync() => {
-                log_message(&format!("votes kept: {} {}/{}", self.drbd_state.connection, self.drbd_state.disk, self.drbd_state.peer_disk));
-                immediate_refusal("")
-            }
-            ControlRequest::ReleaseVotes => {
-                self.dispatch_event(CoreEvent::Operator(OperatorCommand::ReleaseVotes));
-                CompletionCondition::VotesReleased
-            }
+            ControlRequest::AcceptDataLoss => match self.run_command(OperatorCommand::AcceptDataLoss, |_| {}) {
+                Ok(()) => CompletionCondition::StateSaved(success_response("")),
+                Err(reason) => self.refuse_request("force-primary", reason),
+            },
+            ControlRequest::ReleaseVotes => match self.run_command(OperatorCommand::ReleaseVotes, |_| {}) {
+                Ok(()) => CompletionCondition::VotesReleased,
+                Err(_) => {
+                    log_message(&format!("votes kept: {}", self.describe_replication()));
+                    immediate_refusal("")
+                }
+            },
             ControlRequest::ClearFault | ControlRequest::MetadataRestored => {
-                self.files.remove("fault");
-                self.files.remove("faults");
-                if request == ControlRequest::MetadataRestored {
-                    self.start_seize(OperatorCommand::MetadataRestored, success_response(""), success_response(""))
-                } else {
-                    CompletionCondition::Immediately(success_response(""))
+                match self.run_command(OperatorCommand::ClearFault, |agent| agent.files.save_cleared_faults()) {
+                    Err(reason) => self.refuse_request("clear-fault", reason),
+                    Ok(()) if request == ControlRequest::ClearFault => CompletionCondition::Immediately(success_response("")),
+                    // A restore runs this on both masters, so it also succeeds where the core does not accept the local metadata.
+                    Ok(()) => self
+                        .start_seize(OperatorCommand::MetadataRestored, success_response(""), success_response(""))
+                        .unwrap_or_else(|_| CompletionCondition::StateSaved(success_response(""))),
                 }
             }
-            ControlRequest::DeclineElection(_) if observed.is_primary() => immediate_refusal("decline: refused: this node is Primary"),
             ControlRequest::DeclineElection(reason) => {
-                self.report_details.decline_reason = reason;
-                self.dispatch_event(CoreEvent::Operator(OperatorCommand::DeclineElection));
-                CompletionCondition::Immediately(success_response(""))
+                match self.run_command(OperatorCommand::DeclineElection, |agent| agent.report_details.decline_reason = reason) {
+                    Ok(()) => CompletionCondition::Immediately(success_response("")),
+                    Err(reason) => self.refuse_request("decline", reason),
+                }
             }
+            ControlRequest::Operator(request) => match self.start_operator_request(request) {
+                OperatorProgress::Finished(outcome) => immediate_outcome(&outcome),
+                OperatorProgress::Writing(write_id) => CompletionCondition::StopMarkerWritten(write_id),
+                OperatorProgress::NoThread => CompletionCondition::LeftToClient,
+            },
             ControlRequest::CheckHealth => self.check_health(),
             ControlRequest::Reconcile | ControlRequest::StopAll => {
                 if request == ControlRequest::StopAll {
@@ -187,6 +214,11 @@ impl HaAgent {
         }
     }
 
+    /// Returns the condition that responds at once with the core's refusal of the command `name`.
+    fn refuse_request(&self, name: &str, reason: RefusalReason) -> CompletionCondition {
+        immediate_refusal(&self.describe_refusal(name, reason))
+    }
+
     /// Evaluates the node's health now, and responds with the problem if there is one. A pause counts as healthy, but a step that an
     /// operator is running does not.
     fn check_health(&mut self) -> CompletionCondition {
@@ -204,30 +236,30 @@ impl HaAgent {
 
     /// Passes an operator command that may seize the votes to the core, and returns the condition that waits for the witnesses. If the core
     /// starts no such query, the response is `on_failure`.
-    fn start_seize(&mut self, command: OperatorCommand, on_success: ControlResponse, on_failure: ControlResponse) -> CompletionCondition {
-        self.files.remove("refusal");
-        self.queries.seize_query_id = None;
-        self.dispatch_event(CoreEvent::Operator(command));
-        match self.queries.seize_query_id {
+    fn start_seize(
+        &mut self,
+        command: OperatorCommand,
+        on_success: ControlResponse,
+        on_failure: ControlResponse,
+    ) -> Result<CompletionCondition, RefusalReason> {
+        self.run_command(command, |agent| {
+            agent.files.remove("refusal");
+            agent.queries.seize_query_id = None;
+        })?;
+        Ok(match self.queries.seize_query_id {
             Some(query_id) => CompletionCondition::VotesSeized(query_id, on_success, on_failure),
             None => CompletionCondition::StateSaved(on_failure),
-        }
+        })
     }
 
-    /// Grants this node the votes on the operator's authority, without contacting the witnesses.
-    fn force_without_witnesses(&mut self) -> CompletionCondition {
-        self.files.remove("refusal");
-        self.files.write_value("alone", &format!("{} confirmed by hand", uptime_ms() / 1000 + FORCED_VOTES_VALIDITY_SECS));
-        self.dispatch_event(CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses));
-        self.clear_data_uncertainty();
+    /// Has the core grant this node the votes on the operator's authority, without contacting the witnesses.
+    fn force_without_witnesses(&mut self) -> Result<CompletionCondition, RefusalReason> {
+        self.run_command(OperatorCommand::ForceWithoutWitnesses, |agent| {
+            agent.files.remove("refusal");
+            agent.files.write_value("alone", &format!("{} confirmed by hand", uptime_ms() / 1000 + FORCED_VOTES_VALIDITY_SECS));
+        })?;
         log_message("votes taken without the witnesses, by hand");
-        CompletionCondition::StateSaved(success_response("this node continues alone"))
-    }
-
-    /// Clears and persists the marker for uncertain data: with votes that an operator has granted, this node serves the data that it has.
-    fn clear_data_uncertainty(&mut self) {
-        self.core.persistent.data_uncertain = false;
-        self.files.save_persistent_state(&self.core.persistent, &self.tokens);
+        Ok(CompletionCondition::StateSaved(success_response("this node continues alone")))
     }
 
     /// Completes the requests that wait for the seizure `query_id`. Called when every witness has replied and the core has handled the
@@ -242,7 +274,6 @@ impl HaAgent {
                 .any(|waiting| matches!(waiting.condition, CompletionCondition::VotesSeized(id, ..) if id == query_id))
         {
             log_message(&format!("votes forced by hand ({} of {})", count.granted, count.total));
-            self.clear_data_uncertainty();
         }
         self.requests.advance_conditions(|condition| match condition {
             CompletionCondition::VotesSeized(id, on_success, on_failure) if *id == query_id => {
@@ -284,7 +315,7 @@ impl HaAgent {
         let witnesses_timed_out = waited > 2 * self.core.timeouts.witness + COMPLETION_TIMEOUT_MS;
         match &waiting.condition {
             CompletionCondition::Immediately(response) => Some(response.clone()),
-            CompletionCondition::FenceAnswered => None,
+            CompletionCondition::FenceAnswered | CompletionCondition::StopMarkerWritten(_) | CompletionCondition::LeftToClient => None,
             CompletionCondition::StateSaved(_) if !self.files.is_persistent_state_saved() && waited < COMPLETION_TIMEOUT_MS => None,
             // Only the daemon can remember votes that could not be written to any file.
             CompletionCondition::StateSaved(_)

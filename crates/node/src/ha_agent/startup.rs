@@ -109,7 +109,7 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
 
 impl HaAgent {
     /// Creates the agent from the state files and a first observation of the machine.
-    fn new(settings: &HaSettings, mode: AgentMode) -> Self {
+    pub(super) fn new(settings: &HaSettings, mode: AgentMode) -> Self {
         let (sender, inbox) = channel();
         let (witnesses, addresses) = witness_client::configured_witnesses(settings);
         let files = StateFiles::new(settings);
@@ -147,7 +147,9 @@ impl HaAgent {
         };
         agent.refresh_observation(CoreEvent::Wakeup);
         agent.restore_quorum_grace();
-        agent.migrate_legacy_forced_votes();
+        if mode != AgentMode::StateCommand {
+            agent.migrate_legacy_forced_votes();
+        }
         agent
     }
 

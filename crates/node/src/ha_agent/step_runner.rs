@@ -72,6 +72,7 @@ impl HaAgent {
             AgentMode::Daemon => self.is_step_due(step),
             AgentMode::RoleCommand => is_vip_step || is_role_change_step(step) || step == FailoverStep::KillMaster,
             AgentMode::VotesCommand => is_vip_step,
+            AgentMode::StateCommand => false,
         };
         if is_duplicate || !allowed {
             return;

@@ -139,6 +139,15 @@ impl StateFileCache {
         }
     }
 
+    /// Writes a file. Unlike with [`Self::write_value`], a value that cannot be written has no effect.
+    pub fn try_write_value(&self, name: &str, text: &str) -> io::Result<()> {
+        files::write_atomically(&self.dir.join(name), text)?;
+        let mut state = self.lock_state();
+        state.cached.remove(name);
+        state.unwritten.remove(name);
+        Ok(())
+    }
+
     /// Removes a file, together with its cached and pending values.
     pub fn remove(&self, name: &str) {
         if self.first_line(name).is_some() || self.lock_state().errors.contains_key(name) {

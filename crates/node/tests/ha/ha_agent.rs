@@ -2,6 +2,7 @@
 
 mod fence;
 mod operator;
+mod operator_requests;
 mod restarts;
 mod retry;
 mod roles;
