@@ -24,7 +24,7 @@ pub enum StatusEvent {
     /// The peer or a witness knows a later checkpoint of this node than its system disk has.
     SystemRolledBack,
     /// An operator's command is not allowed in the current state, and has changed nothing.
-    CommandRefused,
+    CommandRefused(RefusalReason),
 }
 
 impl StatusEvent {
@@ -41,7 +41,56 @@ impl StatusEvent {
             Self::PeerReturned => "the peer is back",
             Self::DiskRolledBack => "the DRBD disk of this node was rolled back, and lacks changes that it had before",
             Self::SystemRolledBack => "the system disk of this node was rolled back: it does not serve until the masters are in sync",
-            Self::CommandRefused => "refused",
+            Self::CommandRefused(reason) => reason.message(),
+        }
+    }
+}
+
+/// Why the core refuses an operator's command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RefusalReason {
+    /// The command applies only to the Primary.
+    NotPrimary,
+    /// The command does not apply to the Primary.
+    IsPrimary,
+    /// The masters are not connected with both disks up to date.
+    NotInSync,
+    /// The peer is lost, or its disk is not up to date.
+    PeerNotUpToDate,
+    /// The command declares the peer dead, but it is connected.
+    PeerConnected,
+    /// The local disk is not up to date.
+    DiskNotUpToDate,
+    /// A hold or a requested restart of mfsmaster pauses failover.
+    Paused,
+    /// A promotion or a demotion is in progress, in this process or in another.
+    Busy,
+    /// An operator has stopped this node.
+    StoppedByOperator,
+    /// No operator has stopped this node.
+    NotStopped,
+    /// No switchover has begun, or its time is over.
+    NoSwitchover,
+    /// The DRBD disk is not known to be rolled back.
+    NotRolledBack,
+}
+
+impl RefusalReason {
+    /// Describes the refusal in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::NotPrimary => "refused: this node is not Primary",
+            Self::IsPrimary => "refused: this node is Primary",
+            Self::NotInSync => "refused: the masters are not in sync",
+            Self::PeerNotUpToDate => "refused: the peer is not up to date",
+            Self::PeerConnected => "refused: the peer is connected",
+            Self::DiskNotUpToDate => "refused: the disk is not up to date",
+            Self::Paused => "refused: the takeover is paused",
+            Self::Busy => "refused: a promotion or demotion is in progress",
+            Self::StoppedByOperator => "refused: this node is stopped on purpose",
+            Self::NotStopped => "refused: this node is not stopped on purpose",
+            Self::NoSwitchover => "refused: there is no switchover",
+            Self::NotRolledBack => "refused: the disk of this node was not rolled back",
         }
     }
 }

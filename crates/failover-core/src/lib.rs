@@ -25,7 +25,7 @@ mod witness_set;
 use alloc::vec::Vec;
 
 pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
-pub use events::{FaultCause, HealthProblem, RebootCause, StatusEvent};
+pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
 pub use fault::FaultCategory;
 pub use messages::{
     CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext, RequestedRole, WitnessReply, WitnessVerb,

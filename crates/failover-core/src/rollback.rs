@@ -10,7 +10,7 @@ use crate::FailoverCore;
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
 use crate::events::StatusEvent;
 use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
-use crate::observation::{DrbdDiskState, DrbdRole, Millis};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::votes::QueryPurpose;
 
 /// The uptime after which DRBD is brought up even without an answer. After a general power cut, the peer and the witnesses may be the last
@@ -204,7 +204,7 @@ impl FailoverCore {
         let replicated_offset = own.replicated_offset.max(source.replicated_offset);
         let is_provably_older =
             source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
-        if is_provably_older && self.can_repair_rollback() && !self.is_paused() {
+        if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }
     }
@@ -300,8 +300,8 @@ impl FailoverCore {
     }
 
     /// Returns whether the disk is rolled back, DRBD is down, and no repair is running.
-    pub(crate) fn can_repair_rollback(&self) -> bool {
-        self.persistent.rolled_back_offset.is_some() && self.observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
+    pub(crate) fn can_repair_rollback(&self, observed: &NodeObservation) -> bool {
+        self.persistent.rolled_back_offset.is_some() && observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
     }
     /// Starts the step `FullResync` or `KeepRolledBackDisk`. `replicated_offset` is what both masters will have in common afterwards.
     pub(crate) fn start_rollback_repair(&mut self, step: FailoverStep, replicated_offset: u64) {

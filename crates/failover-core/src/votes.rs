@@ -196,7 +196,9 @@ impl FailoverCore {
         let has_quorum = match query.purpose {
             // A node that holds the votes needs a majority that still votes for it.
             QueryPurpose::QuorumCheck if holds_votes => witnesses.tally(query.held_by_self, 0, is_primary).granted,
-            QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck | QueryPurpose::CheckpointReport => tally.quorate,
+            QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck => tally.quorate,
+            // After a boot, any single witness may be the one that knows of a rollback.
+            QueryPurpose::CheckpointReport => tally.quorate && self.runtime.rollback_check.confirmed,
             _ => false,
         };
         if all_replied || is_decided || has_quorum {
@@ -254,7 +256,8 @@ impl FailoverCore {
             }
             QueryPurpose::Cleanup => self.votes.is_clean = query.own_token.is_none() && query.silent == 0,
             QueryPurpose::CheckpointReport => self.on_checkpoint_reported(quorate),
-            QueryPurpose::NewestData | QueryPurpose::Release | QueryPurpose::Seize => {}
+            QueryPurpose::Seize => self.on_seize_finished(granted),
+            QueryPurpose::NewestData | QueryPurpose::Release => {}
         }
     }
 
