@@ -9,12 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use simulator::{Simulation, ViolationKind};
+use simulator::{Limitation, Simulation, ViolationKind};
 
-/// The seeds that have produced each kind of violation. The key `None` collects the unavoidable ones.
-type SeedsByViolation = BTreeMap<Option<ViolationKind>, Vec<u64>>;
-
-const UNAVOIDABLE_LABEL: &str = "two failures within a second: nothing could have helped";
+/// The seeds that have produced each kind of violation, and those in which each limitation has excused one.
+type SeedsByViolation = BTreeMap<Result<Limitation, ViolationKind>, Vec<u64>>;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -41,7 +39,7 @@ fn run_one_seed(seed: u64) -> ExitCode {
         println!("{line}");
     }
     for violation in &simulation.outcome.violations {
-        let suffix = if simulation.outcome.is_unavoidable(violation) { format!(" ({UNAVOIDABLE_LABEL})") } else { String::new() };
+        let suffix = simulation.outcome.excuse_for(violation).map(|limitation| format!(" ({})", limitation.text())).unwrap_or_default();
         println!("{}: {}{suffix}", describe_violation_kind(violation.kind), violation.message);
     }
     if simulation.outcome.violations.is_empty() {
@@ -71,12 +69,12 @@ fn run_many_seeds(first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -
             let mut simulation = Simulation::new(seed);
             simulation.run();
             for violation in &simulation.outcome.violations {
-                let is_unavoidable = simulation.outcome.is_unavoidable(violation);
-                if !is_unavoidable {
+                let excuse = simulation.outcome.excuse_for(violation);
+                if excuse.is_none() {
                     eprintln!("seed {seed}: {}", violation.message);
                 }
-                seeds_by_kind.entry(Some(violation.kind).filter(|_| !is_unavoidable)).or_default().push(seed);
-                if stop_at_first && !is_unavoidable {
+                seeds_by_kind.entry(excuse.ok_or(violation.kind)).or_default().push(seed);
+                if stop_at_first && excuse.is_none() {
                     next.store(first_seed + runs, Ordering::Relaxed);
                 }
             }
@@ -89,17 +87,16 @@ fn run_many_seeds(first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -
             seeds_by_kind.entry(kind).or_default().extend(seeds);
         }
     });
-    for (kind, name) in ViolationKind::ALL.iter().map(|(kind, name)| (Some(*kind), *name)).chain([(None, UNAVOIDABLE_LABEL)]) {
+    let has_failed = seeds_by_kind.keys().any(Result::is_err);
+    let violations = ViolationKind::ALL.iter().map(|(kind, name)| (Err(*kind), (*name).to_owned()));
+    for (kind, name) in violations.chain(Limitation::ALL.map(|limitation| (Ok(limitation), format!("limitation: {limitation:?}")))) {
         let mut seeds = seeds_by_kind.remove(&kind).unwrap_or_default();
         seeds.sort_unstable();
         seeds.dedup();
         let examples: Vec<String> = seeds.iter().take(5).map(u64::to_string).collect();
         println!("{name:<56} {:>6}  {}", seeds.len(), examples.join(" "));
-        if kind.is_some() && !seeds.is_empty() {
-            seeds_by_kind.insert(Some(ViolationKind::TwoWriters), Vec::new());
-        }
     }
     let seconds = started.elapsed().as_secs_f64();
     println!("{runs} schedules in {seconds:.0} s, {:.0} a second", runs as f64 / seconds);
-    if seeds_by_kind.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }

@@ -32,6 +32,8 @@ pub struct ActionHistory {
     witness_refused: bool,
     /// Whether the node has claimed votes since the last fence request, and not released them.
     has_unreleased_claim: bool,
+    /// A position of the disk that neither the peer nor a witness knows yet.
+    pub unreported_offset: Option<u64>,
     was_in_sync: bool,
     reconnected_at: Option<Millis>,
 }
@@ -100,7 +102,9 @@ impl Simulation {
         let history = &mut self.nodes[node].history;
         match *action {
             CoreAction::RunStep(FailoverStep::DrbdUp) => history.drbd_up_at = Some(now),
-            CoreAction::RunStep(FailoverStep::DrbdDown) => history.drbd_up_at = None,
+            CoreAction::RunStep(FailoverStep::DrbdDown | FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk) => {
+                history.drbd_up_at = None
+            }
             CoreAction::RunStep(FailoverStep::ReconnectDrbd) => history.reconnected_at = Some(now),
             CoreAction::RunStep(
                 step @ (FailoverStep::PromoteDrbd
@@ -142,14 +146,11 @@ impl Simulation {
                     history.pending_fence.is_none()
                         && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
                 }
-                WitnessVerb::Get | WitnessVerb::ReportEpoch => false,
+                WitnessVerb::Get => false,
             },
             CoreAction::RunStep(FailoverStep::DrbdUp) => {
                 let comes_up = history.drbd_up_at.is_some_and(|at| now < at + 20_000);
-                master.drbd_up
-                    || master.taken_down
-                    || comes_up
-                    || (self.can_all_witnesses_answer(node) && self.do_witnesses_know_higher_epoch(node))
+                master.drbd_up || master.taken_down || comes_up
             }
             CoreAction::RunStep(FailoverStep::DrbdDown) => observed.is_primary() || history.running_step.is_some(),
             CoreAction::RunStep(FailoverStep::ReconnectDrbd) => {
@@ -184,13 +185,13 @@ impl Simulation {
             }
             // Outside a promotion, the virtual IP is restored only on the rightful active master.
             CoreAction::RunStep(FailoverStep::AddVip) if observed.master_listening => {
-                observed.has_vip || paused || (master.fence_pending && history.pending_fence.is_some()) || !master.core.has_right_to_serve()
+                observed.has_vip || paused || (master.fence_pending && history.pending_fence.is_some()) || self.is_cut_off(node)
             }
             CoreAction::RunStep(FailoverStep::AddVip) => {
                 !observed.is_primary() || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
             }
             CoreAction::RunStep(FailoverStep::MountVolume) => {
-                observed.disk == DrbdDiskState::Diskless || !master.core.is_data_known_newest()
+                observed.disk == DrbdDiskState::Diskless || (observed.has_diskless_peer() && self.lacks_votes(node))
             }
             CoreAction::RunStep(FailoverStep::StartMaster) => observed.master_listening || !observed.mounted,
             CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
@@ -198,10 +199,18 @@ impl Simulation {
                 !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)
             }
             CoreAction::RunStep(FailoverStep::RemoveVip) => {
-                (!has_resources && !observed.has_vip) || (call.paused && call.event == CoreEvent::Tick && master.core.has_right_to_serve())
+                (!has_resources && !observed.has_vip) || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
             }
-            CoreAction::RunStep(FailoverStep::FullResync) => {
-                self.current_witnesses().all(|witness| witness.vote.is_none_or(|(holder, _)| holder == node))
+            // A copy is overwritten automatically only if the peer serves, and has every acknowledged record of that copy.
+            CoreAction::RunStep(FailoverStep::FullResync) if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) => {
+                let peer = &self.nodes[1 - node];
+                let only_here = master.backing_disk.records.difference(&peer.backing_disk.records).intersection(&self.client.acknowledged);
+                let has_peer_served = peer.role == DrbdRole::Primary || self.now < self.last_fault_change_at + 5_000;
+                master.drbd_up || paused || !has_peer_served || only_here.count() > 0
+            }
+            CoreAction::RunStep(FailoverStep::KeepRolledBackDisk) => master.drbd_up,
+            CoreAction::AnswerFence(true) => {
+                !observed.is_primary() && master.unreadable_files > 0 && call.event == CoreEvent::FenceRequested
             }
             CoreAction::SelfFence(_) => {
                 // A machine that was stalled could not query the witnesses meanwhile.
@@ -258,9 +267,7 @@ impl Simulation {
             && now >= runtime.keep_serving_until
             && history.running_step.is_none();
         let has_no_claim = match event {
-            CoreEvent::RoleRequested(RequestedRole::Fault) => {
-                observed.is_connected() || !master.healthy || !master.core.has_right_to_serve()
-            }
+            CoreEvent::RoleRequested(RequestedRole::Fault) => observed.is_connected() || !master.healthy || self.is_cut_off(node),
             CoreEvent::RoleRequested(RequestedRole::Backup) => observed.is_connected() || persistent.held_votes.is_none(),
             _ => false,
         };

@@ -3,7 +3,7 @@
 
 use failover_core::{DrbdDiskState, DrbdRole, Millis};
 
-use crate::master::{PendingWrite, SimulatedMaster};
+use crate::master::PendingWrite;
 use crate::records::RecordSet;
 use crate::violations::ViolationKind;
 use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, Simulation, SimulationEvent, log_timeline};
@@ -37,8 +37,11 @@ impl Simulation {
     /// Starts a write on every master that serves, and schedules the next round. Trying both masters, whichever has the virtual IP, is the
     /// worst that clients could do. Also checks that both do not keep the virtual IP for more than a minute.
     pub fn issue_client_writes(&mut self) {
-        let has_vip = |node: &SimulatedMaster| node.agent_running && !node.suspended && node.has_vip && !node.core.is_paused();
-        let both_have_vip = self.is_replication_link_usable(0) && self.nodes.iter().all(has_vip);
+        let has_vip = |node: usize| {
+            let master = &self.nodes[node];
+            master.is_agent_working() && !master.suspended && master.has_vip && !self.is_paused(node)
+        };
+        let both_have_vip = self.is_replication_link_usable(0) && (0..MASTER_COUNT).all(has_vip);
         self.vip_duplicated_since = both_have_vip.then(|| self.vip_duplicated_since.unwrap_or(self.now));
         if self.vip_duplicated_since.is_some_and(|since| self.now > since + 60_000) {
             self.record_violation(ViolationKind::DuplicateVip, "both masters have the address");

@@ -3,6 +3,7 @@
 
 use crate::faults::FaultTarget::{Active, Master, Standby};
 use crate::faults::InjectedFault as F;
+use crate::faults::RollbackScope::{BothDisks, DrbdDisk, SystemDisk};
 
 /// A list of faults, each with its offset from the beginning and its duration, both in seconds.
 pub type FaultCombination = Vec<(f64, F, f64)>;
@@ -10,6 +11,8 @@ pub type FaultCombination = Vec<(f64, F, f64)>;
 /// Returns every prepared combination.
 pub fn all_fault_combinations() -> Vec<FaultCombination> {
     let witnesses_off = || F::WitnessesOff(vec![0, 1, 2]);
+    // The masters cannot reach each other, and the second witness is the only one that both reach.
+    let shared_witness = || F::LinksCut(vec![(0, 1), (1, 0), (0, 4), (4, 0), (1, 2), (2, 1)]);
     vec![
         // The master with the only good disk is off when the other one returns, whose disk failed while its agent was down.
         vec![
@@ -25,9 +28,48 @@ pub fn all_fault_combinations() -> Vec<FaultCombination> {
         // The standby's disk fails while its peer is lost. That peer continues after reconnecting, and then loses power.
         vec![(0.0, F::SlowNetwork(1_313), 4.9), (3.0, F::DiskDetached(Standby), 22.0), (6.2, F::PowerLoss(Active), 40.0)],
         // Both disks are rolled back.
-        vec![(100.0, F::RolledBack(Master(0), 76_000, false), 90.0), (150.0, F::RolledBack(Master(1), 72_000, true), 16.0)],
+        vec![(100.0, F::RolledBack(Master(0), 76_000, DrbdDisk), 90.0), (150.0, F::RolledBack(Master(1), 72_000, BothDisks), 16.0)],
         // A disk is rolled back, and its master boots while the witnesses are down.
-        vec![(100.0, F::RolledBack(Master(1), 76_000, false), 20.0), (115.0, witnesses_off(), 200.0)],
+        vec![(100.0, F::RolledBack(Master(1), 76_000, DrbdDisk), 20.0), (115.0, witnesses_off(), 200.0)],
+        // The same happens to both of its disks, and its peer is unreachable too.
+        vec![(100.0, F::RolledBack(Standby, 60_000, BothDisks), 20.0), (115.0, F::Isolated(Standby), 200.0)],
+        // The only master with the newest data is rolled back.
+        vec![(0.0, F::PowerLoss(Standby), 150.0), (120.0, F::RolledBack(Active, 60_000, BothDisks), 10.0)],
+        // A snapshot brings back votes that the master has released since.
+        vec![
+            (0.0, F::PowerLoss(Standby), 30.0),
+            (150.0, F::RolledBack(Active, 125_000, SystemDisk), 10.0),
+            (155.0, F::MastersPartitioned, 90.0),
+        ],
+        // The witness that decides between the masters loses its disk, or is restored from a snapshot.
+        vec![(0.0, shared_witness(), 200.0), (40.0, F::WitnessLosesDisk(1), 3.0)],
+        vec![(0.0, shared_witness(), 200.0), (40.0, F::WitnessRolledBack(1, 60_000), 3.0)],
+        // It is restored while only the master that it has refused remembers its vote, and that master reboots.
+        vec![
+            (0.0, shared_witness(), 250.0),
+            (60.0, F::PowerLoss(Active), 150.0),
+            (61.0, F::PowerLoss(Standby), 5.0),
+            (62.0, F::WitnessRolledBack(1, 80_000), 3.0),
+        ],
+        // It is restored while the other master has never seen its vote, and cannot be reached by the one that holds the vote.
+        vec![
+            (0.0, F::PowerLoss(Standby), 50.0),
+            (0.0, shared_witness(), 250.0),
+            (30.0, F::LinksCut(vec![(0, 3), (3, 0)]), 90.0),
+            (40.0, F::WitnessRolledBack(1, 60_000), 3.0),
+        ],
+        // Two witnesses are reinstalled while the masters are in sync.
+        vec![(0.0, F::WitnessLosesDisk(0), 5.0), (1.0, F::WitnessLosesDisk(1), 5.0)],
+        // A snapshot brings back an older list of witnesses, and the masters are cut apart.
+        vec![
+            (0.0, F::NewWitnesses(0b1_1100), 10.0),
+            (80.0, F::RolledBack(Standby, 90_000, SystemDisk), 5.0),
+            (170.0, F::MastersPartitioned, 60.0),
+        ],
+        // The HA agent is frozen, and then mfsmaster exits.
+        vec![(0.0, F::AgentFrozen(Active), 200.0), (2.0, F::MasterExits, 0.1)],
+        // The active master is lost while the standby cannot read its state.
+        vec![(0.0, F::StateUnreadable(Standby), 60.0), (1.0, F::PowerLoss(Active), 100.0)],
         // keepalived sees a fault on a master that serves alone: twice for a moment, and once for a long time.
         vec![(0.0, F::PowerLoss(Standby), 100.0), (30.0, F::VrrpInterfaceDown(Active), 4.0), (60.0, F::VrrpInterfaceDown(Active), 4.0)],
         vec![(0.0, F::PowerLoss(Standby), 150.0), (30.0, F::VrrpInterfaceDown(Active), 60.0)],

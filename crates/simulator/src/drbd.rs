@@ -1,7 +1,7 @@
 //! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
 //! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
 use crate::probabilities;
 use crate::records::RecordSet;
@@ -22,13 +22,17 @@ pub struct SimulatedDisk {
     pub peer_outdated: bool,
     /// Whether the node was Primary when this metadata was last written.
     pub was_primary: bool,
-    /// The epoch of the failover core, which is stored on this disk.
-    pub epoch: u64,
+    /// Identifies the file system, or is 0 if there is none.
+    pub file_system: u64,
 }
 impl SimulatedDisk {
     /// Returns an empty disk that is up to date, as in a new cluster.
     pub fn blank() -> SimulatedDisk {
-        SimulatedDisk { current_uuid: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
+        SimulatedDisk { current_uuid: 1, file_system: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
+    }
+    /// Returns the position of the file system's journal, for which the latest record stands.
+    pub fn position(&self) -> DiskPosition {
+        DiskPosition { file_system: self.file_system, offset: self.records.last() }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The faults that can happen to the simulated cluster, by accident or through an operator. The main type is [`InjectedFault`].
 
-use failover_core::{Millis, WitnessSet};
+use failover_core::{Millis, WitnessMask};
 
 use crate::probabilities::{self, RandomFaultKind};
 use crate::random::SeededRng;
@@ -12,6 +12,14 @@ pub enum FaultTarget {
     Master(usize),
     Active,
     Standby,
+}
+
+/// The disks of a master that a snapshot brings back.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RollbackScope {
+    DrbdDisk,
+    SystemDisk,
+    BothDisks,
 }
 
 /// A failure or an operator's action that a schedule injects for some time.
@@ -36,6 +44,8 @@ pub enum InjectedFault {
     WitnessesOff(Vec<usize>),
     /// A witness loses its disk, and with it its vote.
     WitnessLosesDisk(usize),
+    /// A witness loses power, and returns with its disk as it was this long before.
+    WitnessRolledBack(usize, Millis),
     /// Every request to the disk fails, until a reboot.
     DiskFails(FaultTarget),
     /// The disk is detached from DRBD, and later attached again.
@@ -56,6 +66,12 @@ pub enum InjectedFault {
     SlowStart(FaultTarget, Millis),
     /// The HA agent is killed, and started again when the fault ends.
     AgentKilled(FaultTarget),
+    /// The HA agent's process is stopped, until the fault ends or systemd's watchdog kills it.
+    AgentFrozen(FaultTarget),
+    /// Each write of the HA agent's state takes seconds.
+    SlowSystemDisk(FaultTarget),
+    /// A state file of the HA agent cannot be read.
+    StateUnreadable(FaultTarget),
     /// keepalived is killed, and systemd starts it again.
     KeepalivedKilled(FaultTarget),
     /// keepalived does not elect this master until it is restarted.
@@ -68,9 +84,8 @@ pub enum InjectedFault {
     VipRemoved,
     /// Somebody adds the virtual IP to the standby.
     VipDuplicated,
-    /// A master loses power, and returns with its data disk as it was this long ago. If the flag is true, its system disk is rolled back
-    /// too.
-    RolledBack(FaultTarget, Millis, bool),
+    /// A master loses power, and returns with disks as they were this long before.
+    RolledBack(FaultTarget, Millis, RollbackScope),
     /// A master is shut down cleanly. A standby marks its data as outdated then, and its peer learns of that.
     CleanShutdown(FaultTarget),
     /// A master's volume is that of another cluster, until an operator starts a full resync.
@@ -88,8 +103,8 @@ pub enum InjectedFault {
     DrbdTakenDown(FaultTarget, bool),
     /// The active master loses power. An operator takes it for permanently dead, and forces the standby to take over.
     ForcedFailover,
-    /// An operator changes the set of witnesses.
-    NewWitnesses(WitnessSet),
+    /// An operator changes the set of witnesses to these.
+    NewWitnesses(WitnessMask),
 }
 
 impl InjectedFault {
@@ -101,6 +116,8 @@ impl InjectedFault {
                 | InjectedFault::AdvertsLost(_)
                 | InjectedFault::WitnessesOff(_)
                 | InjectedFault::WitnessLosesDisk(_)
+                | InjectedFault::WitnessRolledBack(..)
+                | InjectedFault::SlowSystemDisk(_)
                 | InjectedFault::VipRemoved
                 | InjectedFault::VipDuplicated
                 | InjectedFault::SlowStart(..)
@@ -116,6 +133,8 @@ impl InjectedFault {
             | InjectedFault::MasterExits
             | InjectedFault::MasterHangs(true)
             | InjectedFault::AgentKilled(_)
+            | InjectedFault::AgentFrozen(_)
+            | InjectedFault::StateUnreadable(_)
             | InjectedFault::CannotStart(_) => true,
             InjectedFault::PowerLoss(target)
             | InjectedFault::DiskFails(target)
@@ -153,6 +172,9 @@ impl InjectedFault {
             RandomFaultKind::SlowWitnesses => InjectedFault::SlowWitnesses((0..WITNESS_COUNT).filter(|_| !random.one_in(3)).collect()),
             RandomFaultKind::WitnessOff => InjectedFault::WitnessesOff(vec![random.index(WITNESS_COUNT)]),
             RandomFaultKind::WitnessLosesDisk => InjectedFault::WitnessLosesDisk(random.index(WITNESS_COUNT)),
+            RandomFaultKind::WitnessRolledBack => {
+                InjectedFault::WitnessRolledBack(random.index(WITNESS_COUNT), random_snapshot_age(random))
+            }
             // This fault ends when an operator reboots the machine, which takes a while.
             RandomFaultKind::DiskFails => return (InjectedFault::DiskFails(target), duration + 15_000),
             RandomFaultKind::DiskDetached => InjectedFault::DiskDetached(target),
@@ -164,12 +186,16 @@ impl InjectedFault {
             RandomFaultKind::CannotStart => InjectedFault::CannotStart(target),
             RandomFaultKind::SlowStart => InjectedFault::SlowStart(target, random.range(1_000, 20_000)),
             RandomFaultKind::AgentKilled => InjectedFault::AgentKilled(target),
+            RandomFaultKind::AgentFrozen => InjectedFault::AgentFrozen(target),
+            RandomFaultKind::SlowSystemDisk => InjectedFault::SlowSystemDisk(target),
+            RandomFaultKind::StateUnreadable => InjectedFault::StateUnreadable(target),
             RandomFaultKind::KeepalivedKilled => return (InjectedFault::KeepalivedKilled(target), 2_000),
             RandomFaultKind::KeepalivedStuck => InjectedFault::KeepalivedStuck(FaultTarget::Standby),
             RandomFaultKind::VipRemoved => InjectedFault::VipRemoved,
             RandomFaultKind::VipDuplicated => InjectedFault::VipDuplicated,
             RandomFaultKind::RolledBack => {
-                return (InjectedFault::RolledBack(target, random.range(65_000, 90_000), random.one_in(2)), duration + 5_000);
+                let scope = random.pick(&[RollbackScope::DrbdDisk, RollbackScope::SystemDisk, RollbackScope::BothDisks]);
+                return (InjectedFault::RolledBack(target, random_snapshot_age(random), scope), duration + 5_000);
             }
             RandomFaultKind::CleanShutdown => InjectedFault::CleanShutdown(FaultTarget::Standby),
             RandomFaultKind::CleanReboot => return (InjectedFault::CleanShutdown(target), 2_000),
@@ -188,9 +214,14 @@ impl InjectedFault {
     }
 }
 
-/// Returns a changed set of witnesses, in which one is replaced or two are added.
-fn random_witness_change(random: &mut SeededRng) -> WitnessSet {
-    WitnessSet { current: random.pick(&[0b0_1011, 0b0_1110, 0b1_1111]), previous: Some(crate::INITIAL_WITNESSES), older: &[] }
+/// Returns another set of witnesses. Compared with the usual three, one or two are replaced, or two are added.
+fn random_witness_change(random: &mut SeededRng) -> WitnessMask {
+    random.pick(&[0b0_1011, 0b0_1110, 0b1_1100, 0b1_1111])
+}
+
+/// Draws how long before a rollback its snapshot was taken.
+fn random_snapshot_age(random: &mut SeededRng) -> Millis {
+    random.range(probabilities::SNAPSHOT_AGE.0, probabilities::SNAPSHOT_AGE.1)
 }
 
 /// Returns the links between `machine` and every other machine, in both directions.

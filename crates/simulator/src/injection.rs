@@ -7,6 +7,7 @@ use crate::drbd::SimulatedDisk;
 use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};
 use crate::keepalived::VrrpState;
 use crate::violations::ViolationKind;
+use crate::witness::WitnessDisk;
 use crate::{
     MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline,
 };
@@ -24,7 +25,7 @@ pub struct SimulatedSwitchover {
 
 impl Simulation {
     /// Returns the index of the master that `target` denotes now.
-    fn resolve_target(&self, target: FaultTarget) -> usize {
+    pub fn resolve_target(&self, target: FaultTarget) -> usize {
         let active = self.client.served_by.unwrap_or(0);
         match target {
             FaultTarget::Master(node) => node,
@@ -54,9 +55,12 @@ impl Simulation {
             InjectedFault::SlowStart(target, by) => InjectedFault::SlowStart(resolved(target), *by),
             InjectedFault::ForeignData(target) => InjectedFault::ForeignData(resolved(target)),
             InjectedFault::AgentKilled(target) => InjectedFault::AgentKilled(resolved(target)),
+            InjectedFault::AgentFrozen(target) => InjectedFault::AgentFrozen(resolved(target)),
+            InjectedFault::SlowSystemDisk(target) => InjectedFault::SlowSystemDisk(resolved(target)),
+            InjectedFault::StateUnreadable(target) => InjectedFault::StateUnreadable(resolved(target)),
             InjectedFault::KeepalivedKilled(target) => InjectedFault::KeepalivedKilled(resolved(target)),
             InjectedFault::KeepalivedStuck(target) => InjectedFault::KeepalivedStuck(resolved(target)),
-            InjectedFault::RolledBack(target, ago, whole) => InjectedFault::RolledBack(resolved(target), *ago, *whole),
+            InjectedFault::RolledBack(target, ago, scope) => InjectedFault::RolledBack(resolved(target), *ago, *scope),
             InjectedFault::CleanShutdown(target) => InjectedFault::CleanShutdown(resolved(target)),
             InjectedFault::Hold(target) => InjectedFault::Hold(resolved(target)),
             InjectedFault::StayDown(target) => InjectedFault::StayDown(resolved(target)),
@@ -67,7 +71,7 @@ impl Simulation {
         }
     }
     /// Passes an operator's command to a master's core, unless that machine is off or suspended.
-    fn send_operator_command(&mut self, node: usize, command: OperatorCommand) {
+    pub fn send_operator_command(&mut self, node: usize, command: OperatorCommand) {
         if self.nodes[node].powered_on && !self.nodes[node].suspended {
             log_timeline!(self, "person", "{}: {command:?}", MACHINE_NAMES[node]);
             self.send_to_core(node, CoreEvent::Operator(command));
@@ -128,14 +132,14 @@ impl Simulation {
             InjectedFault::SlowNetwork(delay) => self.extra_latency += delay,
             InjectedFault::LostPackets(one_in) => self.packet_loss_one_in = one_in,
             InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns += 1),
-            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| {
-                let machine = &mut self.witnesses[witness];
-                (machine.powered_on, machine.boot_count) = (false, machine.boot_count + 1);
-            }),
+            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].cut_power()),
             InjectedFault::WitnessLosesDisk(witness) => {
-                let machine = &mut self.witnesses[witness];
-                (machine.powered_on, machine.boot_count) = (false, machine.boot_count + 1);
-                machine.lose_disk();
+                self.witnesses[witness].cut_power();
+                self.witnesses[witness].replace_disk(WitnessDisk::default());
+            }
+            InjectedFault::WitnessRolledBack(witness, _) => {
+                self.witnesses[witness].cut_power();
+                self.restore_snapshot(index);
             }
             InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
                 self.outcome.record_disk_failure(self.now, node);
@@ -164,10 +168,16 @@ impl Simulation {
             InjectedFault::ForeignData(FaultTarget::Master(node)) => {
                 self.stop_drbd(node);
                 let disk = &mut self.nodes[node].backing_disk;
-                *disk = SimulatedDisk { current_uuid: self.random.next_u64(), epoch: disk.epoch, ..SimulatedDisk::blank() };
+                *disk = SimulatedDisk { current_uuid: self.random.next_u64(), file_system: 2, ..SimulatedDisk::blank() };
                 self.start_drbd(node);
             }
-            InjectedFault::AgentKilled(FaultTarget::Master(node)) => self.kill_agent(node),
+            InjectedFault::AgentKilled(FaultTarget::Master(node)) => {
+                self.nodes[node].agent_blockers += 1;
+                self.kill_agent(node);
+            }
+            InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.freeze_agent(node),
+            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns += 1,
+            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files += 1,
             InjectedFault::KeepalivedKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => self.kill_keepalived(node),
             InjectedFault::KeepalivedStuck(FaultTarget::Master(node)) | InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
                 self.nodes[node].keepalived_stuck = true;
@@ -193,11 +203,8 @@ impl Simulation {
             InjectedFault::SwitchoverInterrupted(false) => self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration)),
             InjectedFault::Switchover | InjectedFault::SwitchoverInterrupted(true) => {
                 let machine = &self.nodes[active];
-                let is_healthy_pair = self.is_green(0)
-                    && self.is_green(1)
-                    && self.active_faults == 1
-                    && machine.master_listening
-                    && !machine.core.is_paused();
+                let is_healthy_pair =
+                    self.is_green(0) && self.is_green(1) && self.active_faults == 1 && machine.master_listening && !self.is_paused(active);
                 let (before, can_switch_over) =
                     (machine.core.runtime.yield_until, self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary);
                 self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
@@ -221,8 +228,9 @@ impl Simulation {
             InjectedFault::MasterRestart => self.send_operator_command(active, OperatorCommand::RestartMaster),
             InjectedFault::StayDown(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::StayDown),
             // The witnesses are changed only while both masters have all data, on one master after the other.
-            InjectedFault::NewWitnesses(witness_set) if self.is_green(0) && self.is_green(1) && self.witness_set.previous.is_none() => {
-                self.distribute_witness_set(witness_set)
+            InjectedFault::NewWitnesses(current) if self.can_change_witnesses() && self.witness_set.previous.is_none() => {
+                let WitnessSet { current: previous, epoch, .. } = self.witness_set;
+                self.distribute_witness_set(WitnessSet { current, previous: Some(previous), older: &[], epoch: epoch + 1 })
             }
             _ => {}
         }
@@ -242,11 +250,7 @@ impl Simulation {
         match fault {
             InjectedFault::PowerLoss(FaultTarget::Master(node)) | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
                 self.power_cuts[node] -= 1;
-                if let InjectedFault::RolledBack(_, _, with_system_disk) = fault
-                    && !self.nodes[node].powered_on
-                {
-                    self.roll_back(node, with_system_disk);
-                }
+                self.restore_snapshot(index);
                 self.boot_if_powered(node);
             }
             InjectedFault::LinksCut(links) => links.iter().for_each(|&(from, to)| self.link_cuts[from][to] -= 1),
@@ -254,8 +258,10 @@ impl Simulation {
             InjectedFault::SlowNetwork(delay) => self.extra_latency -= delay,
             InjectedFault::LostPackets(_) => self.packet_loss_one_in = 0,
             InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns -= 1),
-            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].powered_on = true),
-            InjectedFault::WitnessLosesDisk(witness) => self.witnesses[witness].powered_on = true,
+            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].restore_power()),
+            InjectedFault::WitnessLosesDisk(witness) | InjectedFault::WitnessRolledBack(witness, _) => {
+                self.witnesses[witness].restore_power()
+            }
             // If the node has not rebooted by itself, an operator reboots it.
             InjectedFault::DiskHangs(FaultTarget::Master(node)) if self.nodes[node].powered_on && self.nodes[node].disk_hangs => {
                 log_timeline!(self, "person", "reboots {}, for its disk", MACHINE_NAMES[node]);
@@ -299,12 +305,17 @@ impl Simulation {
             // `mfsctl split-brain resolve`
             InjectedFault::ForeignData(FaultTarget::Master(node)) => {
                 self.stop_drbd(node);
-                self.invalidate_disk(node);
+                self.recreate_drbd_metadata(node);
+                self.schedule_on_master(node, 100, MasterEvent::DrbdStarts);
                 self.nodes[1 - node].link = DrbdLinkState::Connecting;
             }
-            InjectedFault::AgentKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => {
-                self.schedule_on_master(node, 0, MasterEvent::AgentStarts)
+            InjectedFault::AgentKilled(FaultTarget::Master(node)) => {
+                self.nodes[node].agent_blockers -= 1;
+                self.schedule_on_master(node, 0, MasterEvent::AgentStarts);
             }
+            InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.thaw_agent(node),
+            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns -= 1,
+            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files -= 1,
             InjectedFault::CleanShutdown(FaultTarget::Master(node)) => {
                 self.power_cuts[node] -= 1;
                 self.boot_if_powered(node);
@@ -324,7 +335,7 @@ impl Simulation {
             }
             InjectedFault::SwitchoverInterrupted(_) => self.must_yield = None,
             InjectedFault::StayDown(FaultTarget::Master(node)) => self.clear_stay_down(node),
-            InjectedFault::NewWitnesses(_) if self.witness_set.previous.is_some() => self.finish_witness_change(),
+            InjectedFault::NewWitnesses(_) => self.schedule_at(self.now + 3_000, SimulationEvent::FinishWitnessChange),
             _ => {}
         }
         self.start_drbd_polling();
@@ -376,16 +387,23 @@ impl Simulation {
 
     /// Simulates `mfsctl start` for a master, and repeats it until its HA agent can receive the command.
     pub fn clear_stay_down(&mut self, node: usize) {
-        if self.nodes[node].agent_running && !self.nodes[node].suspended {
+        if self.nodes[node].is_agent_working() && !self.nodes[node].suspended {
             self.send_operator_command(node, OperatorCommand::ClearStayDown);
         } else {
             self.schedule_at(self.now + 5_000, SimulationEvent::ClearStayDown(node));
         }
     }
 
+    /// Returns whether `provision` would change the witnesses now: both masters are healthy and in sync, and neither holds the votes.
+    fn can_change_witnesses(&self) -> bool {
+        (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].core.persistent.held_votes.is_none())
+    }
     /// Drops the previous list of witnesses as soon as both masters are healthy and in sync. Until then they query both lists.
     pub fn finish_witness_change(&mut self) {
-        if self.is_green(0) && self.is_green(1) {
+        if self.witness_set.previous.is_none() {
+            return;
+        }
+        if self.can_change_witnesses() {
             self.distribute_witness_set(WitnessSet { previous: None, ..self.witness_set });
         } else {
             self.schedule_at(self.now + 10_000, SimulationEvent::FinishWitnessChange);
@@ -398,11 +416,19 @@ impl Simulation {
             self.schedule_at(self.now + delay, SimulationEvent::WitnessSetArrives(node, witness_set));
         }
     }
-    /// Passes a new set of witnesses to one master's core.
+    /// Writes a new set of witnesses to one master's settings, and restarts its HA agent. Tries again later if that machine is down.
     pub fn apply_witness_set(&mut self, node: usize, witness_set: WitnessSet) {
-        self.witness_set = witness_set;
+        if witness_set.epoch < self.witness_set.epoch {
+            return;
+        }
+        if !self.nodes[node].is_agent_working() || self.nodes[node].suspended {
+            return self.schedule_at(self.now + 5_000, SimulationEvent::WitnessSetArrives(node, witness_set));
+        }
+        (self.witness_set, self.nodes[node].system_disk.witness_set) = (witness_set, witness_set);
+        self.last_disturbed_at = self.last_disturbed_at.max(self.now);
         log_timeline!(self, "person", "{} asks other witnesses now", MACHINE_NAMES[node]);
-        self.send_to_core(node, CoreEvent::WitnessesChanged(witness_set));
+        self.kill_agent(node);
+        self.start_agent(node);
     }
 
     /// Polls until the peer is elected, and then commits the switchover. Records a violation if it proceeds although the peer lacks data,
@@ -428,39 +454,13 @@ impl Simulation {
             self.send_operator_command(from, OperatorCommand::EndSwitchover);
         }
     }
-    /// Simulates the operator who chooses among the remaining data when nobody serves because the only disk with the newest data was rolled
-    /// back. Schedules itself again.
-    pub fn choose_data_after_rollback(&mut self) {
-        let rolled_back = |node: usize| self.nodes[node].core.persistent.rolled_back;
-        if !(0..MASTER_COUNT).any(rolled_back) || self.client.served_at + 60_000 > self.now || self.active_faults > 0 {
-            return self.schedule_at(self.now + 30_000, SimulationEvent::RollbackRecoveryPoll);
-        }
-        let has_complete_data = |node: usize| {
-            self.nodes[node].backing_disk.state >= DrbdDiskState::Outdated && self.nodes[node].disk != DrbdDiskState::Inconsistent
-        };
-        let node = (0..MASTER_COUNT)
-            .find(|node| !rolled_back(*node) && has_complete_data(*node))
-            .or_else(|| (0..MASTER_COUNT).find(|node| has_complete_data(*node)));
-        if let Some(node) = node {
-            self.client.acknowledged = self.client.acknowledged.intersection(&self.nodes[node].backing_disk.records);
-            // `drbdadm primary --force`
-            let machine = &mut self.nodes[node];
-            machine.backing_disk.state = DrbdDiskState::Consistent;
-            if machine.session == 0 && machine.drbd_up && machine.disk < DrbdDiskState::Consistent {
-                machine.disk = DrbdDiskState::Consistent;
-            }
-            self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
-            self.send_operator_command(node, OperatorCommand::SeizeVotes);
-        }
-        self.schedule_at(self.now + 120_000, SimulationEvent::RollbackRecoveryPoll);
-    }
     /// Simulates `mfsctl failover --force` to `node`, unless its peer is running again. If all witnesses are down, the votes are forced
     /// without them.
     pub fn force_failover(&mut self, node: usize) {
         if self.nodes[1 - node].powered_on {
             return;
         }
-        if self.witnesses.iter().any(|witness| witness.powered_on) {
+        if self.current_witnesses().any(|witness| witness.is_powered_on()) {
             self.send_operator_command(node, OperatorCommand::SeizeVotes);
         } else {
             if self.fault_count == 2 {
@@ -477,7 +477,7 @@ impl Simulation {
     /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, and then boots it.
     pub fn restore_peer_when_votes_confirmed(&mut self, node: usize) {
         let persistent = &self.nodes[node].core.persistent;
-        if persistent.votes_forced && !persistent.rolled_back {
+        if persistent.votes_forced && self.witness_set.current != 0 && self.rollback_counts[node] == 0 {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }
         self.power_cuts[1 - node] -= 1;

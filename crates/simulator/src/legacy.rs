@@ -1,23 +1,15 @@
-//! Approximates a master that still runs the shell scripts of the previous version, by removing from its core what those scripts lack. The
-//! entry point is [`strip_to_legacy_state`].
+//! Approximates a master of an older release. The entry point is [`strip_to_legacy_state`].
+//!
+//! Such a master sends the witnesses no context, has no disk position, and neither asks nor answers its peer. The releases before the node
+//! program also lack part of the core's state.
 
-use failover_core::{FailoverCore, WitnessVerb};
+use failover_core::FailoverCore;
 
-/// Clears the state that the scripts do not have. They record neither that their data are outdated nor an epoch, and do not wait until the
-/// peer has released its votes.
-pub fn strip_to_legacy_state(core: &mut FailoverCore) {
-    core.persistent.data_outdated = false;
-    core.persistent.rolled_back = false;
-    core.runtime.peer_may_hold_votes = false;
-    core.runtime.epoch_queried = true;
-    core.runtime.epoch_confirmed = true;
-}
-
-/// Maps a request to one of the fewer verbs that the scripts send to the witnesses.
-pub fn to_legacy_verb(verb: WitnessVerb) -> WitnessVerb {
-    match verb {
-        WitnessVerb::Hold => WitnessVerb::Claim,
-        WitnessVerb::ReportInSync | WitnessVerb::ReportEpoch => WitnessVerb::Get,
-        other => other,
+/// Clears the state that the older release does not have. If it consists of shell scripts, it neither records that its data are outdated
+/// nor waits until the peer has released its votes.
+pub fn strip_to_legacy_state(core: &mut FailoverCore, is_shell: bool) {
+    core.runtime.rollback_check.confirmed = true;
+    if is_shell {
+        (core.persistent.data_outdated, core.runtime.peer_may_hold_votes) = (false, false);
     }
 }

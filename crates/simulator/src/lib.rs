@@ -6,13 +6,16 @@
 #![forbid(unsafe_code)]
 
 mod action_checks;
+mod agent;
 mod client;
 mod combinations;
 mod drbd;
+mod evidence_checks;
 pub mod faults;
 mod injection;
 mod keepalived;
 mod legacy;
+mod limitations;
 mod liveness_checks;
 mod master;
 mod probabilities;
@@ -20,16 +23,22 @@ pub mod random;
 mod rate_checks;
 mod records;
 mod resync;
+mod rollback;
 mod violations;
 mod witness;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 
+pub use agent::{HEALTH_LEASE_MS, WATCHDOG_TIMEOUT_MS};
 use client::SimulatedClient;
-use failover_core::{CoreEvent, FailoverStep, Millis, VoteToken, WitnessMask, WitnessSet, WitnessVerb};
+use failover_core::{
+    CoreEvent, FailoverStep, MasterReport, Millis, PeerReply, RequestContext, VoteToken, WitnessMask, WitnessRecord, WitnessSet,
+    WitnessVerb,
+};
 use faults::{FaultTarget, InjectedFault};
 use injection::SimulatedSwitchover;
+pub use limitations::Limitation;
 use master::SimulatedMaster;
 use random::SeededRng;
 use violations::SimulationOutcome;
@@ -39,7 +48,7 @@ use witness::SimulatedWitness;
 pub const MASTER_COUNT: usize = 2;
 pub const WITNESS_COUNT: usize = 5;
 pub const MACHINE_COUNT: usize = MASTER_COUNT + WITNESS_COUNT;
-/// The witnesses that the masters query at first. The others are spares for a change of the set.
+/// The witnesses of the usual cluster. The others are spares for a change of the set.
 pub const INITIAL_WITNESSES: WitnessMask = 0b0_0111;
 pub const MACHINE_NAMES: [&str; MACHINE_COUNT] = ["node1", "node2", "witness1", "witness2", "witness3", "witness4", "witness5"];
 
@@ -56,6 +65,11 @@ pub struct SimulatedWitnessRequest {
     pub witness: u8,
     pub verb: WitnessVerb,
     pub token: VoteToken,
+    /// `None` if the master or the witness runs an older release.
+    pub context: Option<RequestContext>,
+    /// The start number of the HA agent that sent it.
+    pub agent: u32,
+    pub created_at: Millis,
     /// Whether the request is sent only if the peer is still lost by then.
     pub only_if_peer_lost: bool,
     /// How long the master waits for the reply.
@@ -76,6 +90,12 @@ pub enum MasterEvent {
         priority: u32,
     },
     ForCore(CoreEvent),
+    /// An event for the core of the HA agent with this start number, and of no later one.
+    ForAgent(u32, CoreEvent),
+    /// The peer's query with this number arrives.
+    PeerAsks(u64, MasterReport),
+    /// The reply to the query with this number arrives, or its timeout expires.
+    PeerAnswers(u64, Option<PeerReply>),
     ConnectToWitness(SimulatedWitnessRequest),
     SendToWitness(SimulatedWitnessRequest),
     StepEnds {
@@ -87,7 +107,8 @@ pub enum MasterEvent {
         session: u64,
         record: u32,
     },
-    StatePersisted,
+    /// The write of the HA agent with this start number is complete.
+    StatePersisted(u32),
     AgentStarts,
 }
 
@@ -107,7 +128,6 @@ pub enum SimulationEvent {
         boot: u32,
         witness_boot: u32,
         request: SimulatedWitnessRequest,
-        vote: Option<(usize, VoteToken)>,
     },
     ReplicatedWriteArrives {
         from: usize,
@@ -125,6 +145,7 @@ pub enum SimulationEvent {
         session: u64,
     },
     ClientWrites,
+    /// Takes the snapshot for the fault at this index of the schedule.
     TakeSnapshot(usize),
     FaultBegins(usize),
     FaultEnds(usize),
@@ -136,6 +157,8 @@ pub enum SimulationEvent {
     ForcedVotesPoll(usize),
     /// An operator checks whether a rollback has left the cluster without a master that can serve.
     RollbackRecoveryPoll,
+    /// The operator makes this master serve the data that it has.
+    ForcePrimary(usize),
     /// Checks whether everything has stopped on a master that is shutting down, and powers it off if so.
     ShutdownPoll {
         node: usize,
@@ -204,8 +227,10 @@ pub struct Simulation {
     pub packet_loss_one_in: u64,
 
     pub drbd_9: bool,
-    /// The master that runs the shell scripts of the previous version, if any. See the module `legacy`.
+    /// The master that runs an older release, if any. See the module `legacy`.
     pub legacy_master: Option<usize>,
+    /// Whether that release consists of shell scripts.
+    pub is_legacy_shell: bool,
     pub metadata_load_time: Millis,
 
     pub schedule: Vec<ScheduledFault>,
@@ -232,6 +257,14 @@ pub struct Simulation {
     /// Whether the run continues to its end even after the cluster has recovered.
     runs_to_end: bool,
 
+    /// The snapshots that faults will restore, by the fault's index in the schedule.
+    pub snapshots: BTreeMap<usize, rollback::DiskSnapshot>,
+    /// How often each master has been rolled back.
+    pub rollback_counts: [u32; MASTER_COUNT],
+    /// Whether an operator looks after a rollback.
+    pub is_operator_watching: bool,
+    pub last_operator_action_at: Millis,
+
     /// Since when both masters have had the virtual IP although they reach each other.
     pub vip_duplicated_since: Option<Millis>,
     pub client: SimulatedClient,
@@ -255,22 +288,24 @@ macro_rules! log_timeline {
 impl Simulation {
     /// Creates the cluster and the random fault schedule that belong to `seed`.
     pub fn new(seed: u64) -> Simulation {
-        let mut simulation = Simulation::with_schedule(SeededRng(seed), Vec::new());
+        let mut random = SeededRng(seed);
+        let witnesses = (1 << random.pick_weighted(probabilities::WITNESS_COUNT_WEIGHTS)) - 1;
+        let mut simulation = Simulation::with_schedule(random, witnesses, Vec::new());
         simulation.generate_schedule();
         simulation
     }
-    /// Creates a cluster with the given faults. Everything else that is random is drawn from `random`.
-    pub fn with_schedule(mut random: SeededRng, schedule: Vec<ScheduledFault>) -> Simulation {
+    /// Creates a cluster with the given witnesses and faults. Everything else that is random is drawn from `random`.
+    pub fn with_schedule(mut random: SeededRng, witnesses: WitnessMask, schedule: Vec<ScheduledFault>) -> Simulation {
         let (shortest, longest) = random.pick_weighted(probabilities::METADATA_LOAD_TIME_WEIGHTS);
         let metadata_load_time = random.range(shortest, longest);
         let drbd_9 = random.one_in(probabilities::DRBD_9_ONE_IN);
-        let witness_set = WitnessSet { current: INITIAL_WITNESSES, ..WitnessSet::default() };
+        let witness_set = WitnessSet { current: witnesses, ..WitnessSet::default() };
         let mut simulation = Simulation { random, metadata_load_time, drbd_9, witness_set, ..Simulation::default() };
         for witness in &mut simulation.witnesses {
-            witness.powered_on = true;
+            witness.disk.record = Some(WitnessRecord::UNUSED);
         }
-        for (node, master) in simulation.nodes.iter_mut().enumerate() {
-            *master = SimulatedMaster::new(node, witness_set);
+        for master in &mut simulation.nodes {
+            *master = SimulatedMaster::new(witness_set);
         }
         for node in 0..MASTER_COUNT {
             simulation.schedule_at(0, SimulationEvent::PowerOn(node, 0));
@@ -295,7 +330,7 @@ impl Simulation {
         }
         for _ in 0..count {
             let (fault, duration) = InjectedFault::random(&mut self.random);
-            if let InjectedFault::RolledBack(_, ago, _) = fault {
+            if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) = fault {
                 at = at.max(WARM_UP_MS + self.metadata_load_time + ago);
             }
             self.add_fault(ScheduledFault { at, fault, duration });
@@ -315,20 +350,21 @@ impl Simulation {
     /// Schedules the beginning and the end of a fault, and extends the run so that the cluster can recover from it.
     pub fn add_fault(&mut self, scheduled: ScheduledFault) {
         let index = self.schedule.len();
-        if let InjectedFault::RolledBack(FaultTarget::Master(node), ago, _) = scheduled.fault {
-            self.schedule_at(scheduled.at.saturating_sub(ago), SimulationEvent::TakeSnapshot(node));
+        if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) = scheduled.fault {
+            self.schedule_at(scheduled.at.saturating_sub(ago), SimulationEvent::TakeSnapshot(index));
         }
         self.schedule_at(scheduled.at, SimulationEvent::FaultBegins(index));
         self.schedule_at(scheduled.at + scheduled.duration, SimulationEvent::FaultEnds(index));
         self.last_fault_ends_at = self.last_fault_ends_at.max(scheduled.at + scheduled.duration);
         // A node that has failed often stays unhealthy for minutes, and mfsmaster may have to load twice.
-        self.ends_at = self.last_fault_ends_at + 600_000 + 3 * self.metadata_load_time;
+        self.ends_at = self.ends_at.max(self.last_fault_ends_at + 600_000 + 3 * self.metadata_load_time);
         self.schedule.push(scheduled);
     }
 
     /// Processes events until the cluster has recovered from all faults or the time is over, and then checks its final state. The
     /// violations are collected in [`Self::outcome`].
     pub fn run(&mut self) {
+        log_timeline!(self, "cluster", "{} witnesses, DRBD {}", self.witness_set.current.count_ones(), if self.drbd_9 { 9 } else { 8 });
         while let Some(Reverse(QueuedEvent { at, event, .. })) = self.queue.pop() {
             if at > self.ends_at {
                 break;
@@ -393,21 +429,20 @@ impl Simulation {
             }
             SimulationEvent::PowerOn(node, boot) => self.power_on(node, boot),
             SimulationEvent::WitnessRequestArrives { from, boot, request } => self.handle_witness_request(from, boot, request),
-            SimulationEvent::VoteWritten { from, boot, witness_boot, request, vote } => {
-                self.on_vote_written(from, boot, witness_boot, request, vote)
-            }
+            SimulationEvent::VoteWritten { from, boot, witness_boot, request } => self.on_vote_written(from, boot, witness_boot, request),
             SimulationEvent::ReplicatedWriteArrives { from, session, record } => self.deliver_replicated_write(from, session, record),
             SimulationEvent::ResyncTargetDone { source, session } => self.finish_resync_on_target(source, session),
             SimulationEvent::ResyncSourceDone { source, session } => self.finish_resync_on_source(source, session),
             SimulationEvent::ClientWrites => self.issue_client_writes(),
-            SimulationEvent::TakeSnapshot(node) => self.take_snapshot(node),
+            SimulationEvent::TakeSnapshot(index) => self.take_snapshot(index),
             SimulationEvent::FaultBegins(index) => self.begin_fault(index),
             SimulationEvent::FaultEnds(index) => self.end_fault(index),
             SimulationEvent::SwitchoverPoll(switchover) => self.advance_switchover(switchover),
             SimulationEvent::ClearStayDown(node) => self.clear_stay_down(node),
             SimulationEvent::ForceFailover(node) => self.force_failover(node),
             SimulationEvent::ForcedVotesPoll(node) => self.restore_peer_when_votes_confirmed(node),
-            SimulationEvent::RollbackRecoveryPoll => self.choose_data_after_rollback(),
+            SimulationEvent::RollbackRecoveryPoll => self.recover_from_rollback(),
+            SimulationEvent::ForcePrimary(node) => self.force_primary(node),
             SimulationEvent::ShutdownPoll { node, boot, deadline } => self.finish_clean_shutdown(node, boot, deadline),
             SimulationEvent::FinishWitnessChange => self.finish_witness_change(),
             SimulationEvent::WitnessSetArrives(node, witness_set) => self.apply_witness_set(node, witness_set),
@@ -423,6 +458,7 @@ impl Simulation {
             MasterEvent::DrbdStarts => self.start_drbd(node),
             MasterEvent::KeepalivedStarts => self.start_keepalived(node),
             MasterEvent::Tick => {
+                self.supervise_agent(node);
                 self.send_to_core(node, CoreEvent::Tick);
                 self.check_liveness(node);
                 self.schedule_on_master(node, 1_000, MasterEvent::Tick);
@@ -431,11 +467,15 @@ impl Simulation {
             MasterEvent::VrrpTimer(timer_generation) => self.on_vrrp_timer(node, timer_generation),
             MasterEvent::AdvertReceived { priority } => self.on_advert_received(node, priority),
             MasterEvent::ForCore(core_event) => self.send_to_core(node, core_event),
+            MasterEvent::ForAgent(agent, core_event) if agent == self.nodes[node].agent_start_number => self.send_to_core(node, core_event),
+            MasterEvent::ForAgent(..) => {}
+            MasterEvent::PeerAsks(query, report) => self.answer_peer(node, query, report),
+            MasterEvent::PeerAnswers(query, reply) => self.on_peer_answered(node, query, reply),
             MasterEvent::ConnectToWitness(request) => self.connect_to_witness(node, request),
             MasterEvent::SendToWitness(request) => self.send_witness_request(node, request),
             MasterEvent::StepEnds { step, generation, waited } => self.finish_step(node, step, generation, waited),
             MasterEvent::PeerAcknowledged { session, record } => self.on_peer_acknowledged(node, session, record),
-            MasterEvent::StatePersisted => self.on_state_persisted(node),
+            MasterEvent::StatePersisted(agent) => self.on_state_persisted(node, agent),
             MasterEvent::AgentStarts => self.start_agent(node),
         }
     }

@@ -4,9 +4,10 @@ use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultC
 
 use crate::keepalived::VrrpState;
 use crate::violations::ViolationKind;
+use crate::witness::SimulatedWitness;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 20;
+const LIVENESS_RULE_COUNT: usize = 25;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
 pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
@@ -17,11 +18,14 @@ impl Simulation {
         if !self.is_cluster_healthy() {
             self.nodes[node].rates.last_unhealthy_at = self.now;
         }
-        let now = self.uptime(node);
+        if self.observe(0).is_in_sync() && self.observe(1).is_in_sync() && self.nodes.iter().all(|master| master.session != 0) {
+            self.witnesses.iter_mut().for_each(|witness| witness.forgotten_vote = None);
+        }
+        self.track_unreported_offset(node);
+        let (now, is_paused) = (self.uptime(node), self.is_paused(node));
         let master = &mut self.nodes[node];
         // Time in which the machine was suspended does not count.
-        let is_monitored =
-            master.agent_running && !master.core.is_paused() && now <= std::mem::replace(&mut master.last_tick_at, now) + 2_000;
+        let is_monitored = master.is_agent_working() && !is_paused && now <= std::mem::replace(&mut master.last_tick_at, now) + 2_000;
         if master.serving && master.vrrp == VrrpState::Master {
             master.history.last_served_at = Some(now);
         }
@@ -34,17 +38,30 @@ impl Simulation {
         }
     }
 
+    /// Follows a position of a master's disk until its peer or a witness knows it. That time decides how old a snapshot must be for its
+    /// rollback to be detected.
+    fn track_unreported_offset(&mut self, node: usize) {
+        let reports =
+            self.current_witnesses().map(|witness| witness.disk.reports[node]).chain([self.nodes[1 - node].system_disk.peer_report]);
+        let known_offset = reports.map(|report| report.checkpoint.position.offset).max().unwrap_or(0);
+        let master = &mut self.nodes[node];
+        let (offset, current) = (&mut master.history.unreported_offset, master.backing_disk.records.last());
+        *offset = Some(offset.unwrap_or(current).min(current)).filter(|offset| *offset > known_offset);
+    }
+
     /// Returns, for each liveness rule, whether its unwanted condition holds on a master now, for how long it may hold, and its
     /// description.
     fn evaluate_liveness_rules(&self, node: usize) -> [(bool, Millis, &'static str); LIVENESS_RULE_COUNT] {
         let (master, observed) = (&self.nodes[node], self.observe(node));
         let (persistent, runtime) = (&master.core.persistent, &master.core.runtime);
         let elected = master.vrrp == VrrpState::Master;
+        let has_witnesses = self.witness_set.current != 0;
         let (witnesses_reachable, has_majority) = (self.can_all_witnesses_answer(node), self.holds_majority(node));
         let votes = self.count_votes_for(node);
-        let no_votes_held = self.current_witnesses().all(|witness| witness.vote.is_none());
-        let quorum_unreachable =
-            self.count_reachable_witnesses(node) * 2 < self.current_witnesses().count() && self.witness_set.previous.is_none();
+        let no_votes_held = self.current_witnesses().all(|witness| witness.vote().is_none());
+        let quorum_unreachable = self.count_reachable_witnesses(node) * 2 <= self.current_witnesses().count()
+            && has_witnesses
+            && self.witness_set.previous.is_none();
         let alone = !observed.is_connected();
         let serves = observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
         let failed = runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
@@ -52,17 +69,26 @@ impl Simulation {
             && observed.is_in_sync()
             && observed.peer_role == DrbdRole::Primary
             && !persistent.stay_down
+            && master.unreadable_files == 0
             && !failed;
-        let down = !master.drbd_up && !master.taken_down && !runtime.drbd_was_up && !persistent.rolled_back;
+        let down = !master.drbd_up && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
         let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
             && self.uptime(node) >= runtime.keep_serving_until;
         let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
         let fence_pending = master.history.pending_fence.is_some();
-        let may_vote = self.current_witnesses().all(|witness| !witness.lost_state) && self.count_votes_for(1 - node) == 0;
-        let rolled_back = master.drbd_up
-            && observed.role == DrbdRole::Secondary
-            && observed.disk != DrbdDiskState::Diskless
-            && self.do_witnesses_know_higher_epoch(node);
+        let has_abstention =
+            (0..self.witnesses.len()).any(|number| self.witness_set.current >> number & 1 == 1 && self.must_abstain(number));
+        let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
+        let can_be_checked = witnesses_reachable && (self.can_majority_vote() || self.can_peer_answer(node));
+        let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
+        let is_calm = self.active_faults == 0 && self.legacy_master.is_none() && master.drbd_up && master.disk == DrbdDiskState::UpToDate;
+        let is_checkpoint_overdue = is_calm && can_be_checked && !rolled_back && master.history.unreported_offset.is_some();
+        let is_reachable = |number: &usize| self.witness_set.current >> number & 1 == 1 && self.is_witness_reachable(node, *number);
+        let holders = || (0..self.witnesses.len()).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
+        let is_contested = holders().any(|(holder, _)| holder != node)
+            && holders().filter(|(holder, _)| *holder == node).count() * 2 <= self.current_witnesses().count();
+        let is_current = self.legacy_master != Some(node);
+        let has_blank_witness = self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
         let lost_with_votes = master.drbd_up
             && alone
             && observed.disk == DrbdDiskState::Diskless
@@ -95,15 +121,32 @@ impl Simulation {
                 60_000,
                 "leaves a witness untold",
             ),
-            (serves && witnesses_reachable && persistent.votes_forced, 60_000, "does not tell the witnesses of a person's word"),
+            (
+                serves && witnesses_reachable && has_witnesses && persistent.votes_forced,
+                60_000,
+                "does not tell the witnesses of a person's word",
+            ),
             (persistent.votes_forced && !alone, 2_000, "takes a peer for dead that is connected"),
             (observed.is_in_sync() && witnesses_reachable && votes > 0, 20_000, "keeps a vote that it does not need"),
             (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
             (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
-            (observed.has_vip && alone && !master.core.has_right_to_serve(), 6_000, "keeps the address while it is cut off"),
-            (down && witnesses_reachable, 15_000, "does not bring DRBD up"),
+            (observed.has_vip && alone && self.is_cut_off(node), 6_000, "keeps the address while it is cut off"),
+            (down && can_be_checked, 15_000, "does not bring DRBD up"),
             (down, 135_000, "waits for the witnesses for ever"),
-            (rolled_back && witnesses_reachable, 90_000, "has DRBD up with a disk that was rolled back"),
+            (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
+            (is_checkpoint_overdue, 45_000, "does not report a checkpoint"),
+            (
+                is_current && serves && alone && is_contested && self.is_network_settled() && !persistent.votes_forced,
+                45_000,
+                "serves without a quorum, although a witness votes for its peer",
+            ),
+            (observed.is_in_sync() && witnesses_reachable && has_blank_witness, 45_000, "does not bring a witness up to date"),
+            (
+                serves && alone && witnesses_reachable && has_majority && has_blank_witness,
+                45_000,
+                "does not tell a witness that it holds the votes",
+            ),
+            (master.healthy && master.unreadable_files > 0 && !observed.is_primary(), 4_000, "is healthy, and cannot read its state"),
             (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),
             (
                 master.drbd_up && observed.link == DrbdLinkState::StandAlone && master.reconnect_attempts.is_some_and(|tries| tries < 5),
@@ -122,7 +165,7 @@ impl Simulation {
 
     /// Returns how many of the current witnesses vote for this master.
     fn count_votes_for(&self, node: usize) -> usize {
-        self.current_witnesses().filter(|witness| witness.vote.is_some_and(|(holder, _)| holder == node)).count()
+        self.current_witnesses().filter(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)).count()
     }
     /// Returns whether a majority of the current witnesses votes for this master.
     pub fn holds_majority(&self, node: usize) -> bool {
@@ -130,24 +173,32 @@ impl Simulation {
     }
     /// Returns how many of the current witnesses are running and reachable from this master in both directions.
     fn count_reachable_witnesses(&self, node: usize) -> usize {
-        let is_reachable = |number: usize| self.can_reach(node, MASTER_COUNT + number) && self.can_reach(MASTER_COUNT + number, node);
         (0..self.witnesses.len())
-            .filter(|number| self.witness_set.current >> number & 1 == 1 && self.witnesses[*number].powered_on && is_reachable(*number))
+            .filter(|number| self.witness_set.current >> number & 1 == 1 && self.is_witness_reachable(node, *number))
             .count()
+    }
+    /// Returns whether a witness is running and reachable from this master in both directions.
+    pub fn is_witness_reachable(&self, node: usize, number: usize) -> bool {
+        self.witnesses[number].is_powered_on() && self.can_reach(node, MASTER_COUNT + number) && self.can_reach(MASTER_COUNT + number, node)
+    }
+    /// Returns whether the peer's HA agent would answer this master without delay, and has been able to for ten seconds.
+    pub fn can_peer_answer(&self, node: usize) -> bool {
+        let peer = &self.nodes[1 - node];
+        let is_working = peer.is_agent_working() && !peer.suspended && self.now > peer.agent_started_at + 10_000;
+        is_working
+            && self.legacy_master.is_none()
+            && self.is_network_settled()
+            && self.can_reach(node, 1 - node)
+            && self.can_reach(1 - node, node)
     }
     /// Returns whether neither the network nor a witness is slow, the set of witnesses is not changing, and nothing has disturbed them for
     /// ten seconds.
-    fn is_network_settled(&self) -> bool {
+    pub fn is_network_settled(&self) -> bool {
         let quick = self.extra_latency == 0 && self.packet_loss_one_in == 0 && self.witnesses.iter().all(|witness| witness.slowdowns == 0);
         quick && self.witness_set.previous.is_none() && self.now > self.last_disturbed_at + 10_000
     }
     /// Returns whether all current witnesses would answer this master without delay.
     pub fn can_all_witnesses_answer(&self, node: usize) -> bool {
         self.is_network_settled() && self.count_reachable_witnesses(node) == self.current_witnesses().count()
-    }
-    /// Returns whether every current witness knows a higher epoch of this master than its core has, which means that its disk was rolled
-    /// back.
-    pub fn do_witnesses_know_higher_epoch(&self, node: usize) -> bool {
-        self.current_witnesses().all(|witness| witness.epochs[node] > self.nodes[node].core.persistent.epoch)
     }
 }

@@ -3,11 +3,13 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
-    PersistentState, RequestedRole, RuntimeState, WitnessReply, WitnessSet,
+    PersistentState, RequestedRole, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
+use crate::agent::SystemDisk;
 use crate::drbd::SimulatedDisk;
+use crate::evidence_checks::MasterKnowledge;
 use crate::keepalived::VrrpState;
 use crate::legacy;
 use crate::liveness_checks::LivenessTimers;
@@ -38,14 +40,28 @@ pub struct SimulatedMaster {
     pub rates: ActionRates,
     pub liveness_timers: LivenessTimers,
     pub last_tick_at: Millis,
-    /// How often the HA agent has started.
-    agent_start_count: u32,
+    pub knowledge: MasterKnowledge,
+    /// Identifies the current process of the HA agent.
+    pub agent_start_number: u32,
+    pub agent_started_at: Millis,
     pub agent_running: bool,
-    unread_role_request: Option<RequestedRole>,
-    /// The core's persistent state as the system disk has it.
-    saved_state: PersistentState,
-    /// The copy of both disks to which a rollback returns.
-    snapshot: Option<(SimulatedDisk, PersistentState)>,
+    /// How many faults currently keep the HA agent stopped.
+    pub agent_blockers: u8,
+    /// The uptime since which the HA agent has been frozen. Its events wait in `frozen_events` meanwhile.
+    pub agent_frozen_since: Option<Millis>,
+    pub frozen_events: Vec<CoreEvent>,
+    /// The witnesses that the running HA agent has read from its settings.
+    pub agent_witness_set: WitnessSet,
+    pub lease_renewed_at: Millis,
+    pub unread_role_request: Option<RequestedRole>,
+    pub pending_peer_query: Option<u64>,
+    pub system_disk: SystemDisk,
+    /// The state that is being written to the system disk.
+    pub state_write: Option<PersistentState>,
+    pub is_state_write_due: bool,
+    /// How many faults currently slow the system disk down, and how many make a state file unreadable.
+    pub system_disk_slowdowns: u8,
+    pub unreadable_files: u8,
 
     // DRBD.
     pub backing_disk: SimulatedDisk,
@@ -107,14 +123,14 @@ pub struct SimulatedMaster {
 }
 
 impl SimulatedMaster {
-    /// Returns the epoch in the snapshot of this master's disk, or 0 without a snapshot.
-    fn snapshot_epoch(&self) -> u64 {
-        self.snapshot.as_ref().map_or(0, |(disk, _)| disk.epoch)
-    }
     /// Creates a master that is powered off and has a blank disk.
-    pub fn new(node: usize, witness_set: WitnessSet) -> SimulatedMaster {
-        let core = FailoverCore::new(node as u8, 0, witness_set, PersistentState::default(), RuntimeState::default());
-        SimulatedMaster { core, backing_disk: SimulatedDisk::blank(), ..SimulatedMaster::default() }
+    pub fn new(witness_set: WitnessSet) -> SimulatedMaster {
+        let system_disk = SystemDisk { witness_set, ..SystemDisk::default() };
+        SimulatedMaster { system_disk, backing_disk: SimulatedDisk::blank(), ..SimulatedMaster::default() }
+    }
+    /// Returns whether the HA agent is running and not frozen.
+    pub fn is_agent_working(&self) -> bool {
+        self.agent_running && self.agent_frozen_since.is_none()
     }
 }
 
@@ -133,12 +149,19 @@ impl Simulation {
             }
             return;
         }
-        if self.legacy_master == Some(node) {
-            legacy::strip_to_legacy_state(&mut self.nodes[node].core);
+        let master = &mut self.nodes[node];
+        if master.agent_frozen_since.is_some() {
+            return master.frozen_events.extend((event != CoreEvent::Tick).then_some(event));
         }
+        master.core.state_unreadable = master.unreadable_files > 0;
+        if self.legacy_master == Some(node) {
+            legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
+        }
+        self.note_delivered_event(node, &event);
         let (now, call) = (self.uptime(node), self.record_core_call(node, event));
         let observed = call.observed;
-        self.nodes[node].rates.note_event(&event);
+        let witness_count = self.nodes[node].agent_witness_set.current.count_ones();
+        self.nodes[node].rates.note_event(&event, witness_count);
         if matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged)
             && observed.role != DrbdRole::Unknown
             && observed.link != DrbdLinkState::StandAlone
@@ -148,6 +171,9 @@ impl Simulation {
         }
         let mut actions = Vec::new();
         self.nodes[node].core.handle_event(now, &observed, event, &mut actions);
+        if let Some(token) = self.nodes[node].core.persistent.held_votes.filter(|_| call.persistent.held_votes.is_none()) {
+            self.check_recorded_votes(node, event, token);
+        }
         for action in &actions {
             self.check_action(node, &call, action);
             self.execute_action(node, *action);
@@ -180,9 +206,9 @@ impl Simulation {
     /// Applies one action of a master's core to the simulation.
     fn execute_action(&mut self, node: usize, action: CoreAction) {
         match action {
-            CoreAction::QueryWitness { query_id, witness, verb, token, not_before, timeout } => {
+            CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } => {
                 let delay = not_before.saturating_sub(self.uptime(node));
-                let verb = if self.legacy_master == Some(node) { legacy::to_legacy_verb(verb) } else { verb };
+                let (context, agent) = ((self.legacy_master != Some(node)).then_some(context), self.nodes[node].agent_start_number);
                 self.schedule_on_master(
                     node,
                     delay,
@@ -191,6 +217,9 @@ impl Simulation {
                         witness,
                         verb,
                         token,
+                        context,
+                        agent,
+                        created_at: self.now,
                         only_if_peer_lost: not_before > 0,
                         timeout,
                     }),
@@ -198,7 +227,7 @@ impl Simulation {
                 self.schedule_on_master(
                     node,
                     delay + timeout,
-                    MasterEvent::ForCore(CoreEvent::WitnessReplied { query_id, witness, reply: WitnessReply::Silent }),
+                    MasterEvent::ForAgent(agent, CoreEvent::WitnessReplied { query_id, witness, reply: WitnessReply::Silent }),
                 );
             }
             CoreAction::AnswerFence(may_continue) => self.on_fence_answered(node, may_continue),
@@ -216,19 +245,10 @@ impl Simulation {
                 self.apply_health_check(node);
             }
             CoreAction::SetServing(serving) => self.nodes[node].serving = serving,
-            CoreAction::PersistState => {
-                let duration = self.random_duration(probabilities::STATE_WRITE_TIME);
-                self.schedule_on_master(node, duration, MasterEvent::StatePersisted);
-            }
+            CoreAction::PersistState => self.start_state_write(node),
+            CoreAction::QueryPeer { report, timeout } => self.query_peer(node, report, timeout),
+            CoreAction::ReadDiskPosition => self.start_disk_read(node),
             CoreAction::Report(event) => log_timeline!(self, MACHINE_NAMES[node], "{}", event.message()),
-        }
-    }
-    /// Completes a write of the core's persistent state: to the system disk and, for the epoch, to the backing disk.
-    pub fn on_state_persisted(&mut self, node: usize) {
-        let master = &mut self.nodes[node];
-        master.saved_state = master.core.persistent.clone();
-        if master.disk != DrbdDiskState::Diskless {
-            master.backing_disk.epoch = master.saved_state.epoch;
         }
     }
 
@@ -251,9 +271,23 @@ impl Simulation {
                 self.nodes[node].keepalived_stuck = false;
                 return self.start_keepalived(node);
             }
-            FailoverStep::FullResync => return self.invalidate_disk(node),
+            FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk => {
+                if step == FailoverStep::FullResync {
+                    log_timeline!(self, MACHINE_NAMES[node], "discards its data");
+                    self.recreate_drbd_metadata(node);
+                } else {
+                    self.declare_new_volume(node);
+                }
+                let (duration, agent) = (self.random_duration(probabilities::DRBD_UP_TIME), self.nodes[node].agent_start_number);
+                return self.schedule_on_master(
+                    node,
+                    duration,
+                    MasterEvent::ForAgent(agent, CoreEvent::StepFinished { step, succeeded: true }),
+                );
+            }
             FailoverStep::DrbdDown => return self.stop_drbd(node),
             FailoverStep::DrbdUp => {
+                self.check_drbd_start(node);
                 let duration = self.random_duration(probabilities::DRBD_UP_TIME);
                 return self.schedule_on_master(node, duration, MasterEvent::DrbdStarts);
             }
@@ -336,6 +370,7 @@ impl Simulation {
             | FailoverStep::DrbdUp
             | FailoverStep::DrbdDown
             | FailoverStep::FullResync
+            | FailoverStep::KeepRolledBackDisk
             | FailoverStep::RestartKeepalived => true,
         };
         self.send_to_core(node, CoreEvent::StepFinished { step, succeeded });
@@ -360,16 +395,16 @@ impl Simulation {
         // The first boot is the installation of the cluster, and takes almost no time.
         let wait = if boot == 0 { 500 * node as Millis } else { self.random_duration(probabilities::BOOT_TIME) };
         let previous = std::mem::take(&mut self.nodes[node]);
-        let persistent = PersistentState { epoch: previous.backing_disk.epoch, ..previous.saved_state.clone() };
         self.nodes[node] = SimulatedMaster {
             powered_on: true,
             booted_at: self.now,
             boot_count: boot + 1,
-            agent_start_count: previous.agent_start_count,
-            saved_state: persistent.clone(),
-            core: FailoverCore::new(node as u8, previous.agent_start_count, self.witness_set, persistent, RuntimeState::default()),
+            knowledge: previous.knowledge,
+            system_disk: previous.system_disk,
             backing_disk: previous.backing_disk,
-            snapshot: previous.snapshot,
+            agent_blockers: previous.agent_blockers,
+            system_disk_slowdowns: previous.system_disk_slowdowns,
+            unreadable_files: previous.unreadable_files,
             start_blockers: previous.start_blockers,
             extra_start_time: previous.extra_start_time,
             ..SimulatedMaster::default()
@@ -382,15 +417,15 @@ impl Simulation {
     pub fn power_off(&mut self, node: usize) {
         self.save_drbd_metadata(node);
         let master = &mut self.nodes[node];
-        // If the agent was down since the disk failed, it could record nothing. So both failures count as simultaneous.
-        if master.drbd_up
-            && !master.agent_running
-            && master.disk == DrbdDiskState::Diskless
-            && master.core.runtime.data_state != LocalDataState::Diskless
-        {
+        // The agent has not been able to record the failure of the disk, because it was not working or its system disk was slow.
+        let has_not_noticed = !master.is_agent_working() && master.core.runtime.data_state != LocalDataState::Diskless;
+        let has_not_saved = master.state_write.is_some() && master.system_disk.state != master.core.persistent;
+        if master.drbd_up && master.disk == DrbdDiskState::Diskless && (has_not_noticed || has_not_saved) {
             self.outcome.record_disk_failure(self.now, node);
             self.outcome.record_contact_loss(self.now, node);
         }
+        self.kill_agent(node);
+        let master = &mut self.nodes[node];
         (master.powered_on, master.drbd_up, master.agent_running, master.session) = (false, false, false, 0);
         (master.role, master.vrrp, master.has_vip) = (DrbdRole::Unknown, VrrpState::Off, false);
         (master.suspended, master.deferred_events) = (false, Vec::new());
@@ -398,69 +433,14 @@ impl Simulation {
         self.start_drbd_polling();
     }
 
-    /// Starts a master's HA agent with its persistent state and, unless the machine has just booted, its runtime state. Delivers
-    /// keepalived's latest request and any pending fence request.
-    pub fn start_agent(&mut self, node: usize) {
-        let witness_set = self.witness_set;
-        let master = &mut self.nodes[node];
-        master.agent_start_count += 1;
-        let core = std::mem::take(&mut master.core);
-        master.core = FailoverCore::new(node as u8, master.agent_start_count, witness_set, core.persistent, core.runtime);
-        (master.agent_running, master.reconnect_attempts) = (true, None);
-        (master.history, master.rates, master.liveness_timers) = Default::default();
-        let fence_pending = master.fence_pending;
-        if let Some(requested_role) = master.unread_role_request.take() {
-            self.send_to_core(node, CoreEvent::RoleRequested(requested_role));
-        }
-        if fence_pending {
-            self.schedule_on_master(node, 10, MasterEvent::ForCore(CoreEvent::FenceRequested));
-        }
-    }
-    /// Kills a master's HA agent, so that its core receives no events.
-    pub fn kill_agent(&mut self, node: usize) {
-        self.nodes[node].agent_running = false;
-    }
-
-    /// Saves a copy of a master's disks for a later rollback.
-    pub fn take_snapshot(&mut self, node: usize) {
-        self.save_drbd_metadata(node);
-        let master = &mut self.nodes[node];
-        master.snapshot = Some((master.backing_disk.clone(), master.saved_state.clone()));
-    }
-    /// Restores the backing disk of a powered-off master from its snapshot, and the system disk too if `with_system_disk`. Skips rollbacks
-    /// that the core is not designed to survive.
-    pub fn roll_back(&mut self, node: usize, with_system_disk: bool) {
-        // See the core's module `epoch`: a rollback to a snapshot of the last minute is not detected.
-        let witnesses_ahead = self.witnesses.iter().filter(|witness| witness.epochs[node] > self.nodes[node].snapshot_epoch()).count();
-        let peer_has_data = self.nodes[1 - node].backing_disk.state != DrbdDiskState::Inconsistent
-            && self.nodes[1 - node].disk != DrbdDiskState::Inconsistent;
-        let master = &mut self.nodes[node];
-        // Two disks that both hold half a resync can only be restored from a backup.
-        if witnesses_ahead < 3
-            || master.snapshot.as_ref().is_some_and(|(disk, _)| disk.state == DrbdDiskState::Inconsistent && !peer_has_data)
-        {
-            master.snapshot = None;
-        }
-        if let Some((disk, persistent)) = master.snapshot.take() {
-            let removed = master.backing_disk.records.difference(&disk.records);
-            // The records that only this disk had are lost for good.
-            let lost_for_good = removed.difference(&self.nodes[1 - node].backing_disk.records);
-            self.client.acknowledged = self.client.acknowledged.difference(&lost_for_good);
-            self.schedule_at(self.now + 60_000, SimulationEvent::RollbackRecoveryPoll);
-            let master = &mut self.nodes[node];
-            master.backing_disk = SimulatedDisk { untracked_missing: removed, ..disk };
-            if with_system_disk {
-                master.saved_state = persistent;
-            }
-        }
-    }
-
     /// Schedules a check that the peer of the lost master `node` serves within a minute plus the loading time. This applies only if both
     /// were healthy and nothing else is wrong.
     pub fn expect_peer_to_serve(&mut self, node: usize, other_faults: u32) {
         let other = 1 - node;
         let served = self.accepts_writes(node) || self.accepts_writes(other);
-        if self.is_green(node) && self.is_green(other) && served && other_faults == 0 && self.can_majority_vote() {
+        // Without witnesses, only the active master continues alone.
+        let may_continue = self.can_majority_vote() || (self.witness_set.members() == 0 && self.accepts_writes(other));
+        if self.is_green(node) && self.is_green(other) && served && other_faults == 0 && may_continue {
             let kind = if self.accepts_writes(node) { ViolationKind::StandbyDidNotTakeOver } else { ViolationKind::ActiveStopped };
             log_timeline!(self, MACHINE_NAMES[node], "is lost while both were green");
             self.schedule_at(
@@ -468,6 +448,23 @@ impl Simulation {
                 SimulationEvent::ServiceDeadline { node: other, fault_count: self.fault_count, kind },
             );
         }
+    }
+    /// Returns whether a hold or a requested restart of mfsmaster pauses failover on a master, according to its state files.
+    pub fn is_paused(&self, node: usize) -> bool {
+        let runtime = &self.nodes[node].core.runtime;
+        self.uptime(node) < runtime.hold_until.max(runtime.restarting_until)
+    }
+    /// Returns whether a master is cut off: it has neither its peer nor recorded votes, although it would need one of them to serve.
+    pub fn is_cut_off(&self, node: usize) -> bool {
+        let master = &self.nodes[node];
+        let is_peer_stale = matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
+        let needs_votes = !matches!(master.link, DrbdLinkState::Connected | DrbdLinkState::Syncing) && !is_peer_stale;
+        needs_votes && self.lacks_votes(node)
+    }
+    /// Returns whether a master has witnesses and has not recorded their votes. [`Self::check_recorded_votes`] verifies that record.
+    pub fn lacks_votes(&self, node: usize) -> bool {
+        let master = &self.nodes[node];
+        master.agent_witness_set.members() != 0 && master.core.persistent.held_votes.is_none()
     }
     /// Returns whether `mfsctl status` would show a master as green: running, healthy, in sync, not on hold, and in the keepalived state
     /// that matches its role.
@@ -481,7 +478,12 @@ impl Simulation {
         let runtime = &master.core.runtime;
         // `mfsctl status` warns of a pause.
         let is_operational = master.powered_on && !master.suspended && runtime.healthy && self.uptime(node) >= runtime.hold_until;
-        is_operational && master.vrrp == expected_vrrp && runtime.requested_role == requested_role && self.observe(node).is_in_sync()
+        let has_current_settings = master.agent_witness_set.epoch == self.witness_set.epoch;
+        is_operational
+            && has_current_settings
+            && master.vrrp == expected_vrrp
+            && runtime.requested_role == requested_role
+            && self.observe(node).is_in_sync()
     }
 }
 
@@ -501,6 +503,7 @@ fn describe_step(step: FailoverStep) -> &'static str {
         | FailoverStep::DrbdUp
         | FailoverStep::DrbdDown
         | FailoverStep::FullResync
+        | FailoverStep::KeepRolledBackDisk
         | FailoverStep::RestartKeepalived => "",
     }
 }

@@ -21,6 +21,7 @@ pub enum RandomFaultKind {
     SlowWitnesses,
     WitnessOff,
     WitnessLosesDisk,
+    WitnessRolledBack,
     DiskFails,
     DiskDetached,
     DiskHangs,
@@ -31,6 +32,9 @@ pub enum RandomFaultKind {
     CannotStart,
     SlowStart,
     AgentKilled,
+    AgentFrozen,
+    SlowSystemDisk,
+    StateUnreadable,
     KeepalivedKilled,
     KeepalivedStuck,
     VipRemoved,
@@ -61,6 +65,7 @@ pub const FAULT_WEIGHTS: &[(u64, RandomFaultKind)] = &[
     (12, RandomFaultKind::SlowWitnesses),
     (4, RandomFaultKind::WitnessOff),
     (2, RandomFaultKind::WitnessLosesDisk),
+    (3, RandomFaultKind::WitnessRolledBack),
     (10, RandomFaultKind::DiskFails),
     (3, RandomFaultKind::DiskDetached),
     (1, RandomFaultKind::DiskHangs),
@@ -71,11 +76,14 @@ pub const FAULT_WEIGHTS: &[(u64, RandomFaultKind)] = &[
     (2, RandomFaultKind::CannotStart),
     (1, RandomFaultKind::SlowStart),
     (3, RandomFaultKind::AgentKilled),
+    (3, RandomFaultKind::AgentFrozen),
+    (2, RandomFaultKind::SlowSystemDisk),
+    (2, RandomFaultKind::StateUnreadable),
     (2, RandomFaultKind::KeepalivedKilled),
     (2, RandomFaultKind::KeepalivedStuck),
     (2, RandomFaultKind::VipRemoved),
     (2, RandomFaultKind::VipDuplicated),
-    (3, RandomFaultKind::RolledBack),
+    (6, RandomFaultKind::RolledBack),
     // Actions of operators.
     (4, RandomFaultKind::CleanShutdown),
     (3, RandomFaultKind::CleanReboot),
@@ -89,6 +97,10 @@ pub const FAULT_WEIGHTS: &[(u64, RandomFaultKind)] = &[
     (2, RandomFaultKind::NewWitnesses),
 ];
 
+/// How many witnesses a cluster has.
+pub const WITNESS_COUNT_WEIGHTS: &[(u64, u32)] = &[(1, 0), (2, 1), (1, 2), (8, 3), (1, 4)];
+/// How long before a rollback its snapshot was taken.
+pub const SNAPSHOT_AGE: (Millis, Millis) = (5_000, 150_000);
 /// How many faults a run has.
 pub const FAULT_COUNT_WEIGHTS: &[(u64, u64)] = &[(1, 1), (1, 2), (1, 3), (1, 4)];
 /// The longest time from the beginning of one fault to that of the next.
@@ -116,5 +128,6 @@ pub const DRBD_UP_TIME: (Millis, Millis) = (20, 1_500);
 pub const MASTER_STOP_TIME: (Millis, Millis) = (100, 1_500);
 pub const FENCE_HANDLER_START_TIME: (Millis, Millis) = (10, 60);
 pub const STATE_WRITE_TIME: (Millis, Millis) = (2, 30);
+pub const SLOW_STATE_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);
 pub const RESYNC_TIME: (Millis, Millis) = (200, 20_000);
 pub const FULL_RESYNC_TIME: (Millis, Millis) = (10_000, 60_000);

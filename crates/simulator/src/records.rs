@@ -21,6 +21,16 @@ impl RecordSet {
     pub fn intersection(&self, other: &RecordSet) -> RecordSet {
         self.difference(&self.difference(other))
     }
+    /// Returns the records that are in either set.
+    pub fn union(&self, other: &RecordSet) -> RecordSet {
+        let word = |set: &RecordSet, index: usize| set.0.get(index).copied().unwrap_or(0);
+        RecordSet((0..self.0.len().max(other.0.len())).map(|index| word(self, index) | word(other, index)).collect())
+    }
+    /// Returns the highest record, or 0 if the set is empty.
+    pub fn last(&self) -> u64 {
+        let last_word = self.0.iter().enumerate().rfind(|(_, bits)| **bits != 0);
+        last_word.map_or(0, |(index, bits)| index as u64 * 64 + u64::from(bits.ilog2()))
+    }
     /// Returns the number of records in the set.
     pub fn count(&self) -> u32 {
         self.0.iter().map(|bits| bits.count_ones()).sum()

@@ -1,12 +1,12 @@
 //! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The entry point is
 //! [`Simulation::connect_drbd`].
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
 
 use crate::drbd::SimulatedDisk;
 use crate::probabilities;
 use crate::records::RecordSet;
-use crate::{MACHINE_NAMES, MasterEvent, Simulation, SimulationEvent, log_timeline};
+use crate::{MACHINE_NAMES, Simulation, SimulationEvent, log_timeline};
 
 /// The result of comparing the generation identifiers of both disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,26 +148,18 @@ impl Simulation {
         let duration = self.random_duration(if is_full { probabilities::FULL_RESYNC_TIME } else { probabilities::RESYNC_TIME });
         self.schedule_at(self.now + duration, SimulationEvent::ResyncTargetDone { source, session });
     }
-    /// Simulates `drbdadm invalidate` on a master, so that all data are copied from its peer, and reports the step's result to its core.
-    pub fn invalidate_disk(&mut self, node: usize) {
-        let (peer, session) = (1 - node, self.nodes[node].session);
-        if !self.nodes[node].drbd_up {
-            let epoch = self.nodes[node].backing_disk.epoch;
-            self.nodes[node].backing_disk = SimulatedDisk { epoch, state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
-            self.schedule_on_master(node, 100, MasterEvent::DrbdStarts);
-            return self.schedule_on_master(
-                node,
-                200,
-                MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::FullResync, succeeded: true }),
-            );
-        }
-        let succeeded = self.nodes[node].role == DrbdRole::Secondary && session != 0 && self.nodes[peer].disk == DrbdDiskState::UpToDate;
-        if succeeded {
-            log_timeline!(self, MACHINE_NAMES[node], "copies all data from the peer");
-            self.start_resync(peer, session, true);
-            self.send_state_to_peer(node);
-        }
-        self.schedule_on_master(node, 200, MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::FullResync, succeeded }));
+    /// Simulates `drbdadm create-md` on a master whose resource is down, so that all data are copied from its peer.
+    pub fn recreate_drbd_metadata(&mut self, node: usize) {
+        let SimulatedDisk { records, file_system, .. } = std::mem::take(&mut self.nodes[node].backing_disk);
+        self.nodes[node].backing_disk =
+            SimulatedDisk { records, file_system, state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
+        self.forget_rollback(node);
+    }
+    /// Gives a master's data new DRBD metadata that declare them up to date, and unrelated to those of its peer.
+    pub fn declare_new_volume(&mut self, node: usize) {
+        self.recreate_drbd_metadata(node);
+        let disk = &mut self.nodes[node].backing_disk;
+        (disk.current_uuid, disk.state, disk.peer_outdated) = (self.random.next_u64(), DrbdDiskState::UpToDate, true);
     }
     /// Completes a resync on its target, which gets the source's records and becomes `UpToDate`. Waits while the link is cut, and does
     /// nothing if the resync was interrupted.
@@ -182,12 +174,8 @@ impl Simulation {
         }
         let from = self.nodes[source].backing_disk.clone();
         let master = &mut self.nodes[target];
-        let mut disk = SimulatedDisk {
-            bitmap_uuid: 0,
-            epoch: master.backing_disk.epoch,
-            untracked_missing: std::mem::take(&mut master.backing_disk.untracked_missing),
-            ..from
-        };
+        let mut disk =
+            SimulatedDisk { bitmap_uuid: 0, untracked_missing: std::mem::take(&mut master.backing_disk.untracked_missing), ..from };
         disk.history_uuids.push(from.bitmap_uuid);
         disk.records = disk.records.difference(&disk.untracked_missing);
         if let Some(write) = &master.pending_write {

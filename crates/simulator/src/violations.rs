@@ -1,8 +1,9 @@
-//! The invariants that a run must not violate, and the double failures that excuse a violation. The main types are [`ViolationKind`] and
+//! The invariants that a run must not violate, and the circumstances that excuse a violation. The main types are [`ViolationKind`] and
 //! [`SimulationOutcome`].
 
 use failover_core::{DrbdLinkState, HealthProblem, Millis};
 
+use crate::limitations::Limitation;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
 
 /// The invariant that a run has violated. [`Self::ALL`] describes each one.
@@ -18,6 +19,8 @@ pub enum ViolationKind {
     SwitchoverFailed,
     DuplicateVip,
     StandbyNotRecovered,
+    SplitBrain,
+    OperatorNeeded,
     ForbiddenAction,
     MissingAction,
     ExcessiveActivity,
@@ -25,7 +28,7 @@ pub enum ViolationKind {
 
 impl ViolationKind {
     /// Every kind with its description.
-    pub const ALL: [(ViolationKind, &str); 13] = [
+    pub const ALL: [(ViolationKind, &str); 15] = [
         (ViolationKind::TwoWriters, "two masters take writes at once"),
         (ViolationKind::RecordLost, "an acknowledged record is lost, though a disk has it"),
         (ViolationKind::StaleDataServed, "older data are served in silence"),
@@ -36,6 +39,8 @@ impl ViolationKind {
         (ViolationKind::SwitchoverFailed, "a planned move does not happen"),
         (ViolationKind::DuplicateVip, "both masters keep the address"),
         (ViolationKind::StandbyNotRecovered, "the standby does not come back by itself"),
+        (ViolationKind::SplitBrain, "DRBD refuses to connect the masters for good"),
+        (ViolationKind::OperatorNeeded, "a rolled-back master is not repaired automatically"),
         (ViolationKind::ForbiddenAction, "a master does something at the wrong time"),
         (ViolationKind::MissingAction, "a master leaves something undone"),
         (ViolationKind::ExcessiveActivity, "a master finds no rest"),
@@ -54,6 +59,8 @@ pub struct InvariantViolation {
 #[derive(Default)]
 pub struct SimulationOutcome {
     pub violations: Vec<InvariantViolation>,
+    /// The limitations that have come into play, other than the two that follow from the times below.
+    pub limitations: Vec<(Millis, Limitation)>,
     /// When which master lost its disk.
     disk_failures: Vec<(Millis, usize)>,
     /// When which master became unable to inform anybody, because it lost power or was cut off.
@@ -85,27 +92,26 @@ impl SimulationOutcome {
             self.contact_losses.iter().chain(&self.suspensions).filter(|(_, lost)| !is_running && *lost == node).map(|(at, _)| *at).max();
         self.leftover_vote_times.push(lost.unwrap_or(now));
     }
-    /// Returns whether nothing could have prevented `violation`: it is of a kind that two failures within a second cause, and such a pair
-    /// preceded it.
-    pub fn is_unavoidable(&self, violation: &InvariantViolation) -> bool {
+    /// Returns the documented limitation that preceded `violation` and can cause it, if there is one.
+    pub fn excuse_for(&self, violation: &InvariantViolation) -> Option<Limitation> {
         let coincide = |first: Millis, second: Millis| first.abs_diff(second) <= 1_000 && first.max(second) <= violation.at;
-        match violation.kind {
+        let has_occurred = |limitation: Limitation| match limitation {
             // The only disk with the newest data failed before anybody could record or report that it was the only one.
-            ViolationKind::RecordLost | ViolationKind::StaleDataServed => self.disk_failures.iter().any(|(at, node)| {
+            Limitation::DiskFailsWithSecondFailure => self.disk_failures.iter().any(|(at, node)| {
                 let other_disk = self.disk_failures.iter().filter(|(_, second)| second != node);
                 other_disk.chain(&self.contact_losses).any(|(then, _)| coincide(*at, *then))
             }),
-            // A master was lost just before its votes were released.
-            ViolationKind::StandbyDidNotTakeOver | ViolationKind::ActiveStopped => {
+            Limitation::MasterLostBeforeRelease => {
                 let mut lost = self.contact_losses.iter().chain(&self.suspensions).chain(&self.disk_failures);
                 lost.any(|(at, _)| self.leftover_vote_times.iter().any(|since| coincide(*at, *since)))
             }
-            _ => false,
-        }
+            _ => self.limitations.iter().any(|(at, recorded)| *recorded == limitation && *at <= violation.at),
+        };
+        Limitation::ALL.into_iter().find(|limitation| limitation.can_cause(violation.kind) && has_occurred(*limitation))
     }
-    /// Returns the violations that no double failure excuses.
+    /// Returns the violations that no limitation excuses.
     pub fn avoidable_violations(&self) -> impl Iterator<Item = &InvariantViolation> {
-        self.violations.iter().filter(|violation| !self.is_unavoidable(violation))
+        self.violations.iter().filter(|violation| self.excuse_for(violation).is_none())
     }
 }
 
@@ -116,6 +122,12 @@ impl Simulation {
             log_timeline!(self, "*****", "{message}");
             self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: message.to_owned() });
         }
+    }
+
+    /// Records that a documented limitation has come into play.
+    pub fn record_limitation(&mut self, limitation: Limitation) {
+        log_timeline!(self, "limit", "{limitation:?}");
+        self.outcome.limitations.push((self.now, limitation));
     }
 
     /// Records a violation of `kind` if no write was acknowledged in the last five seconds, unless another fault has begun since the
@@ -129,14 +141,14 @@ impl Simulation {
     /// Returns whether clients are being served, both masters are green, and no votes remain to be released.
     pub fn is_cluster_healthy(&self) -> bool {
         let served = self.client.served_at + 3_000 > self.now;
-        let nobody_has_votes = self.current_witnesses().all(|witness| witness.vote.is_none());
+        let nobody_has_votes = self.current_witnesses().all(|witness| witness.vote().is_none());
         served
             && nobody_has_votes
             && (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].core.persistent.held_votes.is_none())
     }
 
-    /// Checks at the end of a run that the service is back with all acknowledged records, and that the standby has recovered unless it
-    /// needs an operator.
+    /// Checks at the end of a run that the service is back with all acknowledged records, and that the standby has recovered with
+    /// all of them too.
     pub fn check_final_state(&mut self) {
         if !self.is_cluster_healthy() {
             for (node, name) in MACHINE_NAMES.iter().enumerate().take(MASTER_COUNT) {
@@ -164,9 +176,15 @@ impl Simulation {
                     &format!("{} lacks {missing} acknowledged records at the end", MACHINE_NAMES[node]),
                 );
             }
-            // An operator has to choose a side after a split brain, and to start a master whose snapshot was taken while it was stopped.
-            let needs_operator = self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone || node.core.persistent.stay_down);
-            if !needs_operator && !self.is_cluster_healthy() {
+            let standby = &self.nodes[1 - node];
+            let missing = self.client.acknowledged.difference(&standby.backing_disk.records).count();
+            if missing > 0 && self.observe(node).is_in_sync() && self.observe(1 - node).is_in_sync() {
+                let message = format!("{} is in sync, and lacks {missing} acknowledged records", MACHINE_NAMES[1 - node]);
+                self.record_violation(ViolationKind::RecordLost, &message);
+            }
+            if self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone) {
+                self.record_violation(ViolationKind::SplitBrain, "a master ends StandAlone");
+            } else if !self.is_cluster_healthy() {
                 self.record_violation(
                     ViolationKind::StandbyNotRecovered,
                     "all machines work, but there is no standby, or somebody still has votes",

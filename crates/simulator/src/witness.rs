@@ -1,32 +1,67 @@
-//! The simulated witnesses, and the network between them and the masters. The entry point is [`Simulation::handle_witness_request`].
+//! The simulated witnesses, and the network between them and the masters. The entry point is [`Simulation::handle_witness_request`]. Each
+//! decision is made by [`decide_vote`], as on a real witness.
 
-use failover_core::{CoreEvent, Millis, VoteToken, WitnessReply, WitnessVerb};
+use failover_core::{
+    CoreEvent, MasterReport, Millis, VoteRequest, VoteToken, WitnessDecision, WitnessRecord, WitnessReply, WitnessVerb, WitnessVerdict,
+    decide_vote,
+};
 
+use crate::agent::is_newer_token;
 use crate::probabilities;
 use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};
+
+/// What a witness keeps on its disk. The default is an empty disk.
+#[derive(Clone, Copy, Default)]
+pub struct WitnessDisk {
+    pub record: Option<WitnessRecord<usize, VoteToken>>,
+    /// The last report of each master.
+    pub reports: [MasterReport; MASTER_COUNT],
+}
 
 /// The state of one witness.
 #[derive(Default)]
 pub struct SimulatedWitness {
-    pub powered_on: bool,
+    /// How many faults currently keep it powered off.
+    power_cuts: u8,
     pub boot_count: u32,
-    /// The master that holds this witness's vote, and the token of its claim.
-    pub vote: Option<(usize, VoteToken)>,
-    /// The highest epoch that each master has reported.
-    pub epochs: [u64; MASTER_COUNT],
-    /// Until when the witness is writing to its disk. It writes one change at a time.
-    busy_until: Millis,
+    pub disk: WitnessDisk,
+    /// The decision that it is writing to its disk, and when that ends. It writes one change at a time.
+    pending_write: Option<(WitnessDecision<usize, VoteToken>, Millis)>,
     /// How many faults currently slow its writes down.
     pub slowdowns: u8,
-    /// Whether the witness has lost its disk, on which it may have had a vote. It grants no new claim until a master has told it who holds
-    /// the votes, or that nobody does.
-    pub lost_state: bool,
+    /// Whether it runs an older release, which has neither revisions nor reports.
+    pub is_legacy: bool,
+    /// The master whose vote it has lost with its disk or through a rollback, until it abstains or the masters are in sync.
+    pub forgotten_vote: Option<usize>,
 }
 
 impl SimulatedWitness {
-    /// Erases the vote and the epochs, as the loss of the witness's disk does.
-    pub fn lose_disk(&mut self) {
-        (self.vote, self.epochs, self.lost_state) = (None, [0; MASTER_COUNT], true);
+    pub fn is_powered_on(&self) -> bool {
+        self.power_cuts == 0
+    }
+    /// Cuts the power, which aborts a write in progress.
+    pub fn cut_power(&mut self) {
+        (self.power_cuts, self.boot_count, self.pending_write) = (self.power_cuts + 1, self.boot_count + 1, None);
+    }
+    pub fn restore_power(&mut self) {
+        self.power_cuts -= 1;
+    }
+    /// Returns the master that holds this witness's vote, and the token of its claim.
+    pub fn vote(&self) -> Option<(usize, VoteToken)> {
+        self.disk.record.and_then(|record| record.vote)
+    }
+    pub fn revision(&self) -> u64 {
+        self.disk.record.map_or(0, |record| record.revision)
+    }
+    /// Returns whether it has no state, or has marked itself as abstaining.
+    pub fn has_lost_state(&self) -> bool {
+        !self.is_legacy && self.disk.record.is_none_or(|record| record.abstains)
+    }
+    /// Replaces the content of its disk, as a reinstallation or a restored snapshot does.
+    pub fn replace_disk(&mut self, disk: WitnessDisk) {
+        let lost_vote = self.vote().filter(|_| disk.record != self.disk.record);
+        self.forgotten_vote = lost_vote.map(|(holder, _)| holder).or(self.forgotten_vote);
+        self.disk = disk;
     }
 }
 
@@ -36,10 +71,17 @@ impl Simulation {
         let current = self.witness_set.current;
         self.witnesses.iter().enumerate().filter(move |(number, _)| current >> number & 1 == 1).map(|(_, witness)| witness)
     }
-    /// Returns whether a majority of the current witnesses is running and able to vote. One that has lost its disk is not, until a master
-    /// has informed it.
+    /// Returns whether a majority of the current witnesses is running and able to vote. One that has lost its state is not, until a master
+    /// has brought it up to date.
     pub fn can_majority_vote(&self) -> bool {
-        self.current_witnesses().filter(|witness| witness.powered_on && !witness.lost_state).count() * 2 > self.current_witnesses().count()
+        let can_vote = |number: usize| self.witnesses[number].is_powered_on() && !self.must_abstain(number);
+        let voters = (0..self.witnesses.len()).filter(|number| self.witness_set.current >> number & 1 == 1 && can_vote(*number));
+        voters.count() * 2 > self.current_witnesses().count()
+    }
+    /// Returns whether a witness has lost its state, or has a lower revision than a master has seen.
+    pub fn must_abstain(&self, number: usize) -> bool {
+        let witness = &self.witnesses[number];
+        witness.has_lost_state() || self.nodes.iter().any(|master| master.knowledge.highest_revisions[number] > witness.revision())
     }
     /// Returns whether packets from the machine `from` get to the machine `to`.
     pub fn can_reach(&self, from: usize, to: usize) -> bool {
@@ -73,98 +115,82 @@ impl Simulation {
         }
     }
 
-    /// Handles a request at a witness. Replies at once to a read, a refusal or a request that changes nothing, and otherwise schedules the
-    /// write of the new vote.
+    /// Handles a request at a witness. Replies at once if nothing has to be written, and otherwise schedules the write.
     pub fn handle_witness_request(&mut self, from: usize, boot: u32, request: SimulatedWitnessRequest) {
-        let witness = usize::from(request.witness);
-        if !self.witnesses[witness].powered_on || !self.can_reach(from, MASTER_COUNT + witness) {
+        let number = usize::from(request.witness);
+        let witness = &self.witnesses[number];
+        if !witness.is_powered_on() || !self.can_reach(from, MASTER_COUNT + number) {
             return;
         }
-        // A request that would wait more than 3 s for another write gets no answer.
-        let free_at = self.witnesses[witness].busy_until;
-        if !matches!(request.verb, WitnessVerb::Get | WitnessVerb::ReportInSync | WitnessVerb::ReportEpoch) && free_at > self.now {
+        let request = SimulatedWitnessRequest { context: request.context.filter(|_| !witness.is_legacy), ..request };
+        let vote_request = VoteRequest { node: from, verb: request.verb, token: request.token, context: request.context };
+        let decision = decide_vote(witness.disk.record, witness.disk.reports[from], vote_request, is_newer_token);
+        let needs_lock = decision.must_write || !matches!(request.verb, WitnessVerb::Get | WitnessVerb::ReportInSync);
+        if let Some((_, free_at)) = witness.pending_write.filter(|_| needs_lock) {
+            // A request that would wait more than 3 s for another write gets no answer.
             if free_at <= self.now + 3_000 {
                 self.schedule_at(free_at, SimulationEvent::WitnessRequestArrives { from, boot, request });
             }
             return;
         }
-        let write_time =
-            if self.witnesses[witness].slowdowns > 0 { probabilities::SLOW_WITNESS_WRITE_TIME } else { probabilities::WITNESS_WRITE_TIME };
-        let duration = self.random_duration(write_time);
-        let state = &mut self.witnesses[witness];
-        match request.verb {
-            WitnessVerb::Hold | WitnessVerb::ReportInSync | WitnessVerb::Seize => state.lost_state = false,
-            WitnessVerb::Claim if state.lost_state => return,
-            _ => {}
+        self.check_witness_decision(from, &request, &decision);
+        if !decision.must_write {
+            return self.send_witness_reply(from, boot, request, decision);
         }
-        let claimed_vote = Some((from, request.token));
-        let vote = match (request.verb, state.vote) {
-            (WitnessVerb::Get, _) => return self.send_witness_reply(from, boot, request, true),
-            (WitnessVerb::ReportEpoch | WitnessVerb::ReportInSync, _) => {
-                let known_epoch = state.epochs[from];
-                state.epochs[from] = known_epoch.max(request.token);
-                return self.send_witness_reply(from, boot, request, known_epoch <= request.token);
-            }
-            (WitnessVerb::Claim | WitnessVerb::Hold, Some((holder, _))) if holder != from => {
-                return self.send_witness_reply(from, boot, request, false);
-            }
-            // This claim arrives late, and the newer one stays in effect.
-            (WitnessVerb::Claim | WitnessVerb::Hold, Some((_, held))) if held > request.token => {
-                return self.send_witness_reply(from, boot, request, true);
-            }
-            (WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize, _) => claimed_vote,
-            (WitnessVerb::Release, vote) if vote == claimed_vote => None,
-            // Nothing to release.
-            (WitnessVerb::Release, _) => return self.send_witness_reply(from, boot, request, true),
-        };
-        state.busy_until = self.now + duration;
-        let (written_at, witness_boot) = (state.busy_until, state.boot_count);
-        if state.slowdowns > 0 {
+        let is_slow = self.witnesses[number].slowdowns > 0;
+        let written_at = self.now
+            + self.random_duration(if is_slow { probabilities::SLOW_WITNESS_WRITE_TIME } else { probabilities::WITNESS_WRITE_TIME });
+        if is_slow {
             self.last_disturbed_at = self.last_disturbed_at.max(written_at);
         }
-        self.schedule_at(written_at, SimulationEvent::VoteWritten { from, boot, witness_boot, request, vote });
+        self.witnesses[number].pending_write = Some((decision, written_at));
+        self.schedule_at(written_at, SimulationEvent::VoteWritten { from, boot, witness_boot: self.witnesses[number].boot_count, request });
     }
-    /// Makes a witness's new vote take effect and replies to the master, unless the witness has gone down during the write.
-    pub fn on_vote_written(
-        &mut self,
-        from: usize,
-        boot: u32,
-        witness_boot: u32,
-        request: SimulatedWitnessRequest,
-        vote: Option<(usize, VoteToken)>,
-    ) {
-        let witness = usize::from(request.witness);
-        let state = &mut self.witnesses[witness];
-        if state.powered_on && state.boot_count == witness_boot {
-            if state.vote.map(|(node, _)| node) != vote.map(|(node, _)| node) {
-                log_timeline!(
-                    self,
-                    MACHINE_NAMES[MASTER_COUNT + witness],
-                    "its vote: {}",
-                    vote.map_or("nobody", |(node, _)| MACHINE_NAMES[node])
-                );
-            }
-            self.witnesses[witness].vote = vote;
-            if vote.is_some() && self.observe(from).is_in_sync() {
-                let is_running = self.nodes[from].powered_on && !self.nodes[from].suspended;
-                self.outcome.record_late_vote(self.now, from, is_running);
-            }
-            self.send_witness_reply(from, boot, request, true);
+    /// Makes a witness's new record take effect and replies to the master, unless the witness has gone down during the write.
+    pub fn on_vote_written(&mut self, from: usize, boot: u32, witness_boot: u32, request: SimulatedWitnessRequest) {
+        let number = usize::from(request.witness);
+        let witness = &mut self.witnesses[number];
+        let Some((decision, _)) = witness.pending_write.take_if(|_| witness.boot_count == witness_boot) else { return };
+        let record = WitnessRecord { revision: if witness.is_legacy { 0 } else { decision.record.revision }, ..decision.record };
+        let describe = |record: WitnessRecord<usize, VoteToken>| match record.vote {
+            _ if record.abstains => "it abstains",
+            Some((holder, _)) => MACHINE_NAMES[holder],
+            None => "nobody",
+        };
+        witness.forgotten_vote = witness.forgotten_vote.filter(|_| !record.abstains);
+        if witness.disk.record.replace(record).map(describe) != Some(describe(record)) {
+            log_timeline!(self, MACHINE_NAMES[MASTER_COUNT + number], "its vote: {}", describe(record));
         }
+        if record.vote.is_some() && self.observe(from).is_in_sync() {
+            let is_running = self.nodes[from].powered_on && !self.nodes[from].suspended;
+            self.outcome.record_late_vote(self.now, from, is_running);
+        }
+        self.send_witness_reply(from, boot, request, WitnessDecision { record, ..decision });
     }
-    /// Sends a witness's reply, with its current vote, to the master `to` if that link works.
-    fn send_witness_reply(&mut self, to: usize, boot: u32, request: SimulatedWitnessRequest, granted: bool) {
-        let witness = usize::from(request.witness);
-        if self.can_reach(MASTER_COUNT + witness, to) {
-            let state = &self.witnesses[witness];
-            let own_token = state.vote.filter(|(holder, _)| *holder == to).map(|(_, token)| token);
-            let held_by_other = state.vote.is_some() && own_token.is_none();
-            let epoch =
-                if request.verb == WitnessVerb::Get { state.vote.map_or(0, |(holder, _)| state.epochs[holder]) } else { state.epochs[to] };
-            let reply = WitnessReply::Answered { granted, own_token, held_by_other, epoch };
+    /// Sends a witness's reply to the master `to` if that link works, and then stores the master's report.
+    fn send_witness_reply(&mut self, to: usize, boot: u32, request: SimulatedWitnessRequest, decision: WitnessDecision<usize, VoteToken>) {
+        let (number, WitnessRecord { vote, revision, .. }) = (usize::from(request.witness), decision.record);
+        let stored_report = &mut self.witnesses[number].disk.reports[to];
+        let known_report = request.context.map(|_| *stored_report).unwrap_or_default();
+        if let Some(report) = request.context.and_then(|context| context.report) {
+            *stored_report = stored_report.merged_with(report);
+        }
+        let own_token = vote.filter(|(holder, _)| *holder == to).map(|(_, token)| token);
+        let reply = match (decision.verdict, request.context) {
+            (WitnessVerdict::Abstained, None) => return,
+            (WitnessVerdict::Abstained, Some(_)) => WitnessReply::Abstained { revision },
+            (verdict, context) => WitnessReply::Answered {
+                granted: verdict == WitnessVerdict::Granted,
+                own_token,
+                held_by_other: vote.is_some() && own_token.is_none(),
+                revision: context.map_or(0, |_| revision),
+                known_report,
+            },
+        };
+        if self.can_reach(MASTER_COUNT + number, to) {
             let latency = self.random_latency();
             let event = CoreEvent::WitnessReplied { query_id: request.query_id, witness: request.witness, reply };
-            self.schedule_at(self.now + latency, SimulationEvent::OnMaster(to, boot, MasterEvent::ForCore(event)));
+            self.schedule_at(self.now + latency, SimulationEvent::OnMaster(to, boot, MasterEvent::ForAgent(request.agent, event)));
         }
     }
 }

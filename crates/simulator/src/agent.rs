@@ -1,0 +1,177 @@
+//! The process of a master's HA agent: its start and end, its state files, its health lease, and the requests between the two agents. The
+//! entry point is [`Simulation::start_agent`].
+
+use failover_core::{
+    CoreEvent, DiskPosition, DrbdDiskState, FailoverCore, MasterReport, Millis, Notification, PeerReply, PersistentState, RequestedRole,
+    VoteToken, WitnessSet,
+};
+
+use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline, probabilities};
+
+/// How long systemd's watchdog lets the agent go without a sign of life (`WatchdogSec=` in `mfs-ha.service`).
+pub const WATCHDOG_TIMEOUT_MS: Millis = 15_000;
+/// How long keepalived accepts the health that an agent has reported.
+pub const HEALTH_LEASE_MS: Millis = 30_000;
+/// How many low bits of an agent's start number count its starts within one boot.
+const STARTS_PER_BOOT_BITS: u32 = 12;
+
+/// What a master keeps on its system disk.
+#[derive(Clone, Default)]
+pub struct SystemDisk {
+    pub state: PersistentState,
+    /// The witnesses that the agent's settings name.
+    pub witness_set: WitnessSet,
+    /// The last report of the peer.
+    pub peer_report: MasterReport,
+}
+
+/// Returns whether `candidate` is a later claim than `other` from the same boot. A witness cannot order claims of different boots.
+pub fn is_newer_token(candidate: VoteToken, other: VoteToken) -> bool {
+    let boot_of = |token: VoteToken| token >> (24 + STARTS_PER_BOOT_BITS);
+    boot_of(candidate) == boot_of(other) && candidate > other
+}
+
+impl Simulation {
+    /// Starts a master's HA agent from its settings and state files, unless a fault keeps it stopped. It passes keepalived's current
+    /// request and any pending fence request to the core.
+    pub fn start_agent(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if master.agent_running || master.agent_blockers > 0 {
+            return;
+        }
+        master.agent_start_number = (master.agent_start_number + 1).max(master.boot_count << STARTS_PER_BOOT_BITS);
+        master.agent_started_at = self.now;
+        let (runtime, disk) = (std::mem::take(&mut master.core.runtime), &master.system_disk);
+        master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
+        (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
+        (master.history, master.rates, master.liveness_timers) = Default::default();
+        let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
+        let requested_role = master.unread_role_request.take().unwrap_or(current_role);
+        if requested_role != RequestedRole::Unset {
+            self.send_to_core(node, CoreEvent::RoleRequested(requested_role));
+        }
+        if fence_pending {
+            self.schedule_on_master(node, 10, MasterEvent::ForCore(CoreEvent::FenceRequested));
+        }
+    }
+    /// Kills a master's HA agent. A write of its state that is in progress is lost.
+    pub fn kill_agent(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if master.state_write.take().is_some() {
+            master.knowledge.forget_unsaved_revisions(self.now, true);
+        }
+        master.knowledge.forget_unsaved_revisions(self.now, false);
+        (master.agent_running, master.is_state_write_due, master.pending_peer_query) = (false, false, None);
+        master.agent_frozen_since = None;
+        let deferred = std::mem::take(&mut master.frozen_events);
+        deferred.into_iter().for_each(|event| self.send_to_core(node, event));
+    }
+    /// Stops the process of a master's agent without ending it.
+    pub fn freeze_agent(&mut self, node: usize) {
+        let (now, master) = (self.uptime(node), &mut self.nodes[node]);
+        if master.agent_running {
+            master.agent_frozen_since.get_or_insert(now);
+        }
+    }
+    /// Lets a frozen agent continue with the events that have piled up.
+    pub fn thaw_agent(&mut self, node: usize) {
+        self.nodes[node].agent_frozen_since = None;
+        for event in std::mem::take(&mut self.nodes[node].frozen_events) {
+            self.schedule_on_master(node, 0, MasterEvent::ForAgent(self.nodes[node].agent_start_number, event));
+        }
+    }
+    /// Simulates what watches the agent, once a second: systemd restarts a frozen one, and the health lease of an absent one expires.
+    pub fn supervise_agent(&mut self, node: usize) {
+        let now = self.uptime(node);
+        if self.nodes[node].agent_frozen_since.is_some_and(|since| now >= since + WATCHDOG_TIMEOUT_MS) {
+            log_timeline!(self, MACHINE_NAMES[node], "systemd's watchdog kills the HA agent");
+            self.kill_agent(node);
+            self.schedule_on_master(node, 1_000, MasterEvent::AgentStarts);
+        }
+        let master = &mut self.nodes[node];
+        if master.is_agent_working() || now < master.core.runtime.hold_until {
+            master.lease_renewed_at = now;
+        } else if master.healthy && now >= master.lease_renewed_at + HEALTH_LEASE_MS {
+            (master.healthy, master.core.runtime.healthy) = (false, false);
+            (self.has_failover_cause, self.may_move) = (true, true);
+            log_timeline!(self, MACHINE_NAMES[node], "the health lease has expired");
+            self.apply_health_check(node);
+        }
+    }
+
+    /// Starts to write the core's persistent state to the system disk, or notes that another write must follow the current one.
+    pub fn start_state_write(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        master.is_state_write_due = master.state_write.is_some();
+        if master.state_write.is_none() {
+            master.state_write = Some(master.core.persistent.clone());
+            let (is_slow, agent) = (master.system_disk_slowdowns > 0, master.agent_start_number);
+            let duration =
+                self.random_duration(if is_slow { probabilities::SLOW_STATE_WRITE_TIME } else { probabilities::STATE_WRITE_TIME });
+            self.schedule_on_master(node, duration, MasterEvent::StatePersisted(agent));
+        }
+    }
+    /// Completes the write that the agent with this start number began, and tells its core.
+    pub fn on_state_persisted(&mut self, node: usize, agent: u32) {
+        let master = &mut self.nodes[node];
+        let Some(state) = master.state_write.take_if(|_| master.agent_start_number == agent) else { return };
+        let sequence = state.checkpoint.sequence;
+        let previous = std::mem::replace(&mut master.system_disk.state, state);
+        if master.is_state_write_due {
+            self.start_state_write(node);
+        }
+        if sequence != previous.checkpoint.sequence {
+            self.send_to_core(node, CoreEvent::Notified(Notification::CheckpointSaved(sequence)));
+        }
+    }
+
+    /// Starts to read the position of a master's backing disk. A disk that hangs never answers.
+    pub fn start_disk_read(&mut self, node: usize) {
+        let master = &self.nodes[node];
+        if master.disk_hangs {
+            return;
+        }
+        let is_readable = !master.drbd_up || master.disk != DrbdDiskState::Diskless;
+        let position = if self.legacy_master == Some(node) { DiskPosition::default() } else { master.backing_disk.position() };
+        // While DRBD is up, the agent waits a second for the writes that are in flight.
+        let delay = self.random_duration(probabilities::STEP_TIME) + if self.nodes[node].drbd_up { 1_000 } else { 0 };
+        let event = CoreEvent::DiskPositionRead(is_readable.then_some(position));
+        self.schedule_on_master(node, delay, MasterEvent::ForAgent(self.nodes[node].agent_start_number, event));
+    }
+
+    /// Sends a master's report to its peer's agent, and schedules the timeout.
+    pub fn query_peer(&mut self, node: usize, report: MasterReport, timeout: Millis) {
+        self.serial += 1;
+        let query = self.serial;
+        self.nodes[node].pending_peer_query = Some(query);
+        self.schedule_on_master(node, timeout, MasterEvent::PeerAnswers(query, None));
+        let delay = 5 * self.random_latency();
+        if self.legacy_master.is_none() && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node) {
+            self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report));
+        }
+    }
+    /// Answers the peer's report on the master `node`, and stores it.
+    pub fn answer_peer(&mut self, node: usize, query: u64, report: MasterReport) {
+        let master = &mut self.nodes[node];
+        if !master.is_agent_working() {
+            return;
+        }
+        let known_report = master.system_disk.peer_report;
+        master.system_disk.peer_report = known_report.merged_with(report);
+        let serving_checkpoint = master.core.own_report().filter(|_| master.core.is_safe_resync_source()).map(|own| own.checkpoint);
+        if self.can_reach(node, 1 - node) {
+            let latency = self.random_latency();
+            self.schedule_on_master(
+                1 - node,
+                latency,
+                MasterEvent::PeerAnswers(query, Some(PeerReply { known_report, serving_checkpoint })),
+            );
+        }
+    }
+    /// Passes the peer's reply or the timeout to a master's core, whichever comes first.
+    pub fn on_peer_answered(&mut self, node: usize, query: u64, reply: Option<PeerReply>) {
+        if self.nodes[node].pending_peer_query.take_if(|pending| *pending == query).is_some() {
+            self.send_to_core(node, CoreEvent::PeerReplied(reply));
+        }
+    }
+}

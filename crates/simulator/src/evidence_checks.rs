@@ -1,0 +1,156 @@
+//! Follows what each master was told and what it has lost, without asking its core, and checks that it acts on that knowledge. The entry
+//! points are [`Simulation::note_delivered_event`], [`Simulation::check_witness_decision`] and [`Simulation::check_drbd_start`].
+
+use failover_core::{
+    CoreEvent, MasterReport, Millis, OperatorCommand, VoteToken, WitnessDecision, WitnessMask, WitnessReply, WitnessVerb, WitnessVerdict,
+};
+
+use crate::limitations::Limitation;
+use crate::violations::ViolationKind;
+use crate::{MACHINE_NAMES, MASTER_COUNT, SimulatedWitnessRequest, Simulation, WITNESS_COUNT};
+
+/// How long a master may take to save a witness's revision, unless its system disk is slow.
+const REVISION_SAVE_LIMIT_MS: Millis = 12_000;
+
+/// What the simulation knows about one master's knowledge. It outlasts reboots.
+#[derive(Clone, Default)]
+pub struct MasterKnowledge {
+    /// For each witness, the highest revision at which this master has ever seen it with a vote.
+    pub highest_revisions: [u64; WITNESS_COUNT],
+    /// For each witness, the revision that this master must still remember, and when it learnt it.
+    remembered_revisions: [(u64, Millis); WITNESS_COUNT],
+    /// The token of each claim of this master, and the witnesses that have granted it.
+    grants: Vec<(VoteToken, WitnessMask)>,
+    /// A rollback has changed the DRBD disk, and DRBD has not been brought up since.
+    pub lost_disk_state: bool,
+    /// A rollback has changed the system disk, and DRBD has not been brought up since.
+    pub lost_system_state: bool,
+    /// A reply has shown the master that its DRBD disk lacks changes.
+    was_told_of_lost_changes: bool,
+}
+
+impl MasterKnowledge {
+    /// Notes that the master may have lost the revisions that it learnt recently, or all of them if it was still writing its state.
+    pub fn forget_unsaved_revisions(&mut self, now: Millis, was_writing: bool) {
+        for (revision, learnt_at) in &mut self.remembered_revisions {
+            if was_writing || now < *learnt_at + REVISION_SAVE_LIMIT_MS {
+                *revision = 0;
+            }
+        }
+    }
+    /// Notes that the master may have lost all revisions.
+    pub fn forget_revisions(&mut self) {
+        self.remembered_revisions = Default::default();
+    }
+}
+
+impl Simulation {
+    /// Notes what an event tells a master, just before its core receives it.
+    pub fn note_delivered_event(&mut self, node: usize, event: &CoreEvent) {
+        let (now, master) = (self.now, &mut self.nodes[node]);
+        let knowledge = &mut master.knowledge;
+        let known_report = match *event {
+            CoreEvent::PeerReplied(Some(reply)) => reply.known_report,
+            CoreEvent::WitnessReplied {
+                witness,
+                reply: WitnessReply::Answered { own_token, held_by_other, revision, known_report, .. },
+                ..
+            } => {
+                let number = usize::from(witness);
+                if (own_token.is_some() || held_by_other) && revision > knowledge.highest_revisions[number] {
+                    (knowledge.highest_revisions[number], knowledge.remembered_revisions[number]) = (revision, (revision, now));
+                }
+                known_report
+            }
+            _ => return,
+        };
+        if knowledge.lost_disk_state && self.reveals_lost_changes(node, known_report) {
+            self.nodes[node].knowledge.was_told_of_lost_changes = true;
+        }
+    }
+
+    /// Records a violation if a witness votes although the requesting master remembers a later revision, and the limitation if it gives a
+    /// forgotten vote to the other master unnoticed.
+    pub fn check_witness_decision(&mut self, from: usize, request: &SimulatedWitnessRequest, decision: &WitnessDecision<usize, VoteToken>) {
+        let number = usize::from(request.witness);
+        if decision.verdict != WitnessVerdict::Granted {
+            return;
+        }
+        if matches!(request.verb, WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize) {
+            let grants = &mut self.nodes[from].knowledge.grants;
+            match grants.iter_mut().find(|(token, _)| *token == request.token) {
+                Some((_, witnesses)) => *witnesses |= 1 << number,
+                None => grants.push((request.token, 1 << number)),
+            }
+        }
+        let (witness, (revision, learnt_at)) = (&self.witnesses[number], self.nodes[from].knowledge.remembered_revisions[number]);
+        // The request may have been on its way when the master learnt the revision.
+        let is_known_stale = witness.disk.record.is_none() || (revision > witness.revision() && learnt_at < request.created_at);
+        let gives_forgotten_vote =
+            witness.forgotten_vote == Some(1 - from) && matches!(request.verb, WitnessVerb::Claim | WitnessVerb::Hold);
+        if request.context.is_some() && is_known_stale && request.verb != WitnessVerb::Seize {
+            self.record_violation(ViolationKind::ForbiddenAction, &format!("{} does not abstain", MACHINE_NAMES[MASTER_COUNT + number]));
+        } else if gives_forgotten_vote {
+            self.record_limitation(if request.context.is_some() { Limitation::WitnessForgotUnnoticed } else { Limitation::OlderRelease });
+        }
+    }
+
+    /// Records a violation if a master has just recorded votes that neither an operator nor more than half of each of its lists of
+    /// witnesses has granted.
+    pub fn check_recorded_votes(&mut self, node: usize, event: CoreEvent, token: VoteToken) {
+        let master = &self.nodes[node];
+        let granted_by = master.knowledge.grants.iter().find(|(granted, _)| *granted == token).map_or(0, |(_, witnesses)| *witnesses);
+        let mut lists = [master.agent_witness_set.current].into_iter().chain(master.agent_witness_set.previous);
+        let has_majorities = lists.all(|list| (list & granted_by).count_ones() > list.count_ones() / 2 || list == 0);
+        if !has_majorities && event != CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses) {
+            self.record_violation(ViolationKind::ForbiddenAction, &format!("{} records votes without a majority", MACHINE_NAMES[node]));
+        }
+    }
+
+    /// Returns whether a report that some node has stored about a master promises changes that the master's DRBD disk lacks.
+    fn reveals_lost_changes(&self, node: usize, report: MasterReport) -> bool {
+        let (promised, actual) = (report.checkpoint.position, self.nodes[node].backing_disk.position());
+        promised.file_system == actual.file_system && promised.offset > actual.offset
+    }
+
+    /// Judges the first start of DRBD after a rollback. It is a violation if the master had the evidence of lost changes, or could have
+    /// got it. Otherwise the reason why it had none is a limitation.
+    pub fn check_drbd_start(&mut self, node: usize) {
+        let master = &self.nodes[node];
+        let MasterKnowledge { lost_disk_state, lost_system_state, was_told_of_lost_changes, .. } = master.knowledge;
+        if !lost_disk_state && !lost_system_state {
+            return;
+        }
+        let own = MasterReport { checkpoint: master.system_disk.state.checkpoint, witness_epoch: master.agent_witness_set.epoch };
+        let reveals_disk = |report: MasterReport| lost_disk_state && self.reveals_lost_changes(node, report);
+        let reveals_system = |report: MasterReport| report.checkpoint.sequence > master.core.persistent.checkpoint.sequence;
+        // Each node that has stored a report about this master, and whether it has been reachable for some time.
+        let is_settled = self.is_network_settled();
+        let witnesses = self.witnesses.iter().enumerate().map(|(number, witness)| {
+            let is_asked = master.agent_witness_set.current >> number & 1 == 1 && !self.must_abstain(number);
+            (witness.disk.reports[node], is_settled && is_asked && self.is_witness_reachable(node, number))
+        });
+        let peer_report = self.nodes[1 - node].system_disk.peer_report;
+        let recorders: Vec<(MasterReport, bool)> = witnesses.chain([(peer_report, self.can_peer_answer(node))]).collect();
+        let mut evidence = recorders.iter().filter(|(report, _)| reveals_disk(*report) || reveals_system(*report)).peekable();
+        let has_evidence = evidence.peek().is_some();
+        let is_ignored = was_told_of_lost_changes || reveals_disk(own) || evidence.any(|(_, is_reachable)| *is_reachable);
+        let is_system_rollback_noticed = master.core.persistent.data_uncertain;
+        let lacks_changes = lost_disk_state && master.backing_disk.untracked_missing.count() > 0;
+        if self.legacy_master == Some(node) || self.witnesses.iter().any(|witness| witness.is_legacy) {
+            self.record_limitation(Limitation::OlderRelease);
+        } else if is_ignored {
+            self.record_violation(ViolationKind::ForbiddenAction, &format!("{} ignores its rollback", MACHINE_NAMES[node]));
+        } else if has_evidence {
+            self.record_limitation(Limitation::RollbackWithoutEvidence);
+        } else if lacks_changes || !is_system_rollback_noticed {
+            self.record_limitation(Limitation::RecentSnapshot);
+        }
+        self.forget_rollback(node);
+    }
+    /// Notes that a master's rollback has been dealt with.
+    pub fn forget_rollback(&mut self, node: usize) {
+        let knowledge = &mut self.nodes[node].knowledge;
+        (knowledge.lost_disk_state, knowledge.lost_system_state, knowledge.was_told_of_lost_changes) = (false, false, false);
+    }
+}

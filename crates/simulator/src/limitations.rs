@@ -1,0 +1,68 @@
+//! The documented limitations of failover, which are the only excuses for a violation. The main type is [`Limitation`].
+//!
+//! A test requires the user's manual to state each of them in the words of [`Limitation::text`].
+
+use crate::violations::ViolationKind;
+
+/// A situation in which the guarantee does not hold.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Limitation {
+    DiskFailsWithSecondFailure,
+    MasterLostBeforeRelease,
+    RecentSnapshot,
+    RollbackWithoutEvidence,
+    OnlyCopyRolledBack,
+    BothMastersRolledBack,
+    WitnessForgotUnnoticed,
+    OlderRelease,
+}
+
+impl Limitation {
+    pub const ALL: [Limitation; 8] = [
+        Self::DiskFailsWithSecondFailure,
+        Self::MasterLostBeforeRelease,
+        Self::RecentSnapshot,
+        Self::RollbackWithoutEvidence,
+        Self::OnlyCopyRolledBack,
+        Self::BothMastersRolledBack,
+        Self::WitnessForgotUnnoticed,
+        Self::OlderRelease,
+    ];
+
+    /// Returns the sentence by which the manual states this limitation.
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::DiskFailsWithSecondFailure => {
+                "If a master's disk fails, and a second failure follows before that is recorded, outdated data may be served."
+            }
+            Self::MasterLostBeforeRelease => {
+                "If a master is lost just before it releases votes that it no longer needs, the other master cannot continue alone."
+            }
+            Self::RecentSnapshot => "A rollback to a snapshot that was taken after the master's last recorded checkpoint is not detected.",
+            Self::RollbackWithoutEvidence => {
+                "A rollback is detected too late if no node that knows a later checkpoint answers before DRBD comes up."
+            }
+            Self::OnlyCopyRolledBack => {
+                "If the master with the only up-to-date copy is rolled back, an operator must choose the data to keep."
+            }
+            Self::BothMastersRolledBack => "If both masters are rolled back, an operator must choose the data to keep.",
+            Self::WitnessForgotUnnoticed => {
+                "A restored witness may vote for the wrong master until a master that remembers its newer vote reaches it."
+            }
+            Self::OlderRelease => "Nodes that still run an older release detect neither a rollback nor a witness that has lost its vote.",
+        }
+    }
+
+    /// Returns whether a violation of this kind can be a consequence of the limitation.
+    pub fn can_cause(self, kind: ViolationKind) -> bool {
+        use ViolationKind::*;
+        match self {
+            Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
+            Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
+            Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
+            Self::RecentSnapshot | Self::RollbackWithoutEvidence | Self::WitnessForgotUnnoticed | Self::OlderRelease => {
+                matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)
+            }
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Snapshots of masters and witnesses, their restoration, and the operator who decides when a rollback cannot be repaired automatically.
+//! The entry points are [`Simulation::take_snapshot`] and [`Simulation::restore_snapshot`].
+
+use failover_core::{DrbdDiskState, DrbdRole, OperatorCommand};
+
+use crate::agent::SystemDisk;
+use crate::drbd::SimulatedDisk;
+use crate::faults::{InjectedFault, RollbackScope};
+use crate::limitations::Limitation;
+use crate::violations::ViolationKind;
+use crate::witness::WitnessDisk;
+use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, SimulationEvent, log_timeline};
+
+/// The disks of all machines at one moment.
+pub struct DiskSnapshot {
+    masters: [(SimulatedDisk, SystemDisk); MASTER_COUNT],
+    witnesses: Vec<WitnessDisk>,
+}
+
+impl Simulation {
+    /// Copies all disks for the fault at `index` of the schedule, whose target may not be known yet.
+    pub fn take_snapshot(&mut self, index: usize) {
+        (0..MASTER_COUNT).for_each(|node| self.save_drbd_metadata(node));
+        let masters = self.nodes.each_ref().map(|master| (master.backing_disk.clone(), master.system_disk.clone()));
+        self.snapshots.insert(index, DiskSnapshot { masters, witnesses: self.witnesses.iter().map(|witness| witness.disk).collect() });
+    }
+
+    /// Restores the disks that the fault at `index` rolls back. Their machine is powered off.
+    pub fn restore_snapshot(&mut self, index: usize) {
+        let Some(snapshot) = self.snapshots.remove(&index) else { return };
+        match self.schedule[index].fault {
+            InjectedFault::WitnessRolledBack(number, _) => self.witnesses[number].replace_disk(snapshot.witnesses[number]),
+            InjectedFault::RolledBack(target, _, scope) => {
+                let node = self.resolve_target(target);
+                let (backing_disk, system_disk) = snapshot.masters[node].clone();
+                if scope != RollbackScope::SystemDisk {
+                    self.restore_backing_disk(node, backing_disk);
+                }
+                if scope != RollbackScope::DrbdDisk {
+                    let master = &mut self.nodes[node];
+                    master.knowledge.lost_system_state |= master.system_disk.state != system_disk.state;
+                    master.knowledge.lost_system_state |= master.system_disk.witness_set != system_disk.witness_set;
+                    master.knowledge.forget_revisions();
+                    master.system_disk = system_disk;
+                }
+                self.rollback_counts[node] += 1;
+                if !std::mem::replace(&mut self.is_operator_watching, true) {
+                    self.schedule_at(self.now + 60_000, SimulationEvent::RollbackRecoveryPoll);
+                }
+                // The operator may have to choose a disk, and the other one is then copied in full.
+                self.ends_at = self.ends_at.max(self.now + 1_200_000 + 3 * self.metadata_load_time);
+            }
+            _ => {}
+        }
+    }
+    /// Replaces a master's backing disk with an earlier copy.
+    fn restore_backing_disk(&mut self, node: usize, disk: SimulatedDisk) {
+        let removed = self.nodes[node].backing_disk.records.difference(&disk.records);
+        // The records that only this disk had are lost for good.
+        let lost_for_good = removed.difference(&self.nodes[1 - node].backing_disk.records).intersection(&self.client.acknowledged);
+        self.client.acknowledged = self.client.acknowledged.difference(&lost_for_good);
+        let is_peer_usable = self.nodes[1 - node].backing_disk.state != DrbdDiskState::Inconsistent;
+        if lost_for_good.count() > 0 || !is_peer_usable || self.holds_majority(node) || self.nodes[node].backing_disk.peer_outdated {
+            self.record_limitation(Limitation::OnlyCopyRolledBack);
+        }
+        let master = &mut self.nodes[node];
+        let untracked_missing =
+            removed.union(&master.backing_disk.untracked_missing).difference(&disk.records).union(&disk.untracked_missing);
+        master.knowledge.lost_disk_state = true;
+        master.backing_disk = SimulatedDisk { untracked_missing, ..disk };
+    }
+
+    /// Simulates the operator who follows the manual after a rollback, and schedules the next look. The operator acts only when all faults
+    /// have been over for three minutes.
+    pub fn recover_from_rollback(&mut self) {
+        self.schedule_at(self.now + 30_000, SimulationEvent::RollbackRecoveryPoll);
+        let has_waited = self.now > self.last_fault_change_at.max(self.last_operator_action_at) + 180_000 + 2 * self.metadata_load_time;
+        if self.active_faults > 0 || !self.nodes.iter().all(|master| master.is_agent_working() && !master.suspended) {
+            return;
+        }
+        for node in 0..MASTER_COUNT {
+            // `mfsctl start` and `mfsctl provision`, for a stop and for settings that the snapshot has brought back.
+            if self.nodes[node].core.persistent.stay_down && self.rollback_counts[node] > 0 {
+                self.send_operator_command(node, OperatorCommand::ClearStayDown);
+            }
+            if self.nodes[node].system_disk.witness_set != self.witness_set && self.observe(node).is_in_sync() {
+                self.apply_witness_set(node, self.witness_set);
+            }
+        }
+        let is_marked = |node: usize| self.nodes[node].core.persistent.rolled_back_offset.is_some();
+        let marked: Vec<usize> = (0..MASTER_COUNT).filter(|node| is_marked(*node)).collect();
+        if !has_waited || marked.is_empty() {
+            return;
+        }
+        self.last_operator_action_at = self.now;
+        if self.rollback_counts.iter().all(|count| *count > 0) {
+            self.record_limitation(Limitation::BothMastersRolledBack);
+        }
+        let is_served = self.client.served_at + 10_000 > self.now;
+        // Without witnesses, only an operator lets a master take over.
+        if is_served || self.witness_set.current != 0 {
+            self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[marked[0]]));
+        }
+        if is_served {
+            return self.send_operator_command(marked[0], OperatorCommand::DiscardRolledBackDisk);
+        }
+        let disk_state = |node: usize| if self.nodes[node].drbd_up { self.nodes[node].disk } else { self.nodes[node].backing_disk.state };
+        let complete = (0..MASTER_COUNT).filter(|node| disk_state(*node) >= DrbdDiskState::Outdated);
+        let chosen = complete.min_by_key(|node| marked.contains(node)).unwrap_or(marked[0]);
+        log_timeline!(self, "person", "keeps the data of {}", MACHINE_NAMES[chosen]);
+        self.client.acknowledged = self.client.acknowledged.intersection(&self.nodes[chosen].backing_disk.records);
+        if marked.contains(&chosen) {
+            self.send_operator_command(chosen, OperatorCommand::KeepRolledBackDisk);
+        }
+        self.schedule_at(self.now + 10_000, SimulationEvent::ForcePrimary(chosen));
+    }
+    /// Simulates `mfsctl failover --force --accept-loss` to a master whose peer has DRBD down.
+    pub fn force_primary(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if master.session == 0 && master.role == DrbdRole::Secondary && master.disk == DrbdDiskState::Outdated {
+            (master.disk, master.backing_disk.state) = (DrbdDiskState::Consistent, DrbdDiskState::Consistent);
+        }
+        self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
+        let has_witnesses = self.witness_set.current != 0;
+        self.send_operator_command(node, if has_witnesses { OperatorCommand::SeizeVotes } else { OperatorCommand::ForceWithoutWitnesses });
+    }
+}
