@@ -49,7 +49,7 @@ pub struct PersistentState {
     /// The peer may have continued without this node's knowledge, because the local disk failed while the HA agent was not running, or the
     /// system disk was rolled back. This node does not serve before the masters have reconnected.
     pub data_uncertain: bool,
-    /// This node continued while its peer was outdated, and no witness has recorded that. The caller of the core sets this field.
+    /// This node continued while its peer was outdated, and no witness has recorded that.
     pub newest_without_votes: bool,
     /// An operator has stopped this node on purpose.
     pub stay_down: bool,
@@ -91,6 +91,8 @@ pub struct RuntimeState {
     pub yield_until: Millis,
     /// Until when this node keeps serving in a switchover although keepalived no longer elects it.
     pub keep_serving_until: Millis,
+    /// Until when a standby may use votes that an operator has forced without the witnesses.
+    pub forced_votes_until: Millis,
     pub rollback_check: RollbackCheck,
     /// The state of the local data at the last observation.
     pub data_state: LocalDataState,
@@ -167,6 +169,8 @@ impl FailoverCore {
         let in_sync_since = self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
         self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
         self.initialise_checkpoints();
+        self.track_newest_without_votes();
+        self.expire_forced_votes();
         match event {
             CoreEvent::Tick => self.on_tick(),
             CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => self.monitor_peer(),

@@ -9,6 +9,9 @@ use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::reconcile::RoleJob;
 use crate::votes::QueryPurpose;
 
+/// How long an operator's confirmation lets a standby become Primary without the witnesses.
+const FORCED_VOTES_VALIDITY_MS: Millis = 600_000;
+
 impl FailoverCore {
     /// Returns whether automatic failover is paused: by a hold, by a requested restart of mfsmaster, or because the node is controlled
     /// externally.
@@ -114,7 +117,7 @@ impl FailoverCore {
             OperatorCommand::KeepRolledBackDisk => self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0),
             OperatorCommand::ForceWithoutWitnesses => {
                 (self.fence_refused_until, self.runtime.fault, self.persistent.votes_forced) = (0, None, true);
-                self.persistent.data_uncertain = false;
+                (self.persistent.data_uncertain, self.runtime.forced_votes_until) = (false, now + FORCED_VOTES_VALIDITY_MS);
                 let token = self.token_for_claim();
                 self.record_votes(token);
                 if self.pending_fence.is_some() {
@@ -128,6 +131,13 @@ impl FailoverCore {
                     self.seize_votes();
                 }
             }
+        }
+    }
+    /// Withdraws an operator's confirmation from a standby after a reboot, or after its time. The witnesses may vote for the peer by then.
+    pub(crate) fn expire_forced_votes(&mut self) {
+        if self.persistent.votes_forced && !self.observed.is_primary() && self.now >= self.runtime.forced_votes_until {
+            self.persistent.votes_forced = false;
+            self.emit(CoreAction::PersistState);
         }
     }
     /// Ends the current fault, and lets the backoff of faults start from its beginning.

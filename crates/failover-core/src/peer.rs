@@ -86,7 +86,7 @@ impl FailoverCore {
         // to this node.
         if observed.disk == DrbdDiskState::Diskless
             && observed.role == DrbdRole::Secondary
-            && self.persistent.held_votes.is_some()
+            && (self.persistent.held_votes.is_some() || (self.witnesses.members() == 0 && self.is_newest_data_on_failed_disk()))
             && self.job.is_none()
         {
             return self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
@@ -133,6 +133,17 @@ impl FailoverCore {
         self.peer.contested_checks >= 2 && self.persistent.held_votes.is_some()
     }
 
+    /// Records that this Primary continued with an outdated peer while no witness knows it, until both are in sync again. mfsctl needs to
+    /// know this too, so that it does not create a new volume here to which the older data would be copied.
+    pub(crate) fn track_newest_without_votes(&mut self) {
+        let (observed, persistent) = (self.observed, &mut self.persistent);
+        let is_peer_outdated = observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
+        let is_newest = persistent.newest_without_votes || (is_peer_outdated && persistent.held_votes.is_none() && !persistent.data_outdated);
+        let is_newest = is_newest && !observed.is_in_sync();
+        if core::mem::replace(&mut persistent.newest_without_votes, is_newest) != is_newest {
+            self.emit(CoreAction::PersistState);
+        }
+    }
     /// Returns whether the local disk has failed while it alone had the newest data, and no votes record that.
     fn is_newest_data_on_failed_disk(&self) -> bool {
         self.observed.disk == DrbdDiskState::Diskless && self.persistent.newest_without_votes && !self.persistent.data_outdated

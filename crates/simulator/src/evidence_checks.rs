@@ -25,6 +25,10 @@ pub struct MasterKnowledge {
     pub lost_disk_state: bool,
     /// A rollback has changed the system disk, and DRBD has not been brought up since.
     pub lost_system_state: bool,
+    /// The position of the DRBD disk after the last rollback.
+    pub restored_offset: u64,
+    /// The highest epoch of its list of witnesses that a reply has shown to the running HA agent.
+    pub known_witness_epoch: u64,
     /// A reply has shown the master that its DRBD disk lacks changes.
     was_told_of_lost_changes: bool,
 }
@@ -64,6 +68,7 @@ impl Simulation {
             }
             _ => return,
         };
+        knowledge.known_witness_epoch = knowledge.known_witness_epoch.max(known_report.witness_epoch);
         if knowledge.lost_disk_state && self.reveals_lost_changes(node, known_report) {
             self.nodes[node].knowledge.was_told_of_lost_changes = true;
         }

@@ -471,13 +471,13 @@ impl Simulation {
             }
             self.send_operator_command(node, OperatorCommand::ForceWithoutWitnesses);
             self.power_cuts[1 - node] += 1;
-            self.restore_peer_when_votes_confirmed(node);
+            self.schedule_at(self.now + 20_000, SimulationEvent::ForcedVotesPoll(node));
         }
     }
     /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, and then boots it.
     pub fn restore_peer_when_votes_confirmed(&mut self, node: usize) {
-        let persistent = &self.nodes[node].core.persistent;
-        if persistent.votes_forced && self.witness_set.current != 0 && self.rollback_counts[node] == 0 {
+        let is_untold = self.witness_set.current != 0 && !self.holds_majority(node);
+        if is_untold && self.nodes[node].system_disk.state.held_votes.is_some() && self.rollback_counts[node] == 0 {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }
         self.power_cuts[1 - node] -= 1;

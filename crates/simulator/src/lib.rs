@@ -28,7 +28,7 @@ mod violations;
 mod witness;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 pub use agent::{HEALTH_LEASE_MS, WATCHDOG_TIMEOUT_MS};
 use client::SimulatedClient;
@@ -261,6 +261,10 @@ pub struct Simulation {
     pub snapshots: BTreeMap<usize, rollback::DiskSnapshot>,
     /// How often each master has been rolled back.
     pub rollback_counts: [u32; MASTER_COUNT],
+    /// When which record was on both disks, during the last 45 seconds.
+    pub replicated_offsets: VecDeque<(Millis, u64)>,
+    /// The last record after which the masters stayed in sync for 45 seconds.
+    pub long_replicated_offset: u64,
     /// Whether an operator looks after a rollback.
     pub is_operator_watching: bool,
     pub last_operator_action_at: Millis,

@@ -12,18 +12,20 @@ pub enum Limitation {
     RecentSnapshot,
     RollbackWithoutEvidence,
     OnlyCopyRolledBack,
+    NotProvablyOlder,
     BothMastersRolledBack,
     WitnessForgotUnnoticed,
     OlderRelease,
 }
 
 impl Limitation {
-    pub const ALL: [Limitation; 8] = [
+    pub const ALL: [Limitation; 9] = [
         Self::DiskFailsWithSecondFailure,
         Self::MasterLostBeforeRelease,
         Self::RecentSnapshot,
         Self::RollbackWithoutEvidence,
         Self::OnlyCopyRolledBack,
+        Self::NotProvablyOlder,
         Self::BothMastersRolledBack,
         Self::WitnessForgotUnnoticed,
         Self::OlderRelease,
@@ -45,6 +47,7 @@ impl Limitation {
             Self::OnlyCopyRolledBack => {
                 "If the master with the only up-to-date copy is rolled back, an operator must choose the data to keep."
             }
+            Self::NotProvablyOlder => "If the masters were not in sync for 45 seconds after the snapshot, an operator may have to discard the restored copy.",
             Self::BothMastersRolledBack => "If both masters are rolled back, an operator must choose the data to keep.",
             Self::WitnessForgotUnnoticed => {
                 "A restored witness may vote for the wrong master until a master that remembers its newer vote reaches it."
@@ -59,6 +62,7 @@ impl Limitation {
         match self {
             Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
             Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
+            Self::NotProvablyOlder => kind == OperatorNeeded,
             Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
             Self::RecentSnapshot | Self::RollbackWithoutEvidence | Self::WitnessForgotUnnoticed | Self::OlderRelease => {
                 matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)

@@ -3,11 +3,12 @@
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole};
 
 use crate::keepalived::VrrpState;
+use crate::rollback::CHECKPOINT_LIMIT_MS;
 use crate::violations::ViolationKind;
 use crate::witness::SimulatedWitness;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 25;
+const LIVENESS_RULE_COUNT: usize = 27;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
 pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
@@ -18,9 +19,7 @@ impl Simulation {
         if !self.is_cluster_healthy() {
             self.nodes[node].rates.last_unhealthy_at = self.now;
         }
-        if self.observe(0).is_in_sync() && self.observe(1).is_in_sync() && self.nodes.iter().all(|master| master.session != 0) {
-            self.witnesses.iter_mut().for_each(|witness| witness.forgotten_vote = None);
-        }
+        self.track_replication();
         self.track_unreported_offset(node);
         let (now, is_paused) = (self.uptime(node), self.is_paused(node));
         let master = &mut self.nodes[node];
@@ -65,11 +64,13 @@ impl Simulation {
         let alone = !observed.is_connected();
         let serves = observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
         let failed = runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
+        let has_outdated_list = master.agent_witness_set.epoch < self.witness_set.epoch && self.rollback_counts[node] > 0;
         let standby = observed.role == DrbdRole::Secondary
             && observed.is_in_sync()
             && observed.peer_role == DrbdRole::Primary
             && !persistent.stay_down
             && master.unreadable_files == 0
+            && !has_outdated_list
             && !failed;
         let down = !master.drbd_up && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
         let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
@@ -87,6 +88,9 @@ impl Simulation {
         let holders = || (0..self.witnesses.len()).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
         let is_contested = holders().any(|(holder, _)| holder != node)
             && holders().filter(|(holder, _)| *holder == node).count() * 2 <= self.current_witnesses().count();
+        let is_restored_vote = |witness: &&SimulatedWitness| witness.has_restored_record && witness.vote().is_some_and(|(holder, _)| holder == node);
+        let restored_votes = self.current_witnesses().filter(is_restored_vote).count();
+        let is_list_known_outdated = master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
         let is_current = self.legacy_master != Some(node);
         let has_blank_witness = self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
         let lost_with_votes = master.drbd_up
@@ -127,16 +131,22 @@ impl Simulation {
                 "does not tell the witnesses of a person's word",
             ),
             (persistent.votes_forced && !alone, 2_000, "takes a peer for dead that is connected"),
-            (observed.is_in_sync() && witnesses_reachable && votes > 0, 20_000, "keeps a vote that it does not need"),
+            (observed.is_in_sync() && witnesses_reachable && votes > restored_votes, 20_000, "keeps a vote that it does not need"),
+            (observed.is_in_sync() && witnesses_reachable && restored_votes > 0, 45_000, "keeps a vote that a snapshot has brought back"),
+            (
+                master.healthy && observed.role == DrbdRole::Secondary && self.lacks_votes(node) && is_list_known_outdated,
+                10_000,
+                "is healthy with an outdated list of witnesses",
+            ),
             (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
             (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
             (observed.has_vip && alone && self.is_cut_off(node), 6_000, "keeps the address while it is cut off"),
-            (down && can_be_checked, 15_000, "does not bring DRBD up"),
+            (down && can_be_checked && !master.disk_hangs, 15_000, "does not bring DRBD up"),
             (down, 135_000, "waits for the witnesses for ever"),
             (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
-            (is_checkpoint_overdue, 45_000, "does not report a checkpoint"),
+            (is_checkpoint_overdue, CHECKPOINT_LIMIT_MS, "does not report a checkpoint"),
             (
-                is_current && serves && alone && is_contested && self.is_network_settled() && !persistent.votes_forced,
+                is_current && serves && alone && is_contested && persistent.held_votes.is_some() && self.is_network_settled() && !persistent.votes_forced,
                 45_000,
                 "serves without a quorum, although a witness votes for its peer",
             ),

@@ -1,7 +1,7 @@
 //! Snapshots of masters and witnesses, their restoration, and the operator who decides when a rollback cannot be repaired automatically.
 //! The entry points are [`Simulation::take_snapshot`] and [`Simulation::restore_snapshot`].
 
-use failover_core::{DrbdDiskState, DrbdRole, OperatorCommand};
+use failover_core::{DrbdDiskState, DrbdRole, Millis, OperatorCommand};
 
 use crate::agent::SystemDisk;
 use crate::drbd::SimulatedDisk;
@@ -10,6 +10,9 @@ use crate::limitations::Limitation;
 use crate::violations::ViolationKind;
 use crate::witness::WitnessDisk;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, SimulationEvent, log_timeline};
+
+/// The longest time until a change is covered by a checkpoint that another node knows, while no fault is in effect.
+pub const CHECKPOINT_LIMIT_MS: Millis = 45_000;
 
 /// The disks of all machines at one moment.
 pub struct DiskSnapshot {
@@ -43,6 +46,7 @@ impl Simulation {
                     master.knowledge.forget_revisions();
                     master.system_disk = system_disk;
                 }
+                self.nodes[node].knowledge.restored_offset = self.nodes[node].backing_disk.records.last();
                 self.rollback_counts[node] += 1;
                 if !std::mem::replace(&mut self.is_operator_watching, true) {
                     self.schedule_at(self.now + 60_000, SimulationEvent::RollbackRecoveryPoll);
@@ -59,8 +63,7 @@ impl Simulation {
         // The records that only this disk had are lost for good.
         let lost_for_good = removed.difference(&self.nodes[1 - node].backing_disk.records).intersection(&self.client.acknowledged);
         self.client.acknowledged = self.client.acknowledged.difference(&lost_for_good);
-        let is_peer_usable = self.nodes[1 - node].backing_disk.state != DrbdDiskState::Inconsistent;
-        if lost_for_good.count() > 0 || !is_peer_usable || self.holds_majority(node) || self.nodes[node].backing_disk.peer_outdated {
+        if lost_for_good.count() > 0 {
             self.record_limitation(Limitation::OnlyCopyRolledBack);
         }
         let master = &mut self.nodes[node];
@@ -68,6 +71,21 @@ impl Simulation {
             removed.union(&master.backing_disk.untracked_missing).difference(&disk.records).union(&disk.untracked_missing);
         master.knowledge.lost_disk_state = true;
         master.backing_disk = SimulatedDisk { untracked_missing, ..disk };
+    }
+
+    /// Follows how far both disks were 45 seconds ago, for as long as they are in sync and no fault is in effect. Called at each tick.
+    pub fn track_replication(&mut self) {
+        if !self.nodes.iter().all(|master| master.session != 0 && master.disk == DrbdDiskState::UpToDate) {
+            return self.replicated_offsets.clear();
+        }
+        self.witnesses.iter_mut().for_each(|witness| witness.forgotten_vote = None);
+        if self.active_faults > 0 {
+            return self.replicated_offsets.clear();
+        }
+        self.replicated_offsets.push_back((self.now, self.nodes[0].backing_disk.records.last()));
+        if let Some((_, offset)) = self.replicated_offsets.pop_front_if(|(at, _)| self.now >= *at + CHECKPOINT_LIMIT_MS) {
+            self.long_replicated_offset = offset;
+        }
     }
 
     /// Simulates the operator who follows the manual after a rollback, and schedules the next look. The operator acts only when all faults
@@ -97,6 +115,13 @@ impl Simulation {
             self.record_limitation(Limitation::BothMastersRolledBack);
         }
         let is_served = self.client.served_at + 10_000 > self.now;
+        let (node, peer) = (marked[0], &self.nodes[1 - marked[0]]);
+        let is_peer_behind = peer.disk < DrbdDiskState::Consistent || peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
+        if is_peer_behind || self.current_witnesses().any(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)) {
+            self.record_limitation(Limitation::OnlyCopyRolledBack);
+        } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {
+            self.record_limitation(Limitation::NotProvablyOlder);
+        }
         // Without witnesses, only an operator lets a master take over.
         if is_served || self.witness_set.current != 0 {
             self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[marked[0]]));

@@ -33,6 +33,8 @@ pub struct SimulatedWitness {
     pub is_legacy: bool,
     /// The master whose vote it has lost with its disk or through a rollback, until it abstains or the masters are in sync.
     pub forgotten_vote: Option<usize>,
+    /// Whether its record comes from a snapshot, and has not been written since.
+    pub has_restored_record: bool,
 }
 
 impl SimulatedWitness {
@@ -61,7 +63,7 @@ impl SimulatedWitness {
     pub fn replace_disk(&mut self, disk: WitnessDisk) {
         let lost_vote = self.vote().filter(|_| disk.record != self.disk.record);
         self.forgotten_vote = lost_vote.map(|(holder, _)| holder).or(self.forgotten_vote);
-        self.disk = disk;
+        (self.has_restored_record, self.disk) = (true, disk);
     }
 }
 
@@ -157,6 +159,7 @@ impl Simulation {
             Some((holder, _)) => MACHINE_NAMES[holder],
             None => "nobody",
         };
+        witness.has_restored_record = false;
         witness.forgotten_vote = witness.forgotten_vote.filter(|_| !record.abstains);
         if witness.disk.record.replace(record).map(describe) != Some(describe(record)) {
             log_timeline!(self, MACHINE_NAMES[MASTER_COUNT + number], "its vote: {}", describe(record));
