@@ -39,6 +39,11 @@ impl FailoverCore {
         if !is_primary && self.state_unreadable {
             return self.emit(CoreAction::AnswerFence(false));
         }
+        if self.witnesses.members() == 0 && is_primary && !self.observed.is_connected() && !self.persistent.newest_without_votes {
+            // Nothing else records whose data are newer, and the disk may fail before the next observation.
+            self.persistent.newest_without_votes = true;
+            self.emit(CoreAction::PersistState);
+        }
         if self.persistent.votes_forced || self.witnesses.members() == 0 {
             // Only an operator can decide here. The active master continues, and the standby takes over only with forced votes.
             return self.emit(CoreAction::AnswerFence(is_primary || self.persistent.votes_forced));

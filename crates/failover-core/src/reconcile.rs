@@ -150,7 +150,7 @@ impl FailoverCore {
             if self.runtime.requested_role == RequestedRole::Fault {
                 // The fault may be visible to keepalived alone, for example when a cable is unplugged for a moment.
                 self.start_reelection_grace(self.runtime.healthy && self.has_right_to_serve() && self.are_votes_confirmed());
-            } else if let Some(token) = self.persistent.held_votes {
+            } else if let Some(token) = self.persistent.held_votes.filter(|_| self.witnesses.members() != 0) {
                 self.lost_election = LostElection::ConfirmingVotes;
                 self.claim_votes(QueryPurpose::LostElection, token, 0, 2_000);
             }

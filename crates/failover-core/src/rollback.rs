@@ -102,11 +102,17 @@ impl FailoverCore {
         !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
     }
 
+    /// Returns whether the disk is being read, and its position since the boot is not known yet.
+    fn is_reading_disk_first_time(&self) -> bool {
+        self.checkpoints.pending_read.is_some() && self.runtime.rollback_check.trusted_position.is_none()
+    }
+
     /// Brings DRBD up after a boot, once the rollback check has passed or the wait for it is over. A rolled-back disk stays down.
     ///
     /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose.
     pub(crate) fn bring_drbd_up(&mut self) {
-        let may_come_up = self.has_passed_rollback_check() || (self.now >= BOOT_WAIT_MS && self.persistent.rolled_back_offset.is_none());
+        let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time();
+        let may_come_up = self.has_passed_rollback_check() || (has_waited && self.persistent.rolled_back_offset.is_none());
         if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
             self.checkpoints.next_up_attempt_at = self.now + 30_000;
             self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
@@ -125,11 +131,9 @@ impl FailoverCore {
         // The next checkpoint waits for the confirmation. Otherwise a rolled-back node that reaches nobody would catch up with its old
         // sequence, and the evidence would be lost.
         let may_advance = tracker.is_confirmed && tracker.saved == Some(latest) && !is_rolled_back && self.pending_fence.is_none();
-        // A resync may discard changes that only this disk had, so the checkpoint must stop promising them.
-        let is_being_overwritten = observed.disk == DrbdDiskState::Inconsistent && latest.position.offset > latest.replicated_offset;
         let is_read_due = match check.trusted_position {
             None => now >= tracker.next_checkpoint_at,
-            Some(_) => may_advance && observed.role != DrbdRole::Unknown && (now >= tracker.next_checkpoint_at || is_being_overwritten),
+            Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
         if is_read_due && tracker.pending_read.is_none() {
             (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_in_sync()), now + RETRY_INTERVAL_MS);
@@ -146,11 +150,10 @@ impl FailoverCore {
     /// because it needs a source for its resync.
     fn report_checkpoint(&mut self) {
         let (can_query, has_witnesses) = (!self.has_pending_query() && self.pending_fence.is_none(), self.witnesses.members() != 0);
-        let (report, tracker) = (self.own_report(), &mut self.checkpoints);
-        let is_reading_first_time = tracker.pending_read.is_some() && self.runtime.rollback_check.trusted_position.is_none();
+        let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
-        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || (is_reading_first_time && self.now < BOOT_WAIT_MS)
+        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time
         {
             return;
         }
@@ -231,9 +234,9 @@ impl FailoverCore {
     pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
         let Some(was_in_sync) = self.checkpoints.pending_read.take() else { return };
         let (observed, latest) = (self.observed, self.persistent.checkpoint);
-        let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
         if self.runtime.rollback_check.trusted_position.is_none() {
             // The target of a resync holds a mixture of old and new blocks, which has no position.
+            let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
             let Some(position) = position.map(|position| if is_resync_target { DiskPosition::default() } else { position }) else { return };
             (self.runtime.rollback_check.trusted_position, self.checkpoints.next_checkpoint_at) = (Some(position), self.now);
             if position.is_behind(latest.position) {
@@ -245,9 +248,7 @@ impl FailoverCore {
             return;
         }
         let mut next = Checkpoint { sequence: latest.sequence + 1, ..latest };
-        if is_resync_target {
-            next.position.offset = latest.replicated_offset;
-        } else if let Some(position) = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk != DrbdDiskState::Diskless) {
+        if let Some(position) = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk > DrbdDiskState::Inconsistent) {
             let earlier_offset = if position.is_comparable_to(latest.position) { latest.replicated_offset.min(position.offset) } else { 0 };
             next.position = position;
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };

@@ -34,6 +34,8 @@ pub struct ActionHistory {
     has_unreleased_claim: bool,
     /// A position of the disk that neither the peer nor a witness knows yet.
     pub unreported_offset: Option<u64>,
+    /// Whether mfsmaster was loading when the HA agent started, so that it may be ready before the agent has resumed the promotion.
+    pub began_during_load: bool,
     was_in_sync: bool,
     reconnected_at: Option<Millis>,
 }
@@ -58,6 +60,7 @@ impl Simulation {
         match event {
             CoreEvent::StepFinished { step, succeeded } if history.running_step == Some(step) => {
                 history.running_step = None;
+                history.began_during_load &= step != FailoverStep::StartMaster;
                 if step == FailoverStep::StartMaster && !succeeded && !history.in_requested_restart {
                     history.unhealthy_until = now + 20_000;
                 }
@@ -143,7 +146,9 @@ impl Simulation {
                         || (verb == WitnessVerb::Hold && observed.is_connected() && observed.master_listening);
                     let has_newest =
                         observed.has_diskless_peer() || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
+                    let has_failed_with_newest = observed.disk == DrbdDiskState::Diskless && master.backing_disk.peer_outdated;
                     history.pending_fence.is_none()
+                        && !has_failed_with_newest
                         && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
                 }
                 WitnessVerb::Get => false,
@@ -193,7 +198,7 @@ impl Simulation {
             CoreAction::RunStep(FailoverStep::MountVolume) => {
                 observed.disk == DrbdDiskState::Diskless || (observed.has_diskless_peer() && self.lacks_votes(node))
             }
-            CoreAction::RunStep(FailoverStep::StartMaster) => observed.master_listening || !observed.mounted,
+            CoreAction::RunStep(FailoverStep::StartMaster) => (observed.master_listening && !history.began_during_load) || !observed.mounted,
             CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
             CoreAction::RunStep(FailoverStep::StopMaster) => {
                 !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)

@@ -45,6 +45,7 @@ impl Simulation {
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
         (master.history, master.rates, master.liveness_timers) = Default::default();
+        master.history.began_during_load = master.master_running && !master.master_listening;
         let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
         let requested_role = master.unread_role_request.take().unwrap_or(current_role);
         if requested_role != RequestedRole::Unset {

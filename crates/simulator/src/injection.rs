@@ -6,6 +6,7 @@ use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, O
 use crate::drbd::SimulatedDisk;
 use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};
 use crate::keepalived::VrrpState;
+use crate::limitations::Limitation;
 use crate::violations::ViolationKind;
 use crate::witness::WitnessDisk;
 use crate::{
@@ -463,7 +464,8 @@ impl Simulation {
         if self.current_witnesses().any(|witness| witness.is_powered_on()) {
             self.send_operator_command(node, OperatorCommand::SeizeVotes);
         } else {
-            if self.fault_count == 2 {
+            // The loss of the witnesses, if the cluster has any, is the only other fault.
+            if self.fault_count == 1 + u32::from(self.witness_set.current != 0) {
                 self.schedule_at(
                     self.now + 30_000 + self.metadata_load_time,
                     SimulationEvent::ServiceDeadline { node, fault_count: self.fault_count, kind: ViolationKind::StandbyDidNotTakeOver },
@@ -479,6 +481,9 @@ impl Simulation {
         let is_untold = self.witness_set.current != 0 && !self.holds_majority(node);
         if is_untold && self.nodes[node].system_disk.state.held_votes.is_some() && self.rollback_counts[node] == 0 {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
+        }
+        if is_untold {
+            self.record_limitation(Limitation::ForcedFailoverUnrecorded);
         }
         self.power_cuts[1 - node] -= 1;
         self.boot_if_powered(1 - node);

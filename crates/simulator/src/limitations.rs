@@ -15,11 +15,13 @@ pub enum Limitation {
     NotProvablyOlder,
     BothMastersRolledBack,
     WitnessForgotUnnoticed,
+    NoQuorum,
+    ForcedFailoverUnrecorded,
     OlderRelease,
 }
 
 impl Limitation {
-    pub const ALL: [Limitation; 9] = [
+    pub const ALL: [Limitation; 11] = [
         Self::DiskFailsWithSecondFailure,
         Self::MasterLostBeforeRelease,
         Self::RecentSnapshot,
@@ -28,6 +30,8 @@ impl Limitation {
         Self::NotProvablyOlder,
         Self::BothMastersRolledBack,
         Self::WitnessForgotUnnoticed,
+        Self::NoQuorum,
+        Self::ForcedFailoverUnrecorded,
         Self::OlderRelease,
     ];
 
@@ -52,6 +56,8 @@ impl Limitation {
             Self::WitnessForgotUnnoticed => {
                 "A restored witness may vote for the wrong master until a master that remembers its newer vote reaches it."
             }
+            Self::NoQuorum => "Unless a majority of the witnesses has its state, only an operator can make a standby serve without its peer.",
+            Self::ForcedFailoverUnrecorded => "If the old master returns before the witnesses have recorded a forced failover, it may serve outdated data.",
             Self::OlderRelease => "Nodes that still run an older release detect neither a rollback nor a witness that has lost its vote.",
         }
     }
@@ -62,9 +68,9 @@ impl Limitation {
         match self {
             Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
             Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
-            Self::NotProvablyOlder => kind == OperatorNeeded,
+            Self::NotProvablyOlder | Self::NoQuorum => kind == OperatorNeeded,
             Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
-            Self::RecentSnapshot | Self::RollbackWithoutEvidence | Self::WitnessForgotUnnoticed | Self::OlderRelease => {
+            Self::RecentSnapshot | Self::RollbackWithoutEvidence | Self::WitnessForgotUnnoticed | Self::ForcedFailoverUnrecorded | Self::OlderRelease => {
                 matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)
             }
         }

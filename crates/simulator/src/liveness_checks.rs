@@ -72,7 +72,7 @@ impl Simulation {
             && master.unreadable_files == 0
             && !has_outdated_list
             && !failed;
-        let down = !master.drbd_up && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
+        let down = !master.drbd_up && !master.disk_hangs && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
         let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
             && self.uptime(node) >= runtime.keep_serving_until;
         let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
@@ -80,7 +80,7 @@ impl Simulation {
         let has_abstention =
             (0..self.witnesses.len()).any(|number| self.witness_set.current >> number & 1 == 1 && self.must_abstain(number));
         let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
-        let can_be_checked = witnesses_reachable && (self.can_majority_vote() || self.can_peer_answer(node));
+        let can_be_checked = witnesses_reachable && !has_outdated_list && (self.can_majority_vote() || self.can_peer_answer(node));
         let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
         let is_calm = self.active_faults == 0 && self.legacy_master.is_none() && master.drbd_up && master.disk == DrbdDiskState::UpToDate;
         let is_checkpoint_overdue = is_calm && can_be_checked && !rolled_back && master.history.unreported_offset.is_some();
@@ -141,7 +141,7 @@ impl Simulation {
             (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
             (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
             (observed.has_vip && alone && self.is_cut_off(node), 6_000, "keeps the address while it is cut off"),
-            (down && can_be_checked && !master.disk_hangs, 15_000, "does not bring DRBD up"),
+            (down && can_be_checked, 15_000, "does not bring DRBD up"),
             (down, 135_000, "waits for the witnesses for ever"),
             (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
             (is_checkpoint_overdue, CHECKPOINT_LIMIT_MS, "does not report a checkpoint"),

@@ -122,12 +122,12 @@ impl Simulation {
         } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {
             self.record_limitation(Limitation::NotProvablyOlder);
         }
-        // Without witnesses, only an operator lets a master take over.
-        if is_served || self.witness_set.current != 0 {
-            self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[marked[0]]));
+        if !is_served && !self.can_majority_vote() {
+            self.record_limitation(Limitation::NoQuorum);
         }
+        self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[node]));
         if is_served {
-            return self.send_operator_command(marked[0], OperatorCommand::DiscardRolledBackDisk);
+            return self.send_operator_command(node, OperatorCommand::DiscardRolledBackDisk);
         }
         let disk_state = |node: usize| if self.nodes[node].drbd_up { self.nodes[node].disk } else { self.nodes[node].backing_disk.state };
         let complete = (0..MASTER_COUNT).filter(|node| disk_state(*node) >= DrbdDiskState::Outdated);
