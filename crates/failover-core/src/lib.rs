@@ -93,6 +93,8 @@ pub struct RuntimeState {
     pub keep_serving_until: Millis,
     /// Until when a standby may use votes that an operator has forced without the witnesses.
     pub forced_votes_until: Millis,
+    /// Whether DRBD was waiting for the peer before it became `StandAlone`, which shows that no operator disconnected it.
+    pub may_reconnect: bool,
     pub rollback_check: RollbackCheck,
     /// The state of the local data at the last observation.
     pub data_state: LocalDataState,
@@ -168,7 +170,10 @@ impl FailoverCore {
         self.set_observation(now, observed);
         let in_sync_since = self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
         self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
-        self.initialise_checkpoints();
+        if self.initialise_checkpoints() {
+            // A slow witness may still be writing a claim of the previous process.
+            self.votes.last_claim_at = now;
+        }
         self.track_newest_without_votes();
         self.expire_forced_votes();
         match event {
@@ -228,7 +233,7 @@ impl FailoverCore {
             Notification::MasterStopped => self.master_was_running = false,
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
             Notification::SelfFenceSkipped => self.abandon_demotion(),
-            Notification::DrbdBindFailed => self.peer.may_reconnect = true,
+            Notification::DrbdBindFailed => self.runtime.may_reconnect = true,
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
         }
     }

@@ -33,8 +33,6 @@ pub(crate) struct PeerTracker {
     /// The number of consecutive queries in which the held votes were not confirmed and a witness voted for the peer.
     contested_checks: u32,
     next_newest_data_claim_at: Millis,
-    /// Whether DRBD was waiting for the peer before it became `StandAlone`, which shows that no operator disconnected it.
-    pub may_reconnect: bool,
     next_reconnect_at: Option<Millis>,
     reconnect_attempts: u32,
 }
@@ -53,7 +51,7 @@ impl FailoverCore {
                 self.repeat_checkpoint_report();
             }
             self.peer.contested_checks = 0;
-            self.peer.may_reconnect = false;
+            self.runtime.may_reconnect = false;
             self.peer.reconnect_attempts = 0;
             (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
             if core::mem::take(&mut self.persistent.votes_forced) {
@@ -62,10 +60,10 @@ impl FailoverCore {
             }
             if observed.is_in_sync() {
                 self.clear_peer_related_fault();
+                self.clean_up_votes();
                 if self.runtime.peer_may_hold_votes && observed.role == DrbdRole::Secondary && !self.has_pending_query() {
                     self.query_witnesses(QueryPurpose::PeerVotesCheck, WitnessVerb::Get, 0, 0, 2_000);
                 }
-                self.clean_up_votes();
             } else {
                 self.schedule_vote_cleanup();
                 self.runtime.peer_may_hold_votes = self.witnesses.members() != 0;
@@ -79,7 +77,7 @@ impl FailoverCore {
         if observed.link == DrbdLinkState::StandAlone {
             self.retry_connection();
         } else {
-            self.peer.may_reconnect = true;
+            self.runtime.may_reconnect = true;
         }
         self.runtime.peer_lost_at.get_or_insert(now);
         // The newest data may be on the failed disk. A peer whose I/O was frozen would continue with its older data as soon as it connected
@@ -87,7 +85,7 @@ impl FailoverCore {
         if observed.disk == DrbdDiskState::Diskless
             && observed.role == DrbdRole::Secondary
             && (self.persistent.held_votes.is_some() || (self.witnesses.members() == 0 && self.is_newest_data_on_failed_disk()))
-            && self.job.is_none()
+            && (self.job.is_none() || self.is_claiming_for_promotion())
         {
             return self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
         }
@@ -137,8 +135,10 @@ impl FailoverCore {
     /// know this too, so that it does not create a new volume here to which the older data would be copied.
     pub(crate) fn track_newest_without_votes(&mut self) {
         let (observed, persistent) = (self.observed, &mut self.persistent);
-        let is_peer_outdated = observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
-        let is_newest = persistent.newest_without_votes || (is_peer_outdated && persistent.held_votes.is_none() && !persistent.data_outdated);
+        let is_peer_outdated =
+            observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
+        let is_newest =
+            persistent.newest_without_votes || (is_peer_outdated && persistent.held_votes.is_none() && !persistent.data_outdated);
         let is_newest = is_newest && !observed.is_in_sync();
         if core::mem::replace(&mut persistent.newest_without_votes, is_newest) != is_newest {
             self.emit(CoreAction::PersistState);
@@ -242,7 +242,7 @@ impl FailoverCore {
             return;
         }
         self.peer.next_reconnect_at = Some(self.now + 30_000);
-        if self.peer.may_reconnect {
+        if self.runtime.may_reconnect {
             self.peer.reconnect_attempts += 1;
             self.emit(CoreAction::RunStep(FailoverStep::ReconnectDrbd));
         }

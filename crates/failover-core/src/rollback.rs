@@ -16,9 +16,12 @@ use crate::votes::QueryPurpose;
 /// The uptime after which DRBD is brought up even without an answer. After a general power cut, the peer and the witnesses may be the last
 /// machines to return.
 const BOOT_WAIT_MS: Millis = 120_000;
-const CHECKPOINT_INTERVAL_MS: Millis = 31_000;
+/// The time from a checkpoint until the disk is read for the next one, which then follows after half a minute.
+const READ_INTERVAL_MS: Millis = 27_000;
 /// How soon an unanswered report or a failed read of the disk is repeated.
 const RETRY_INTERVAL_MS: Millis = 5_000;
+/// DRBD notices a lost peer within this time.
+const CANDIDATE_DELAY_MS: Millis = 4_000;
 const REPORT_TIMEOUT_MS: Millis = 3_000;
 /// How far the sequence is raised after a repair. A node that is unreachable may know later checkpoints than those that revealed the
 /// rollback.
@@ -49,6 +52,17 @@ enum ReportProgress {
     Answered,
 }
 
+/// A position that has been read, and becomes a checkpoint if the connection to the peer stays as it is for a while. A write that was in
+/// flight when the peer was lost may be discarded by the next resync, so no checkpoint must promise it.
+#[derive(Clone, Copy)]
+struct CheckpointCandidate {
+    /// `None` if the disk could not be read, or holds an unfinished resync.
+    position: Option<DiskPosition>,
+    was_connected: bool,
+    was_in_sync: bool,
+    due_at: Millis,
+}
+
 /// The timers and the pending work for this node's checkpoints.
 #[derive(Default)]
 pub(crate) struct CheckpointTracker {
@@ -66,8 +80,9 @@ pub(crate) struct CheckpointTracker {
     has_finished_report: bool,
     next_report_at: Millis,
     next_checkpoint_at: Millis,
-    /// While the disk is being read: whether the masters were in sync when that began.
+    /// While the disk is being read: whether the masters were connected when that began.
     pending_read: Option<bool>,
+    candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
     /// While a repair step is running: the offset that both masters will have in common after it.
     pending_repair: Option<u64>,
@@ -122,6 +137,7 @@ impl FailoverCore {
     /// Does the periodic work: reads the disk for a new checkpoint, reports the saved one until it is confirmed, and takes DRBD down on a
     /// standby whose disk has turned out to be rolled back.
     pub(crate) fn advance_checkpoint(&mut self) {
+        self.advance_candidate();
         let (now, observed) = (self.now, self.observed);
         let check = &mut self.runtime.rollback_check;
         check.was_primary_unconfirmed |= observed.is_primary() && !check.confirmed;
@@ -135,8 +151,8 @@ impl FailoverCore {
             None => now >= tracker.next_checkpoint_at,
             Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
-        if is_read_due && tracker.pending_read.is_none() {
-            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_in_sync()), now + RETRY_INTERVAL_MS);
+        if is_read_due && tracker.pending_read.is_none() && tracker.candidate.is_none() {
+            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_connected()), now + RETRY_INTERVAL_MS);
             self.emit(CoreAction::ReadDiskPosition);
         }
         self.report_checkpoint();
@@ -153,8 +169,7 @@ impl FailoverCore {
         let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
-        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time
-        {
+        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time {
             return;
         }
         let Some(report) = report else { return tracker.has_finished_report = true };
@@ -171,9 +186,11 @@ impl FailoverCore {
     pub(crate) fn repeat_checkpoint_report(&mut self) {
         (self.checkpoints.is_confirmed, self.checkpoints.next_report_at) = (false, 0);
     }
-    /// Takes the checkpoint that the HA agent started with as saved. Called before every event.
-    pub(crate) fn initialise_checkpoints(&mut self) {
+    /// Takes the checkpoint that the HA agent started with as saved, and returns whether this is the first event since that start.
+    pub(crate) fn initialise_checkpoints(&mut self) -> bool {
+        let is_first_event = self.checkpoints.saved.is_none();
         self.checkpoints.saved.get_or_insert(self.persistent.checkpoint);
+        is_first_event
     }
     /// Starts to report the latest checkpoint if `sequence`, which is on the system disk now, belongs to it.
     pub(crate) fn on_checkpoint_saved(&mut self, sequence: u64) {
@@ -230,9 +247,9 @@ impl FailoverCore {
     }
 
     /// Handles the result of [`CoreAction::ReadDiskPosition`]. The first position of a boot is compared with the latest checkpoint, and
-    /// each later one becomes a new checkpoint.
+    /// each later one is a candidate for the next checkpoint.
     pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
-        let Some(was_in_sync) = self.checkpoints.pending_read.take() else { return };
+        let Some(was_connected) = self.checkpoints.pending_read.take() else { return };
         let (observed, latest) = (self.observed, self.persistent.checkpoint);
         if self.runtime.rollback_check.trusted_position.is_none() {
             // The target of a resync holds a mixture of old and new blocks, which has no position.
@@ -244,17 +261,29 @@ impl FailoverCore {
             }
             return self.report_checkpoint();
         }
-        if self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest) {
+        let position = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk > DrbdDiskState::Inconsistent);
+        let (was_in_sync, due_at) = (observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
+        self.checkpoints.candidate = Some(CheckpointCandidate { position, was_connected, was_in_sync, due_at });
+    }
+    /// Drops the candidate for the next checkpoint if the peer was lost or has returned, and otherwise saves it when its time is over.
+    fn advance_candidate(&mut self) {
+        let (now, observed, latest) = (self.now, self.observed, self.persistent.checkpoint);
+        let is_disturbed =
+            self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest);
+        self.checkpoints.candidate.take_if(|candidate| is_disturbed || candidate.was_connected != observed.is_connected());
+        let Some(CheckpointCandidate { position, was_in_sync, .. }) =
+            self.checkpoints.candidate.take_if(|candidate| now >= candidate.due_at)
+        else {
             return;
-        }
+        };
         let mut next = Checkpoint { sequence: latest.sequence + 1, ..latest };
-        if let Some(position) = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk > DrbdDiskState::Inconsistent) {
+        if let Some(position) = position {
             let earlier_offset = if position.is_comparable_to(latest.position) { latest.replicated_offset.min(position.offset) } else { 0 };
             next.position = position;
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
         (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
-        self.checkpoints.next_checkpoint_at = self.now + CHECKPOINT_INTERVAL_MS;
+        self.checkpoints.next_checkpoint_at = now + READ_INTERVAL_MS;
         self.emit(CoreAction::PersistState);
     }
 

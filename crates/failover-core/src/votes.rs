@@ -66,7 +66,7 @@ pub(crate) struct VoteTracker {
     /// Whether the last cleanup reached all witnesses and found no leftover vote of this node, and no claim was made since.
     is_clean: bool,
     next_cleanup_at: Millis,
-    last_claim_at: Millis,
+    pub last_claim_at: Millis,
 }
 
 impl VoteTracker {
@@ -152,6 +152,11 @@ impl FailoverCore {
         self.votes.queries.iter().any(|query| query.purpose != QueryPurpose::Fence)
     }
 
+    /// Returns whether a promotion is waiting for its claim, so that none of its steps is running.
+    pub(crate) fn is_claiming_for_promotion(&self) -> bool {
+        self.votes.queries.iter().any(|query| query.purpose == QueryPurpose::Promotion)
+    }
+
     /// Records one witness's reply, and finishes the query once enough witnesses have replied. Releases a leftover vote as soon as a
     /// cleanup finds it. Duplicate replies are ignored.
     pub(crate) fn on_witness_reply(&mut self, query_id: u64, witness: u8, reply: WitnessReply) {
@@ -186,6 +191,8 @@ impl FailoverCore {
             }
         }
         let witnesses = query.witnesses;
+        // While the first witnesses are being added, their votes count only for the master that could continue without any.
+        let is_primary = is_primary || holds_votes || query.purpose == QueryPurpose::Seize;
         let tally = witnesses.tally(query.granted_by, query.refused_by, is_primary);
         let all_replied = query.granted_by | query.refused_by | query.silent == witnesses.members();
         // A claim for permission ends with the first majority for or against it, a read with a quorum, and any other query with the last

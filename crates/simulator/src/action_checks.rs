@@ -198,7 +198,9 @@ impl Simulation {
             CoreAction::RunStep(FailoverStep::MountVolume) => {
                 observed.disk == DrbdDiskState::Diskless || (observed.has_diskless_peer() && self.lacks_votes(node))
             }
-            CoreAction::RunStep(FailoverStep::StartMaster) => (observed.master_listening && !history.began_during_load) || !observed.mounted,
+            CoreAction::RunStep(FailoverStep::StartMaster) => {
+                (observed.master_listening && !history.began_during_load) || !observed.mounted
+            }
             CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
             CoreAction::RunStep(FailoverStep::StopMaster) => {
                 !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)

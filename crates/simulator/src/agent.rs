@@ -41,6 +41,8 @@ impl Simulation {
         }
         master.agent_start_number = (master.agent_start_number + 1).max(master.boot_count << STARTS_PER_BOOT_BITS);
         (master.agent_started_at, master.knowledge.known_witness_epoch) = (self.now, 0);
+        // The agent ends the pause of a restart that its previous process had begun.
+        master.core.runtime.restarting_until = 0;
         let (runtime, disk) = (std::mem::take(&mut master.core.runtime), &master.system_disk);
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);

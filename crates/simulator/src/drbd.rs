@@ -3,6 +3,7 @@
 
 use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
+use crate::limitations::Limitation;
 use crate::probabilities;
 use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
@@ -224,8 +225,8 @@ impl Simulation {
     /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait for the answer to a fence request.
     pub fn try_promote_drbd(&mut self, node: usize) -> Option<bool> {
         let master = &mut self.nodes[node];
-        let succeeded = if master.role == DrbdRole::Primary {
-            true
+        let succeeded = if !master.drbd_up || master.role == DrbdRole::Primary {
+            master.drbd_up
         } else if master.session != 0 {
             master.peer_role != DrbdRole::Primary && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
         } else if master.disk < DrbdDiskState::Consistent {
@@ -238,6 +239,9 @@ impl Simulation {
             true
         };
         if succeeded {
+            if self.observe(node).has_diskless_peer() && self.holds_majority(1 - node) {
+                self.record_limitation(Limitation::PromotedBesideDisklessPeer);
+            }
             self.set_drbd_primary(node);
         }
         Some(succeeded)

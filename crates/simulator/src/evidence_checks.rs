@@ -30,7 +30,7 @@ pub struct MasterKnowledge {
     /// The highest epoch of its list of witnesses that a reply has shown to the running HA agent.
     pub known_witness_epoch: u64,
     /// A reply has shown the master that its DRBD disk lacks changes.
-    was_told_of_lost_changes: bool,
+    pub was_told_of_lost_changes: bool,
 }
 
 impl MasterKnowledge {

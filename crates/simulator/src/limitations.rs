@@ -9,6 +9,7 @@ use crate::violations::ViolationKind;
 pub enum Limitation {
     DiskFailsWithSecondFailure,
     MasterLostBeforeRelease,
+    PromotedBesideDisklessPeer,
     RecentSnapshot,
     RollbackWithoutEvidence,
     OnlyCopyRolledBack,
@@ -21,9 +22,10 @@ pub enum Limitation {
 }
 
 impl Limitation {
-    pub const ALL: [Limitation; 11] = [
+    pub const ALL: [Limitation; 12] = [
         Self::DiskFailsWithSecondFailure,
         Self::MasterLostBeforeRelease,
+        Self::PromotedBesideDisklessPeer,
         Self::RecentSnapshot,
         Self::RollbackWithoutEvidence,
         Self::OnlyCopyRolledBack,
@@ -44,6 +46,9 @@ impl Limitation {
             Self::MasterLostBeforeRelease => {
                 "If a master is lost just before it releases votes that it no longer needs, the other master cannot continue alone."
             }
+            Self::PromotedBesideDisklessPeer => {
+                "If a master whose disk has failed reconnects just as the standby is promoted, DRBD may report a split brain."
+            }
             Self::RecentSnapshot => "A rollback to a snapshot that was taken after the master's last recorded checkpoint is not detected.",
             Self::RollbackWithoutEvidence => {
                 "A rollback is detected too late if no node that knows a later checkpoint answers before DRBD comes up."
@@ -51,13 +56,19 @@ impl Limitation {
             Self::OnlyCopyRolledBack => {
                 "If the master with the only up-to-date copy is rolled back, an operator must choose the data to keep."
             }
-            Self::NotProvablyOlder => "If the masters were not in sync for 45 seconds after the snapshot, an operator may have to discard the restored copy.",
+            Self::NotProvablyOlder => {
+                "If the masters were not in sync for 45 seconds after the snapshot, an operator may have to discard the restored copy."
+            }
             Self::BothMastersRolledBack => "If both masters are rolled back, an operator must choose the data to keep.",
             Self::WitnessForgotUnnoticed => {
                 "A restored witness may vote for the wrong master until a master that remembers its newer vote reaches it."
             }
-            Self::NoQuorum => "Unless a majority of the witnesses has its state, only an operator can make a standby serve without its peer.",
-            Self::ForcedFailoverUnrecorded => "If the old master returns before the witnesses have recorded a forced failover, it may serve outdated data.",
+            Self::NoQuorum => {
+                "Unless a majority of the witnesses has its state, only an operator can make a standby serve without its peer."
+            }
+            Self::ForcedFailoverUnrecorded => {
+                "If the old master returns before the witnesses have recorded a forced failover, it may serve outdated data."
+            }
             Self::OlderRelease => "Nodes that still run an older release detect neither a rollback nor a witness that has lost its vote.",
         }
     }
@@ -68,9 +79,14 @@ impl Limitation {
         match self {
             Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
             Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
+            Self::PromotedBesideDisklessPeer => kind == SplitBrain,
             Self::NotProvablyOlder | Self::NoQuorum => kind == OperatorNeeded,
             Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
-            Self::RecentSnapshot | Self::RollbackWithoutEvidence | Self::WitnessForgotUnnoticed | Self::ForcedFailoverUnrecorded | Self::OlderRelease => {
+            Self::RecentSnapshot
+            | Self::RollbackWithoutEvidence
+            | Self::WitnessForgotUnnoticed
+            | Self::ForcedFailoverUnrecorded
+            | Self::OlderRelease => {
                 matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)
             }
         }

@@ -72,7 +72,8 @@ impl Simulation {
             && master.unreadable_files == 0
             && !has_outdated_list
             && !failed;
-        let down = !master.drbd_up && !master.disk_hangs && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
+        let down =
+            !master.drbd_up && !master.disk_hangs && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
         let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
             && self.uptime(node) >= runtime.keep_serving_until;
         let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
@@ -88,7 +89,8 @@ impl Simulation {
         let holders = || (0..self.witnesses.len()).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
         let is_contested = holders().any(|(holder, _)| holder != node)
             && holders().filter(|(holder, _)| *holder == node).count() * 2 <= self.current_witnesses().count();
-        let is_restored_vote = |witness: &&SimulatedWitness| witness.has_restored_record && witness.vote().is_some_and(|(holder, _)| holder == node);
+        let is_restored_vote =
+            |witness: &&SimulatedWitness| witness.has_restored_record && witness.vote().is_some_and(|(holder, _)| holder == node);
         let restored_votes = self.current_witnesses().filter(is_restored_vote).count();
         let is_list_known_outdated = master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
         let is_current = self.legacy_master != Some(node);
@@ -146,7 +148,13 @@ impl Simulation {
             (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
             (is_checkpoint_overdue, CHECKPOINT_LIMIT_MS, "does not report a checkpoint"),
             (
-                is_current && serves && alone && is_contested && persistent.held_votes.is_some() && self.is_network_settled() && !persistent.votes_forced,
+                is_current
+                    && serves
+                    && alone
+                    && is_contested
+                    && persistent.held_votes.is_some()
+                    && self.is_network_settled()
+                    && !persistent.votes_forced,
                 45_000,
                 "serves without a quorum, although a witness votes for its peer",
             ),

@@ -69,7 +69,7 @@ impl Simulation {
         let master = &mut self.nodes[node];
         let untracked_missing =
             removed.union(&master.backing_disk.untracked_missing).difference(&disk.records).union(&disk.untracked_missing);
-        master.knowledge.lost_disk_state = true;
+        (master.knowledge.lost_disk_state, master.knowledge.was_told_of_lost_changes) = (true, false);
         master.backing_disk = SimulatedDisk { untracked_missing, ..disk };
     }
 
@@ -116,7 +116,8 @@ impl Simulation {
         }
         let is_served = self.client.served_at + 10_000 > self.now;
         let (node, peer) = (marked[0], &self.nodes[1 - marked[0]]);
-        let is_peer_behind = peer.disk < DrbdDiskState::Consistent || peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
+        let is_peer_behind =
+            peer.disk < DrbdDiskState::Consistent || peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
         if is_peer_behind || self.current_witnesses().any(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)) {
             self.record_limitation(Limitation::OnlyCopyRolledBack);
         } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {

@@ -9,7 +9,7 @@ use FaultTarget::{Active, Standby};
 use InjectedFault as F;
 use simulator::faults::{FaultTarget, InjectedFault};
 use simulator::random::SeededRng;
-use simulator::{ScheduledFault, Simulation, WARM_UP_MS};
+use simulator::{INITIAL_WITNESSES, ScheduledFault, Simulation, WARM_UP_MS};
 
 /// Whether a scenario is expected to move the service to the other master.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -134,7 +134,7 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
                 fault: fault.clone(),
                 duration: (duration * 1000.0) as u64,
             });
-            let mut simulation = Simulation::with_schedule(SeededRng(seed), Vec::new());
+            let mut simulation = Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
             // The lab's metadata are small.
             simulation.metadata_load_time = 1_500;
             schedule.for_each(|scheduled| simulation.add_fault(scheduled));

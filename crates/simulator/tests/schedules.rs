@@ -7,7 +7,7 @@ use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, NodeObservation, PersistentState, RuntimeState,
     WitnessReply, WitnessSet,
 };
-use simulator::{INITIAL_WITNESSES, InvariantViolation, Simulation, ViolationKind};
+use simulator::{INITIAL_WITNESSES, InvariantViolation, Limitation, Simulation, ViolationKind, WATCHDOG_TIMEOUT_MS};
 
 const SCHEDULE_COUNT: u64 = 20_000;
 
@@ -67,24 +67,57 @@ fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
     observed.link = DrbdLinkState::Connected;
     for action in std::mem::take(&mut actions) {
         let CoreAction::QueryWitness { query_id, witness, .. } = action else { panic!("{action:?}") };
-        let reply = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        let reply =
+            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 1, known_report: Default::default() };
         core.handle_event(600, &observed, CoreEvent::WitnessReplied { query_id, witness, reply }, &mut actions);
     }
     assert!(actions.contains(&CoreAction::AnswerFence(false)) && core.persistent.held_votes.is_none(), "{actions:?}");
 }
 
-/// During an upgrade, one master still runs the shell scripts of the previous version. Their known defects remain, but two masters never
-/// accept writes at once, and the service recovers.
+/// Runs the schedule of `seed` during an upgrade: the witnesses in `legacy_witnesses` and, if given, one master still run an older release.
+fn run_during_upgrade(seed: u64, legacy_master: Option<usize>, is_shell: bool, legacy_witnesses: u64) -> Simulation {
+    let mut simulation = Simulation::new(seed);
+    (simulation.legacy_master, simulation.is_legacy_shell) = (legacy_master, is_shell);
+    for (number, witness) in simulation.witnesses.iter_mut().enumerate() {
+        witness.is_legacy = legacy_witnesses >> number & 1 == 1;
+    }
+    simulation.run();
+    simulation
+}
+
+/// The known defects of the shell scripts remain, but two masters never accept writes at once, and the service recovers.
 #[test]
-fn a_pair_with_one_legacy_master_has_one_writer_and_recovers() {
+fn a_pair_with_one_shell_master_has_one_writer_and_recovers() {
     for seed in 0..4_000 {
-        let mut simulation = Simulation::new(seed);
-        simulation.legacy_master = Some(seed as usize % 2);
-        simulation.run();
+        let simulation = run_during_upgrade(seed, Some(seed as usize % 2), true, seed / 2 % 32);
         let is_severe = |violation: &&InvariantViolation| matches!(violation.kind, ViolationKind::TwoWriters | ViolationKind::NobodyServes);
-        let severe_violation = simulation.outcome.violations.iter().find(is_severe);
+        let severe_violation = simulation.outcome.avoidable_violations().find(is_severe);
         assert!(severe_violation.is_none(), "{seed}: {severe_violation:?}");
     }
+}
+
+/// Any mixture with the first release of the node program keeps every invariant, except for what that release never detected.
+#[test]
+fn a_mixture_with_the_previous_protocol_violates_no_invariant() {
+    let mut failures = Vec::new();
+    for seed in 0..4_000 {
+        let simulation = run_during_upgrade(seed, [None, Some(0), Some(1)][seed as usize % 3], false, seed / 3 % 32);
+        failures.extend(simulation.outcome.avoidable_violations().map(|violation| format!("{seed}: {}", violation.message)));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn the_manual_states_every_limitation_in_the_same_words() {
+    let manual = include_str!("../../../docs/guarantee.md");
+    for limitation in Limitation::ALL {
+        assert!(manual.contains(limitation.text()), "docs/guarantee.md lacks: {}", limitation.text());
+    }
+}
+
+#[test]
+fn the_agent_is_watched_with_the_timeouts_that_ship() {
+    assert!(include_str!("../../../playbooks/files/mfs-ha.service").contains(&format!("WatchdogSec={}\n", WATCHDOG_TIMEOUT_MS / 1000)));
 }
 
 #[test]
