@@ -46,6 +46,15 @@ impl FailoverCore {
         let (now, observed) = (self.now, self.observed);
         self.track_data_state();
         self.runtime.drbd_was_up = true;
+        // The newest data may be on the failed disk. A peer whose I/O was frozen would continue with its older data as soon as it connected
+        // to this node. Without witnesses, nothing would keep a connected peer from being promoted either.
+        let holds_votes_alone = self.persistent.held_votes.is_some() && !observed.is_connected();
+        let must_hide = holds_votes_alone || (self.witnesses.members() == 0 && self.is_newest_data_on_failed_disk());
+        let is_idle = self.job.is_none() || self.is_claiming_for_promotion();
+        let goes_down = must_hide && is_idle && observed.disk == DrbdDiskState::Diskless && observed.role == DrbdRole::Secondary;
+        if goes_down {
+            self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
+        }
         if observed.is_connected() {
             if self.runtime.peer_lost_at.is_some() {
                 self.repeat_checkpoint_report();
@@ -80,14 +89,8 @@ impl FailoverCore {
             self.runtime.may_reconnect = true;
         }
         self.runtime.peer_lost_at.get_or_insert(now);
-        // The newest data may be on the failed disk. A peer whose I/O was frozen would continue with its older data as soon as it connected
-        // to this node.
-        if observed.disk == DrbdDiskState::Diskless
-            && observed.role == DrbdRole::Secondary
-            && (self.persistent.held_votes.is_some() || (self.witnesses.members() == 0 && self.is_newest_data_on_failed_disk()))
-            && (self.job.is_none() || self.is_claiming_for_promotion())
-        {
-            return self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
+        if goes_down {
+            return;
         }
         if self.peer.was_connected {
             // These queries are postponed, because the claim for DRBD's fence request matters most and does not wait for them.

@@ -268,6 +268,10 @@ impl FailoverCore {
                 } else if step == FailoverStep::DemoteDrbd {
                     self.job = None;
                     self.emit(CoreAction::Report(StatusEvent::Demoted));
+                    if self.observed.disk == DrbdDiskState::Diskless {
+                        // From now on the peer can connect, which may have to be prevented before the next tick.
+                        self.monitor_peer();
+                    }
                     self.reconcile();
                 } else {
                     let next = next_step(step);

@@ -56,7 +56,7 @@ enum ReportProgress {
 /// flight when the peer was lost may be discarded by the next resync, so no checkpoint must promise it.
 #[derive(Clone, Copy)]
 struct CheckpointCandidate {
-    /// `None` if the disk could not be read, or holds an unfinished resync.
+    /// `None` if the disk could not be read, or its content may still be discarded.
     position: Option<DiskPosition>,
     was_connected: bool,
     was_in_sync: bool,
@@ -261,7 +261,9 @@ impl FailoverCore {
             }
             return self.report_checkpoint();
         }
-        let position = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk > DrbdDiskState::Inconsistent);
+        // Any other disk may hold changes that were never acknowledged, and that the next resync discards.
+        let is_authoritative = observed.is_primary() && self.has_right_to_serve() && self.is_data_known_newest();
+        let position = position.filter(|_| observed.disk == DrbdDiskState::UpToDate && (observed.is_in_sync() || is_authoritative));
         let (was_in_sync, due_at) = (observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
         self.checkpoints.candidate = Some(CheckpointCandidate { position, was_connected, was_in_sync, due_at });
     }

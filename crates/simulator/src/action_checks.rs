@@ -212,6 +212,8 @@ impl Simulation {
             CoreAction::RunStep(FailoverStep::FullResync) if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) => {
                 let peer = &self.nodes[1 - node];
                 let only_here = master.backing_disk.records.difference(&peer.backing_disk.records).intersection(&self.client.acknowledged);
+                // What the peer has lost in a rollback that left no evidence is that rollback's consequence.
+                let only_here = only_here.difference(&peer.backing_disk.untracked_missing);
                 let has_peer_served = peer.role == DrbdRole::Primary || self.now < self.last_fault_change_at + 5_000;
                 master.drbd_up || paused || !has_peer_served || only_here.count() > 0
             }

@@ -240,7 +240,7 @@ impl Simulation {
         };
         if succeeded {
             if self.observe(node).has_diskless_peer() && self.holds_majority(1 - node) {
-                self.record_limitation(Limitation::PromotedBesideDisklessPeer);
+                self.record_limitation(Limitation::PrimaryBesideDisklessHolder);
             }
             self.set_drbd_primary(node);
         }

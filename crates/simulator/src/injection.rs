@@ -426,7 +426,7 @@ impl Simulation {
             return self.schedule_at(self.now + 5_000, SimulationEvent::WitnessSetArrives(node, witness_set));
         }
         (self.witness_set, self.nodes[node].system_disk.witness_set) = (witness_set, witness_set);
-        self.last_disturbed_at = self.last_disturbed_at.max(self.now);
+        self.note_disturbance(&InjectedFault::NewWitnesses(witness_set.current));
         log_timeline!(self, "person", "{} asks other witnesses now", MACHINE_NAMES[node]);
         self.kill_agent(node);
         self.start_agent(node);

@@ -268,6 +268,7 @@ pub struct Simulation {
     /// Whether an operator looks after a rollback.
     pub is_operator_watching: bool,
     pub last_operator_action_at: Millis,
+    pub operator_action_count: u32,
 
     /// Since when both masters have had the virtual IP although they reach each other.
     pub vip_duplicated_since: Option<Millis>,

@@ -9,7 +9,7 @@ use crate::violations::ViolationKind;
 pub enum Limitation {
     DiskFailsWithSecondFailure,
     MasterLostBeforeRelease,
-    PromotedBesideDisklessPeer,
+    PrimaryBesideDisklessHolder,
     RecentSnapshot,
     RollbackWithoutEvidence,
     OnlyCopyRolledBack,
@@ -25,7 +25,7 @@ impl Limitation {
     pub const ALL: [Limitation; 12] = [
         Self::DiskFailsWithSecondFailure,
         Self::MasterLostBeforeRelease,
-        Self::PromotedBesideDisklessPeer,
+        Self::PrimaryBesideDisklessHolder,
         Self::RecentSnapshot,
         Self::RollbackWithoutEvidence,
         Self::OnlyCopyRolledBack,
@@ -46,8 +46,8 @@ impl Limitation {
             Self::MasterLostBeforeRelease => {
                 "If a master is lost just before it releases votes that it no longer needs, the other master cannot continue alone."
             }
-            Self::PromotedBesideDisklessPeer => {
-                "If a master whose disk has failed reconnects just as the standby is promoted, DRBD may report a split brain."
+            Self::PrimaryBesideDisklessHolder => {
+                "If the master with the votes loses its disk and reconnects while its peer is Primary, DRBD may report a split brain."
             }
             Self::RecentSnapshot => "A rollback to a snapshot that was taken after the master's last recorded checkpoint is not detected.",
             Self::RollbackWithoutEvidence => {
@@ -79,7 +79,7 @@ impl Limitation {
         match self {
             Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
             Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
-            Self::PromotedBesideDisklessPeer => kind == SplitBrain,
+            Self::PrimaryBesideDisklessHolder => kind == SplitBrain,
             Self::NotProvablyOlder | Self::NoQuorum => kind == OperatorNeeded,
             Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
             Self::RecentSnapshot

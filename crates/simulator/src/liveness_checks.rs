@@ -84,7 +84,8 @@ impl Simulation {
         let can_be_checked = witnesses_reachable && !has_outdated_list && (self.can_majority_vote() || self.can_peer_answer(node));
         let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
         let is_calm = self.active_faults == 0 && self.legacy_master.is_none() && master.drbd_up && master.disk == DrbdDiskState::UpToDate;
-        let is_checkpoint_overdue = is_calm && can_be_checked && !rolled_back && master.history.unreported_offset.is_some();
+        let is_checkpoint_overdue =
+            is_calm && (serves || observed.is_in_sync()) && can_be_checked && !rolled_back && master.history.unreported_offset.is_some();
         let is_reachable = |number: &usize| self.witness_set.current >> number & 1 == 1 && self.is_witness_reachable(node, *number);
         let holders = || (0..self.witnesses.len()).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
         let is_contested = holders().any(|(holder, _)| holder != node)

@@ -4,6 +4,7 @@
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
 
 use crate::drbd::SimulatedDisk;
+use crate::limitations::Limitation;
 use crate::probabilities;
 use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, Simulation, SimulationEvent, log_timeline};
@@ -94,6 +95,9 @@ impl Simulation {
                 }
             }
             return;
+        }
+        if (0..2).any(|n| primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)) {
+            self.record_limitation(Limitation::PrimaryBesideDisklessHolder);
         }
         self.serial += 1;
         let session = self.serial;

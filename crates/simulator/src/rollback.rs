@@ -14,6 +14,9 @@ use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, SimulationEvent, log_timeli
 /// The longest time until a change is covered by a checkpoint that another node knows, while no fault is in effect.
 pub const CHECKPOINT_LIMIT_MS: Millis = 45_000;
 
+/// The operator chooses one disk and discards the other. The run is not extended for further attempts.
+const MAX_OPERATOR_ACTIONS: u32 = 2;
+
 /// The disks of all machines at one moment.
 pub struct DiskSnapshot {
     masters: [(SimulatedDisk, SystemDisk); MASTER_COUNT],
@@ -51,11 +54,14 @@ impl Simulation {
                 if !std::mem::replace(&mut self.is_operator_watching, true) {
                     self.schedule_at(self.now + 60_000, SimulationEvent::RollbackRecoveryPoll);
                 }
-                // The operator may have to choose a disk, and the other one is then copied in full.
-                self.ends_at = self.ends_at.max(self.now + 1_200_000 + 3 * self.metadata_load_time);
+                self.allow_time_for_operator();
             }
             _ => {}
         }
+    }
+    /// Extends the run, so that the operator can choose a disk and the other one can be copied in full.
+    fn allow_time_for_operator(&mut self) {
+        self.ends_at = self.ends_at.max(self.now + 1_200_000 + 3 * self.metadata_load_time);
     }
     /// Replaces a master's backing disk with an earlier copy.
     fn restore_backing_disk(&mut self, node: usize, disk: SimulatedDisk) {
@@ -111,6 +117,10 @@ impl Simulation {
             return;
         }
         self.last_operator_action_at = self.now;
+        self.operator_action_count += 1;
+        if self.operator_action_count <= MAX_OPERATOR_ACTIONS {
+            self.allow_time_for_operator();
+        }
         if self.rollback_counts.iter().all(|count| *count > 0) {
             self.record_limitation(Limitation::BothMastersRolledBack);
         }
