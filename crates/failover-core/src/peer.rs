@@ -131,7 +131,7 @@ impl FailoverCore {
     /// Returns whether this node must stop relying on its votes: twice in a row it could not confirm them while a witness voted for the
     /// peer. A witness that has forgotten its vote may have given the peer a majority. A single query may just have lost a packet.
     pub(crate) fn are_votes_contested(&self) -> bool {
-        self.peer.contested_checks >= 2 && self.persistent.held_votes.is_some()
+        self.peer.contested_checks >= 2 && (self.observed.is_primary() || self.persistent.held_votes.is_some())
     }
 
     /// Records that this Primary continued with an outdated peer while no witness knows it, until both are in sync again. mfsctl needs to

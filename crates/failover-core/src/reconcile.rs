@@ -216,6 +216,10 @@ impl FailoverCore {
                 return self.claim_votes(QueryPurpose::Promotion, token, 0, self.timeouts.witness);
             }
         }
+        if step == FailoverStep::StartMaster && observed.master_listening {
+            // The previous process of the HA agent had started it.
+            return self.on_promotion_step_finished(step, true);
+        }
         let step = if step == FailoverStep::PromoteDrbd && observed.is_primary() { FailoverStep::AddVip } else { step };
         self.job = Some(RoleJob::Promote(step, true));
         self.emit(CoreAction::RunStep(step));

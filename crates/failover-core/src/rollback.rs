@@ -20,6 +20,8 @@ const BOOT_WAIT_MS: Millis = 120_000;
 const READ_INTERVAL_MS: Millis = 27_000;
 /// How soon an unanswered report or a failed read of the disk is repeated.
 const RETRY_INTERVAL_MS: Millis = 5_000;
+/// How soon an unanswered report is repeated while the masters are in sync. A peer of an older release never answers.
+const IN_SYNC_RETRY_INTERVAL_MS: Millis = 13_000;
 /// DRBD notices a lost peer within this time.
 const CANDIDATE_DELAY_MS: Millis = 4_000;
 const REPORT_TIMEOUT_MS: Millis = 3_000;
@@ -126,7 +128,8 @@ impl FailoverCore {
     ///
     /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose.
     pub(crate) fn bring_drbd_up(&mut self) {
-        let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time();
+        // An agent that starts late makes one attempt at the check too.
+        let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time() && !self.is_rollback_check_pending();
         let may_come_up = self.has_passed_rollback_check() || (has_waited && self.persistent.rolled_back_offset.is_none());
         if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
             self.checkpoints.next_up_attempt_at = self.now + 30_000;
@@ -165,7 +168,8 @@ impl FailoverCore {
     /// Reports the saved checkpoint to the peer and the witnesses, unless it is confirmed. A rolled-back node keeps asking its peer,
     /// because it needs a source for its resync.
     fn report_checkpoint(&mut self) {
-        let (can_query, has_witnesses) = (!self.has_pending_query() && self.pending_fence.is_none(), self.witnesses.members() != 0);
+        let can_query = !self.has_pending_query() && self.pending_fence.is_none();
+        let has_witnesses = self.witnesses.members() != 0;
         let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
@@ -236,7 +240,8 @@ impl FailoverCore {
             return;
         }
         let Some(saved) = tracker.saved.filter(|saved| saved.sequence == tracker.reported_sequence) else { return };
-        (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + RETRY_INTERVAL_MS);
+        let retry_interval = if self.observed.is_in_sync() { IN_SYNC_RETRY_INTERVAL_MS } else { RETRY_INTERVAL_MS };
+        (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + retry_interval);
         if progress.contains(&ReportProgress::Answered) {
             let check = &mut self.runtime.rollback_check;
             (tracker.is_confirmed, check.confirmed) = (true, true);
@@ -302,7 +307,8 @@ impl FailoverCore {
         (self.persistent.checkpoint, self.checkpoints.saved, self.checkpoints.is_own_checkpoint) = (adopted, Some(adopted), false);
         self.repeat_checkpoint_report();
         self.emit(CoreAction::PersistState);
-        let (trusted, is_reinstalled) = (self.runtime.rollback_check.trusted_position, own.sequence == 0);
+        let trusted = self.runtime.rollback_check.trusted_position;
+        let is_reinstalled = own.sequence == 0;
         if is_reinstalled && trusted.is_some_and(|trusted| !trusted.is_comparable_to(known.position)) {
             // This is a new machine with a new disk, which has nothing from before.
             return;

@@ -10,6 +10,12 @@ use crate::witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
 /// How long after a claim a slow witness may still record its vote.
 const LATE_VOTE_WINDOW_MS: Millis = 30_000;
+/// How often the witnesses are searched for leftover votes once none is expected. A witness that is restored from a snapshot can bring
+/// one back at any time.
+const SETTLED_CLEANUP_INTERVAL_MS: Millis = 25_000;
+/// The shortest pause after a search for leftover votes. Routine queries run one at a time, and a silent witness makes each search last
+/// longer than its interval, so the others would never get their turn.
+const CLEANUP_PAUSE_MS: Millis = 3_000;
 
 /// The reason for a query to the witnesses. It decides when the query is complete and how its result is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -243,7 +249,7 @@ impl FailoverCore {
         if granted && (is_claim || query.purpose == QueryPurpose::Seize) {
             self.record_votes(query.token);
         }
-        if matches!(query.purpose, QueryPurpose::QuorumCheck | QueryPurpose::RefreshVotes) && self.persistent.held_votes.is_some() {
+        if matches!(query.purpose, QueryPurpose::QuorumCheck | QueryPurpose::RefreshVotes) {
             let is_confirmed = query.witnesses.tally(query.held_by_self, 0, true).granted;
             self.on_held_votes_checked(is_confirmed, query.held_by_other != 0);
         }
@@ -261,7 +267,10 @@ impl FailoverCore {
                 self.runtime.last_quorum_check = Some((self.now, quorate && !refused));
                 self.runtime.votes_lost_to_peer |= refused;
             }
-            QueryPurpose::Cleanup => self.votes.is_clean = query.own_token.is_none() && query.silent == 0,
+            QueryPurpose::Cleanup => {
+                self.votes.is_clean = query.own_token.is_none() && query.silent == 0;
+                self.votes.next_cleanup_at = self.votes.next_cleanup_at.max(self.now + CLEANUP_PAUSE_MS);
+            }
             QueryPurpose::CheckpointReport => self.on_checkpoint_reported(quorate),
             QueryPurpose::Seize => self.on_seize_finished(granted),
             QueryPurpose::NewestData | QueryPurpose::Release => {}
@@ -271,7 +280,7 @@ impl FailoverCore {
     /// Drops the held votes and looks for leftover ones at the witnesses. Called while the masters are in sync, when nobody needs votes.
     ///
     /// A vote from an earlier claim would keep the peer from taking over. A slow witness may have recorded it after its release, or it was
-    /// acquired just before a crash. So the witnesses are queried every five seconds until none reports such a vote, and then every minute.
+    /// acquired just before a crash. So the witnesses are queried every five seconds until none reports such a vote, and then less often.
     pub(crate) fn clean_up_votes(&mut self) {
         if self.has_pending_query() || self.pending_fence.is_some() {
             return;
@@ -281,7 +290,7 @@ impl FailoverCore {
         }
         if self.now >= self.votes.next_cleanup_at {
             let is_settled = self.votes.is_clean && self.now >= self.votes.last_claim_at + LATE_VOTE_WINDOW_MS;
-            self.votes.next_cleanup_at = self.now + if is_settled { 60_000 } else { 5_000 };
+            self.votes.next_cleanup_at = self.now + if is_settled { SETTLED_CLEANUP_INTERVAL_MS } else { 5_000 };
             self.query_witnesses(QueryPurpose::Cleanup, WitnessVerb::ReportInSync, 0, 0, self.timeouts.witness);
         }
     }

@@ -28,8 +28,8 @@ fn main() -> ExitCode {
     match test_mutants(count, seed, runs, number("--cores")) {
         Ok(noticed) => {
             println!("{noticed} of {count} mistakes were noticed");
-            // Four out of five must be noticed. The rest change nothing that clients would see.
-            if noticed * 5 >= count * 4 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+            // 23 out of 25 must be noticed. The README explains the rest.
+            if noticed * 25 >= count * 23 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
         Err(error) => {
             eprintln!("mutants: {error}");
@@ -98,7 +98,8 @@ fn create_mutated_workspace(root: &Path, copy_dir: &Path) -> io::Result<Vec<Cond
     for file in files {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut text = String::new();
-        for (number, line) in fs::read_to_string(&file)?.lines().enumerate() {
+        // The unit tests at the end of a file are no part of the core.
+        for (number, line) in fs::read_to_string(&file)?.lines().take_while(|line| *line != "#[cfg(test)]").enumerate() {
             text.push_str(&instrument_line(line, &format!("{name}:{}", number + 1), &mut mutants));
             text.push('\n');
         }

@@ -1,5 +1,5 @@
-//! Runs fault schedules from the command line: `--runs N [--from SEED]` on all cores, or a single `--seed N` with its timeline. The entry
-//! points are [`run_many_seeds`] and [`run_one_seed`].
+//! Runs fault schedules from the command line: `--runs N [--from SEED]` on all cores, or a single `--seed N` with its timeline. With
+//! `--upgrade`, some nodes run the previous release. The entry points are [`run_many_seeds`] and [`run_one_seed`].
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::collections::BTreeMap;
@@ -13,26 +13,29 @@ use simulator::{Limitation, Simulation, ViolationKind};
 
 /// The seeds that have produced each kind of violation, and those in which each limitation has excused one.
 type SeedsByViolation = BTreeMap<Result<Limitation, ViolationKind>, Vec<u64>>;
+/// Creates the simulation that belongs to a seed.
+type SimulationFactory = fn(u64) -> Simulation;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let number = |name: &str| args.iter().position(|arg| arg == name).and_then(|index| args.get(index + 1)?.parse::<u64>().ok());
     let cores = thread::available_parallelism().map_or(1, NonZero::get) as u64;
+    let has_flag = |name: &str| args.iter().any(|arg| arg == name);
+    let create: SimulationFactory = if has_flag("--upgrade") { |seed| Simulation::during_upgrade(seed, false) } else { Simulation::new };
     match (number("--seed"), number("--runs")) {
-        (Some(seed), _) => run_one_seed(seed),
+        (Some(seed), _) => run_one_seed(create(seed)),
         (None, Some(runs)) => {
-            run_many_seeds(number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), args.iter().any(|arg| arg == "--first"))
+            run_many_seeds(create, number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), has_flag("--first"))
         }
         _ => {
-            eprintln!("usage: simulate --runs N [--from SEED] [--cores N] [--first] | --seed N");
+            eprintln!("usage: simulate [--upgrade] --runs N [--from SEED] [--cores N] [--first] | [--upgrade] --seed N");
             ExitCode::from(2)
         }
     }
 }
 
 /// Runs the schedule of one seed, and prints its timeline and its violations. Fails if there is any violation.
-fn run_one_seed(seed: u64) -> ExitCode {
-    let mut simulation = Simulation::new(seed);
+fn run_one_seed(mut simulation: Simulation) -> ExitCode {
     simulation.timeline = Some(Vec::new());
     simulation.run();
     for line in simulation.timeline.unwrap_or_default() {
@@ -56,7 +59,7 @@ fn describe_violation_kind(kind: ViolationKind) -> &'static str {
 
 /// Runs `runs` consecutive seeds on `cores` threads, and prints how many produced each kind of violation. Fails if any violation was
 /// avoidable; with `stop_at_first` it stops at the first such one.
-fn run_many_seeds(first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -> ExitCode {
+fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -> ExitCode {
     let started = Instant::now();
     let next = AtomicU64::new(first_seed);
     let run_worker = || {
@@ -66,7 +69,7 @@ fn run_many_seeds(first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -
             if seed >= first_seed + runs {
                 return seeds_by_kind;
             }
-            let mut simulation = Simulation::new(seed);
+            let mut simulation = create(seed);
             simulation.run();
             for violation in &simulation.outcome.violations {
                 let excuse = simulation.outcome.excuse_for(violation);

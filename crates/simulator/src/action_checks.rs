@@ -34,8 +34,6 @@ pub struct ActionHistory {
     has_unreleased_claim: bool,
     /// A position of the disk that neither the peer nor a witness knows yet.
     pub unreported_offset: Option<u64>,
-    /// Whether mfsmaster was loading when the HA agent started, so that it may be ready before the agent has resumed the promotion.
-    pub began_during_load: bool,
     was_in_sync: bool,
     reconnected_at: Option<Millis>,
 }
@@ -60,7 +58,6 @@ impl Simulation {
         match event {
             CoreEvent::StepFinished { step, succeeded } if history.running_step == Some(step) => {
                 history.running_step = None;
-                history.began_during_load &= step != FailoverStep::StartMaster;
                 if step == FailoverStep::StartMaster && !succeeded && !history.in_requested_restart {
                     history.unhealthy_until = now + 20_000;
                 }
@@ -101,6 +98,10 @@ impl Simulation {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{}: {description}", MACHINE_NAMES[node]));
         }
         self.check_action_rate(node, action);
+        let is_operator_decision = matches!(call.event, CoreEvent::Operator(_));
+        if *action == CoreAction::RunStep(FailoverStep::FullResync) && !is_operator_decision {
+            self.check_overwritten_records(node);
+        }
         let now = self.uptime(node);
         let history = &mut self.nodes[node].history;
         match *action {
@@ -146,9 +147,7 @@ impl Simulation {
                         || (verb == WitnessVerb::Hold && observed.is_connected() && observed.master_listening);
                     let has_newest =
                         observed.has_diskless_peer() || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
-                    let has_failed_with_newest = observed.disk == DrbdDiskState::Diskless && master.backing_disk.peer_outdated;
                     history.pending_fence.is_none()
-                        && !has_failed_with_newest
                         && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
                 }
                 WitnessVerb::Get => false,
@@ -198,9 +197,7 @@ impl Simulation {
             CoreAction::RunStep(FailoverStep::MountVolume) => {
                 observed.disk == DrbdDiskState::Diskless || (observed.has_diskless_peer() && self.lacks_votes(node))
             }
-            CoreAction::RunStep(FailoverStep::StartMaster) => {
-                (observed.master_listening && !history.began_during_load) || !observed.mounted
-            }
+            CoreAction::RunStep(FailoverStep::StartMaster) => observed.master_listening || !observed.mounted,
             CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
             CoreAction::RunStep(FailoverStep::StopMaster) => {
                 !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)
@@ -208,14 +205,10 @@ impl Simulation {
             CoreAction::RunStep(FailoverStep::RemoveVip) => {
                 (!has_resources && !observed.has_vip) || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
             }
-            // A copy is overwritten automatically only if the peer serves, and has every acknowledged record of that copy.
+            // A copy is overwritten automatically only if the peer serves.
             CoreAction::RunStep(FailoverStep::FullResync) if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) => {
-                let peer = &self.nodes[1 - node];
-                let only_here = master.backing_disk.records.difference(&peer.backing_disk.records).intersection(&self.client.acknowledged);
-                // What the peer has lost in a rollback that left no evidence is that rollback's consequence.
-                let only_here = only_here.difference(&peer.backing_disk.untracked_missing);
-                let has_peer_served = peer.role == DrbdRole::Primary || self.now < self.last_fault_change_at + 5_000;
-                master.drbd_up || paused || !has_peer_served || only_here.count() > 0
+                let has_peer_served = self.nodes[1 - node].role == DrbdRole::Primary || self.now < self.last_fault_change_at + 5_000;
+                master.drbd_up || paused || !has_peer_served
             }
             CoreAction::RunStep(FailoverStep::KeepRolledBackDisk) => master.drbd_up,
             CoreAction::AnswerFence(true) => {

@@ -2,8 +2,8 @@
 //! entry point is [`Simulation::start_agent`].
 
 use failover_core::{
-    CoreEvent, DiskPosition, DrbdDiskState, FailoverCore, MasterReport, Millis, Notification, PeerReply, PersistentState, RequestedRole,
-    VoteToken, WitnessSet,
+    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, MasterReport, Millis, Notification, PeerReply, PersistentState,
+    RequestedRole, VoteToken, WitnessSet,
 };
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline, probabilities};
@@ -47,7 +47,7 @@ impl Simulation {
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
         (master.history, master.rates, master.liveness_timers) = Default::default();
-        master.history.began_during_load = master.master_running && !master.master_listening;
+        master.rates.last_unhealthy_at = self.now;
         let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
         let requested_role = master.unread_role_request.take().unwrap_or(current_role);
         if requested_role != RequestedRole::Unset {
@@ -96,7 +96,9 @@ impl Simulation {
             master.lease_renewed_at = now;
         } else if master.healthy && now >= master.lease_renewed_at + HEALTH_LEASE_MS {
             (master.healthy, master.core.runtime.healthy) = (false, false);
-            (self.has_failover_cause, self.may_move) = (true, true);
+            if master.role == DrbdRole::Primary {
+                (self.has_failover_cause, self.may_move) = (true, true);
+            }
             log_timeline!(self, MACHINE_NAMES[node], "the health lease has expired");
             self.apply_health_check(node);
         }

@@ -153,6 +153,13 @@ impl Simulation {
         }
         self.forget_rollback(node);
     }
+    /// Records a violation if the disk that a master is about to discard has acknowledged records that its peer lacks.
+    pub fn check_overwritten_records(&mut self, node: usize) {
+        let only_here = self.nodes[node].backing_disk.records.difference(&self.nodes[1 - node].backing_disk.records);
+        if only_here.intersection(&self.client.acknowledged).count() > 0 {
+            self.record_violation(ViolationKind::RecordLost, &format!("{} discards records that only it has", MACHINE_NAMES[node]));
+        }
+    }
     /// Notes that a master's rollback has been dealt with.
     pub fn forget_rollback(&mut self, node: usize) {
         let knowledge = &mut self.nodes[node].knowledge;

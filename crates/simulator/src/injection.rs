@@ -395,9 +395,10 @@ impl Simulation {
         }
     }
 
-    /// Returns whether `provision` would change the witnesses now: both masters are healthy and in sync, and neither holds the votes.
+    /// Returns whether `provision` would take the next step of a change of the witnesses now: both masters are healthy and in sync, and
+    /// have completed the step before.
     fn can_change_witnesses(&self) -> bool {
-        (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].core.persistent.held_votes.is_none())
+        (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].system_disk.witness_set == self.witness_set)
     }
     /// Drops the previous list of witnesses as soon as both masters are healthy and in sync. Until then they query both lists.
     pub fn finish_witness_change(&mut self) {
@@ -426,7 +427,6 @@ impl Simulation {
             return self.schedule_at(self.now + 5_000, SimulationEvent::WitnessSetArrives(node, witness_set));
         }
         (self.witness_set, self.nodes[node].system_disk.witness_set) = (witness_set, witness_set);
-        self.note_disturbance(&InjectedFault::NewWitnesses(witness_set.current));
         log_timeline!(self, "person", "{} asks other witnesses now", MACHINE_NAMES[node]);
         self.kill_agent(node);
         self.start_agent(node);

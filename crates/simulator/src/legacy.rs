@@ -1,9 +1,26 @@
-//! Approximates a master of an older release. The entry point is [`strip_to_legacy_state`].
+//! Approximates nodes of an older release. The entry point is [`Simulation::during_upgrade`].
 //!
-//! Such a master sends the witnesses no context, has no disk position, and neither asks nor answers its peer. The releases before the node
+//! An older master sends the witnesses no context, has no disk position, and neither asks nor answers its peer. The releases before the node
 //! program also lack part of the core's state.
 
 use failover_core::FailoverCore;
+
+use crate::{Simulation, WITNESS_COUNT};
+
+impl Simulation {
+    /// Creates the cluster and the schedule of `seed` in the middle of an upgrade. The seed also decides which witnesses and which master
+    /// still run the older release. If that release consists of shell scripts, one master always does.
+    pub fn during_upgrade(seed: u64, is_shell: bool) -> Simulation {
+        let mut simulation = Simulation::new(seed);
+        let masters: &[Option<usize>] = if is_shell { &[Some(0), Some(1)] } else { &[Some(0), Some(1), None] };
+        let choices = masters.len() as u64;
+        (simulation.legacy_master, simulation.is_legacy_shell) = (masters[(seed % choices) as usize], is_shell);
+        for number in 0..WITNESS_COUNT {
+            simulation.witnesses[number].is_legacy = (seed / choices) >> number & 1 == 1;
+        }
+        simulation
+    }
+}
 
 /// Clears the state that the older release does not have. If it consists of shell scripts, it neither records that its data are outdated
 /// nor waits until the peer has released its votes.

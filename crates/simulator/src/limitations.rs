@@ -69,7 +69,9 @@ impl Limitation {
             Self::ForcedFailoverUnrecorded => {
                 "If the old master returns before the witnesses have recorded a forced failover, it may serve outdated data."
             }
-            Self::OlderRelease => "Nodes that still run an older release detect neither a rollback nor a witness that has lost its vote.",
+            Self::OlderRelease => {
+                "While a node runs an older release, a rollback or a lost vote may go unnoticed, or may need an operator."
+            }
         }
     }
 

@@ -1,14 +1,14 @@
 //! Checks that a master leaves no required work undone for long. The entry point is [`Simulation::check_liveness`].
 
-use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole};
+use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole, WitnessMask};
 
 use crate::keepalived::VrrpState;
 use crate::rollback::CHECKPOINT_LIMIT_MS;
 use crate::violations::ViolationKind;
-use crate::witness::SimulatedWitness;
+use crate::witness::{SimulatedWitness, members_of};
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 27;
+const LIVENESS_RULE_COUNT: usize = 28;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
 pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
@@ -64,36 +64,45 @@ impl Simulation {
         let alone = !observed.is_connected();
         let serves = observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
         let failed = runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
-        let has_outdated_list = master.agent_witness_set.epoch < self.witness_set.epoch && self.rollback_counts[node] > 0;
+        let is_list_known_outdated = master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
         let standby = observed.role == DrbdRole::Secondary
             && observed.is_in_sync()
             && observed.peer_role == DrbdRole::Primary
             && !persistent.stay_down
             && master.unreadable_files == 0
-            && !has_outdated_list
+            && !is_list_known_outdated
             && !failed;
+        // A disk that does not answer can neither be checked nor attached.
         let down =
             !master.drbd_up && !master.disk_hangs && !master.taken_down && !runtime.drbd_was_up && persistent.rolled_back_offset.is_none();
         let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
             && self.uptime(node) >= runtime.keep_serving_until;
         let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
         let fence_pending = master.history.pending_fence.is_some();
-        let has_abstention =
-            (0..self.witnesses.len()).any(|number| self.witness_set.current >> number & 1 == 1 && self.must_abstain(number));
+        let has_abstention = members_of(self.witness_set.current).any(|number| self.must_abstain(number));
         let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
-        let can_be_checked = witnesses_reachable && !has_outdated_list && (self.can_majority_vote() || self.can_peer_answer(node));
+        let can_be_checked = self.can_own_witnesses_confirm(node) || (witnesses_reachable && self.can_peer_answer(node));
         let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
-        let is_calm = self.active_faults == 0 && self.legacy_master.is_none() && master.drbd_up && master.disk == DrbdDiskState::UpToDate;
+        let has_legacy_node = self.legacy_master.is_some() || self.witnesses.iter().any(|witness| witness.is_legacy);
+        let has_unreported_changes = !has_legacy_node
+            && master.drbd_up
+            && master.disk == DrbdDiskState::UpToDate
+            && !rolled_back
+            && master.history.unreported_offset.is_some();
         let is_checkpoint_overdue =
-            is_calm && (serves || observed.is_in_sync()) && can_be_checked && !rolled_back && master.history.unreported_offset.is_some();
-        let is_reachable = |number: &usize| self.witness_set.current >> number & 1 == 1 && self.is_witness_reachable(node, *number);
-        let holders = || (0..self.witnesses.len()).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
+            has_unreported_changes && self.active_faults == 0 && (serves || observed.is_in_sync()) && can_be_checked;
+        let is_checkpoint_held_up = has_unreported_changes
+            && observed.is_in_sync()
+            && self.can_peer_answer(node)
+            && master.system_disk_slowdowns == 0
+            && !master.disk_hangs;
+        let is_reachable = |number: &usize| self.is_witness_reachable(node, *number);
+        let holders = || members_of(self.witness_set.current).filter(is_reachable).filter_map(|number| self.witnesses[number].vote());
         let is_contested = holders().any(|(holder, _)| holder != node)
             && holders().filter(|(holder, _)| *holder == node).count() * 2 <= self.current_witnesses().count();
-        let is_restored_vote =
-            |witness: &&SimulatedWitness| witness.has_restored_record && witness.vote().is_some_and(|(holder, _)| holder == node);
-        let restored_votes = self.current_witnesses().filter(is_restored_vote).count();
-        let is_list_known_outdated = master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
+        // A master whose settings come from a snapshot cannot release its votes at witnesses that they do not name.
+        let releasable =
+            if self.rollback_counts[node] == 0 { votes } else { self.count_votes_in(master.agent_witness_set.members(), node) };
         let is_current = self.legacy_master != Some(node);
         let has_blank_witness = self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
         let lost_with_votes = master.drbd_up
@@ -122,6 +131,7 @@ impl Simulation {
                 "serves, and does not say so",
             ),
             (standby && witnesses_reachable && no_votes_held && !master.healthy, 12_000, "has all data, and stays out"),
+            (standby && quick_majority && no_votes_held && !master.healthy, 20_000, "stays out because of a witness that is not needed"),
             (serves && witnesses_reachable && !has_majority && needs_votes, 45_000, "has the only newest data, and not the votes"),
             (
                 serves && witnesses_reachable && alone && has_majority && may_vote && votes < self.current_witnesses().count(),
@@ -134,8 +144,7 @@ impl Simulation {
                 "does not tell the witnesses of a person's word",
             ),
             (persistent.votes_forced && !alone, 2_000, "takes a peer for dead that is connected"),
-            (observed.is_in_sync() && witnesses_reachable && votes > restored_votes, 20_000, "keeps a vote that it does not need"),
-            (observed.is_in_sync() && witnesses_reachable && restored_votes > 0, 45_000, "keeps a vote that a snapshot has brought back"),
+            (observed.is_in_sync() && witnesses_reachable && releasable > 0, 20_000, "keeps a vote that it does not need"),
             (
                 master.healthy && observed.role == DrbdRole::Secondary && self.lacks_votes(node) && is_list_known_outdated,
                 10_000,
@@ -147,15 +156,10 @@ impl Simulation {
             (down && can_be_checked, 15_000, "does not bring DRBD up"),
             (down, 135_000, "waits for the witnesses for ever"),
             (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
+            (is_checkpoint_held_up, CHECKPOINT_LIMIT_MS, "does not report a checkpoint to its peer"),
             (is_checkpoint_overdue, CHECKPOINT_LIMIT_MS, "does not report a checkpoint"),
             (
-                is_current
-                    && serves
-                    && alone
-                    && is_contested
-                    && persistent.held_votes.is_some()
-                    && self.is_network_settled()
-                    && !persistent.votes_forced,
+                is_current && serves && alone && is_contested && self.is_network_settled() && !persistent.votes_forced,
                 45_000,
                 "serves without a quorum, although a witness votes for its peer",
             ),
@@ -184,7 +188,12 @@ impl Simulation {
 
     /// Returns how many of the current witnesses vote for this master.
     fn count_votes_for(&self, node: usize) -> usize {
-        self.current_witnesses().filter(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)).count()
+        self.count_votes_in(self.witness_set.current, node)
+    }
+    /// Returns how many of the current witnesses that are also in `list` vote for this master.
+    fn count_votes_in(&self, list: WitnessMask, node: usize) -> usize {
+        let votes_for_node = |number: &usize| self.witnesses[*number].vote().is_some_and(|(holder, _)| holder == node);
+        members_of(list & self.witness_set.current).filter(votes_for_node).count()
     }
     /// Returns whether a majority of the current witnesses votes for this master.
     pub fn holds_majority(&self, node: usize) -> bool {
@@ -192,9 +201,7 @@ impl Simulation {
     }
     /// Returns how many of the current witnesses are running and reachable from this master in both directions.
     fn count_reachable_witnesses(&self, node: usize) -> usize {
-        (0..self.witnesses.len())
-            .filter(|number| self.witness_set.current >> number & 1 == 1 && self.is_witness_reachable(node, *number))
-            .count()
+        members_of(self.witness_set.current).filter(|number| self.is_witness_reachable(node, *number)).count()
     }
     /// Returns whether a witness is running and reachable from this master in both directions.
     pub fn is_witness_reachable(&self, node: usize, number: usize) -> bool {
@@ -215,6 +222,13 @@ impl Simulation {
     pub fn is_network_settled(&self) -> bool {
         let quick = self.extra_latency == 0 && self.packet_loss_one_in == 0 && self.witnesses.iter().all(|witness| witness.slowdowns == 0);
         quick && self.witness_set.previous.is_none() && self.now > self.last_disturbed_at + 10_000
+    }
+    /// Returns whether all witnesses in a master's settings would answer it without delay, and a majority of them has its state.
+    fn can_own_witnesses_confirm(&self, node: usize) -> bool {
+        let list = self.nodes[node].agent_witness_set.current;
+        self.is_network_settled()
+            && members_of(list).all(|number| self.is_witness_reachable(node, number))
+            && self.can_majority_of_list_vote(list)
     }
     /// Returns whether all current witnesses would answer this master without delay.
     pub fn can_all_witnesses_answer(&self, node: usize) -> bool {

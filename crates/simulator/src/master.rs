@@ -478,7 +478,7 @@ impl Simulation {
         let runtime = &master.core.runtime;
         // `mfsctl status` warns of a pause.
         let is_operational = master.powered_on && !master.suspended && runtime.healthy && self.uptime(node) >= runtime.hold_until;
-        let has_current_settings = master.agent_witness_set.epoch == self.witness_set.epoch;
+        let has_current_settings = master.agent_witness_set.epoch == self.witness_set.epoch || self.rollback_counts[node] == 0;
         is_operational
             && has_current_settings
             && master.vrrp == expected_vrrp

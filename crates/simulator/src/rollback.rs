@@ -124,6 +124,9 @@ impl Simulation {
         if self.rollback_counts.iter().all(|count| *count > 0) {
             self.record_limitation(Limitation::BothMastersRolledBack);
         }
+        if self.legacy_master.is_some() {
+            self.record_limitation(Limitation::OlderRelease);
+        }
         let is_served = self.client.served_at + 10_000 > self.now;
         let (node, peer) = (marked[0], &self.nodes[1 - marked[0]]);
         let is_peer_behind =
@@ -133,7 +136,8 @@ impl Simulation {
         } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {
             self.record_limitation(Limitation::NotProvablyOlder);
         }
-        if !is_served && !self.can_majority_vote() {
+        let mut lists = [self.witness_set.current].into_iter().chain(self.witness_set.previous);
+        if !is_served && !lists.all(|list| self.can_majority_of_list_vote(list)) {
             self.record_limitation(Limitation::NoQuorum);
         }
         self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[node]));

@@ -2,13 +2,13 @@
 //! decision is made by [`decide_vote`], as on a real witness.
 
 use failover_core::{
-    CoreEvent, MasterReport, Millis, VoteRequest, VoteToken, WitnessDecision, WitnessRecord, WitnessReply, WitnessVerb, WitnessVerdict,
-    decide_vote,
+    CoreEvent, MasterReport, Millis, VoteRequest, VoteToken, WitnessDecision, WitnessMask, WitnessRecord, WitnessReply, WitnessVerb,
+    WitnessVerdict, decide_vote,
 };
 
 use crate::agent::is_newer_token;
 use crate::probabilities;
-use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};
+use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline};
 
 /// What a witness keeps on its disk. The default is an empty disk.
 #[derive(Clone, Copy, Default)]
@@ -33,8 +33,6 @@ pub struct SimulatedWitness {
     pub is_legacy: bool,
     /// The master whose vote it has lost with its disk or through a rollback, until it abstains or the masters are in sync.
     pub forgotten_vote: Option<usize>,
-    /// Whether its record comes from a snapshot, and has not been written since.
-    pub has_restored_record: bool,
 }
 
 impl SimulatedWitness {
@@ -63,22 +61,29 @@ impl SimulatedWitness {
     pub fn replace_disk(&mut self, disk: WitnessDisk) {
         let lost_vote = self.vote().filter(|_| disk.record != self.disk.record);
         self.forgotten_vote = lost_vote.map(|(holder, _)| holder).or(self.forgotten_vote);
-        (self.has_restored_record, self.disk) = (true, disk);
+        self.disk = disk;
     }
+}
+
+/// Returns the numbers of the witnesses in `list`.
+pub fn members_of(list: WitnessMask) -> impl Iterator<Item = usize> {
+    (0..WITNESS_COUNT).filter(move |number| list >> number & 1 == 1)
 }
 
 impl Simulation {
     /// Returns the witnesses of the current list.
     pub fn current_witnesses(&self) -> impl Iterator<Item = &SimulatedWitness> {
-        let current = self.witness_set.current;
-        self.witnesses.iter().enumerate().filter(move |(number, _)| current >> number & 1 == 1).map(|(_, witness)| witness)
+        members_of(self.witness_set.current).map(|number| &self.witnesses[number])
     }
     /// Returns whether a majority of the current witnesses is running and able to vote. One that has lost its state is not, until a master
     /// has brought it up to date.
     pub fn can_majority_vote(&self) -> bool {
-        let can_vote = |number: usize| self.witnesses[number].is_powered_on() && !self.must_abstain(number);
-        let voters = (0..self.witnesses.len()).filter(|number| self.witness_set.current >> number & 1 == 1 && can_vote(*number));
-        voters.count() * 2 > self.current_witnesses().count()
+        self.can_majority_of_list_vote(self.witness_set.current)
+    }
+    /// Returns whether a majority of the witnesses in `list` is running and able to vote.
+    pub fn can_majority_of_list_vote(&self, list: WitnessMask) -> bool {
+        let can_vote = |number: &usize| self.witnesses[*number].is_powered_on() && !self.must_abstain(*number);
+        members_of(list).filter(can_vote).count() * 2 > members_of(list).count()
     }
     /// Returns whether a witness has lost its state, or has a lower revision than a master has seen.
     pub fn must_abstain(&self, number: usize) -> bool {
@@ -159,7 +164,6 @@ impl Simulation {
             Some((holder, _)) => MACHINE_NAMES[holder],
             None => "nobody",
         };
-        witness.has_restored_record = false;
         witness.forgotten_vote = witness.forgotten_vote.filter(|_| !record.abstains);
         if witness.disk.record.replace(record).map(describe) != Some(describe(record)) {
             log_timeline!(self, MACHINE_NAMES[MASTER_COUNT + number], "its vote: {}", describe(record));

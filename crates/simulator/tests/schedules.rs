@@ -74,22 +74,12 @@ fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
     assert!(actions.contains(&CoreAction::AnswerFence(false)) && core.persistent.held_votes.is_none(), "{actions:?}");
 }
 
-/// Runs the schedule of `seed` during an upgrade: the witnesses in `legacy_witnesses` and, if given, one master still run an older release.
-fn run_during_upgrade(seed: u64, legacy_master: Option<usize>, is_shell: bool, legacy_witnesses: u64) -> Simulation {
-    let mut simulation = Simulation::new(seed);
-    (simulation.legacy_master, simulation.is_legacy_shell) = (legacy_master, is_shell);
-    for (number, witness) in simulation.witnesses.iter_mut().enumerate() {
-        witness.is_legacy = legacy_witnesses >> number & 1 == 1;
-    }
-    simulation.run();
-    simulation
-}
-
 /// The known defects of the shell scripts remain, but two masters never accept writes at once, and the service recovers.
 #[test]
 fn a_pair_with_one_shell_master_has_one_writer_and_recovers() {
     for seed in 0..4_000 {
-        let simulation = run_during_upgrade(seed, Some(seed as usize % 2), true, seed / 2 % 32);
+        let mut simulation = Simulation::during_upgrade(seed, true);
+        simulation.run();
         let is_severe = |violation: &&InvariantViolation| matches!(violation.kind, ViolationKind::TwoWriters | ViolationKind::NobodyServes);
         let severe_violation = simulation.outcome.avoidable_violations().find(is_severe);
         assert!(severe_violation.is_none(), "{seed}: {severe_violation:?}");
@@ -101,7 +91,8 @@ fn a_pair_with_one_shell_master_has_one_writer_and_recovers() {
 fn a_mixture_with_the_previous_protocol_violates_no_invariant() {
     let mut failures = Vec::new();
     for seed in 0..4_000 {
-        let simulation = run_during_upgrade(seed, [None, Some(0), Some(1)][seed as usize % 3], false, seed / 3 % 32);
+        let mut simulation = Simulation::during_upgrade(seed, false);
+        simulation.run();
         failures.extend(simulation.outcome.avoidable_violations().map(|violation| format!("{seed}: {}", violation.message)));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
