@@ -76,6 +76,10 @@ impl NodeObservation {
     pub fn is_in_sync(&self) -> bool {
         (self.link, self.disk, self.peer_disk) == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
     }
+    /// Returns whether DRBD is up with a disk that a resync has not completed yet.
+    pub fn is_resync_target(&self) -> bool {
+        self.role != DrbdRole::Unknown && self.disk == DrbdDiskState::Inconsistent
+    }
     /// Returns whether DRBD knows that the peer's disk is `Inconsistent` or `Outdated`. If such a peer is lost, DRBD does not call its
     /// fence-peer handler.
     pub fn is_peer_known_stale(&self) -> bool {

@@ -188,17 +188,12 @@ impl FailoverCore {
             return self.reconcile();
         }
         let observed = self.observed;
-        if step == FailoverStep::PromoteDrbd && !observed.is_primary() {
-            if observed.is_connected() && observed.peer_role == DrbdRole::Primary {
-                // The peer is demoting itself, and gets the time that this may take.
-                if self.now >= self.promotion_started_at + self.timeouts.promote + self.timeouts.stop {
-                    self.fail_promotion(FaultCategory::PeerStayedPrimary, FaultCause::PeerStaysPrimary);
-                }
-                return;
+        if self.is_waiting_for_peer_demotion() {
+            // The peer is demoting itself, and gets the time that this may take.
+            if self.now >= self.promotion_started_at + self.timeouts.promote + self.timeouts.stop {
+                self.fail_promotion(FaultCategory::PeerStayedPrimary, FaultCause::PeerStaysPrimary);
             }
-            if !observed.is_connected() {
-                self.runtime.peer_lost_at.get_or_insert(self.now);
-            }
+            return;
         }
         if matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume | FailoverStep::StartMaster) {
             // A diskless node could serve through the peer's disk, but that disk may have the older data. DRBD also promotes the target of

@@ -73,8 +73,8 @@ pub(crate) struct CheckpointTracker {
     saved: Option<Checkpoint>,
     /// Whether this process has made the latest checkpoint, instead of loading it or learning it from another node.
     is_own_checkpoint: bool,
-    /// The sequence of the checkpoint in the last report.
-    reported_sequence: u64,
+    /// The sequence of the checkpoint in the last report, unless another report has become due since that one was sent.
+    reported_sequence: Option<u64>,
     peer_progress: ReportProgress,
     witness_progress: ReportProgress,
     is_confirmed: bool,
@@ -82,8 +82,8 @@ pub(crate) struct CheckpointTracker {
     has_finished_report: bool,
     next_report_at: Millis,
     next_checkpoint_at: Millis,
-    /// While the disk is being read: whether the masters were connected when that began.
-    pending_read: Option<bool>,
+    /// While the disk is being read: the state of the node when that began.
+    pending_read: Option<NodeObservation>,
     candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
     /// While a repair step is running: the offset that both masters will have in common after it.
@@ -155,7 +155,7 @@ impl FailoverCore {
             Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
         if is_read_due && tracker.pending_read.is_none() && tracker.candidate.is_none() {
-            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_connected()), now + RETRY_INTERVAL_MS);
+            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed), now + RETRY_INTERVAL_MS);
             self.emit(CoreAction::ReadDiskPosition);
         }
         self.report_checkpoint();
@@ -178,7 +178,7 @@ impl FailoverCore {
         }
         let Some(report) = report else { return tracker.has_finished_report = true };
         let asks_witnesses = has_witnesses && !tracker.is_confirmed;
-        (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, report.checkpoint.sequence);
+        (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, Some(report.checkpoint.sequence));
         tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
         self.emit(CoreAction::QueryPeer { report, timeout: REPORT_TIMEOUT_MS });
         if asks_witnesses {
@@ -188,7 +188,8 @@ impl FailoverCore {
     /// Makes the saved checkpoint due for another report. Called when the peer reconnects, because that is how a machine returns that was
     /// restored with its memory.
     pub(crate) fn repeat_checkpoint_report(&mut self) {
-        (self.checkpoints.is_confirmed, self.checkpoints.next_report_at) = (false, 0);
+        let tracker = &mut self.checkpoints;
+        (tracker.is_confirmed, tracker.reported_sequence, tracker.next_report_at) = (false, None, 0);
     }
     /// Takes the checkpoint that the HA agent started with as saved, and returns whether this is the first event since that start.
     pub(crate) fn initialise_checkpoints(&mut self) -> bool {
@@ -239,7 +240,7 @@ impl FailoverCore {
         if progress.contains(&ReportProgress::Pending) {
             return;
         }
-        let Some(saved) = tracker.saved.filter(|saved| saved.sequence == tracker.reported_sequence) else { return };
+        let Some(saved) = tracker.saved.filter(|saved| Some(saved.sequence) == tracker.reported_sequence) else { return };
         let retry_interval = if self.observed.is_in_sync() { IN_SYNC_RETRY_INTERVAL_MS } else { RETRY_INTERVAL_MS };
         (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + retry_interval);
         if progress.contains(&ReportProgress::Answered) {
@@ -254,11 +255,11 @@ impl FailoverCore {
     /// Handles the result of [`CoreAction::ReadDiskPosition`]. The first position of a boot is compared with the latest checkpoint, and
     /// each later one is a candidate for the next checkpoint.
     pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
-        let Some(was_connected) = self.checkpoints.pending_read.take() else { return };
+        let Some(at_start) = self.checkpoints.pending_read.take() else { return };
         let (observed, latest) = (self.observed, self.persistent.checkpoint);
+        // The target of a resync holds a mixture of old and new blocks, which has no position.
+        let is_resync_target = at_start.is_resync_target() || observed.is_resync_target();
         if self.runtime.rollback_check.trusted_position.is_none() {
-            // The target of a resync holds a mixture of old and new blocks, which has no position.
-            let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
             let Some(position) = position.map(|position| if is_resync_target { DiskPosition::default() } else { position }) else { return };
             (self.runtime.rollback_check.trusted_position, self.checkpoints.next_checkpoint_at) = (Some(position), self.now);
             if position.is_behind(latest.position) {
@@ -268,8 +269,9 @@ impl FailoverCore {
         }
         // Any other disk may hold changes that were never acknowledged, and that the next resync discards.
         let is_authoritative = observed.is_primary() && self.has_right_to_serve() && self.is_data_known_newest();
-        let position = position.filter(|_| observed.disk == DrbdDiskState::UpToDate && (observed.is_in_sync() || is_authoritative));
-        let (was_in_sync, due_at) = (observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
+        let position = position
+            .filter(|_| !is_resync_target && observed.disk == DrbdDiskState::UpToDate && (observed.is_in_sync() || is_authoritative));
+        let (was_connected, was_in_sync, due_at) = (at_start.is_connected(), observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
         self.checkpoints.candidate = Some(CheckpointCandidate { position, was_connected, was_in_sync, due_at });
     }
     /// Drops the candidate for the next checkpoint if the peer was lost or has returned, and otherwise saves it when its time is over.

@@ -78,9 +78,6 @@ impl FailoverCore {
             }
             WitnessReply::Answered { own_token, held_by_other, revision, known_report, .. } => {
                 self.witness_memory.abstentions.retain(|(abstaining, ..)| *abstaining != witness);
-                if own_token.is_some() && self.persistent.held_votes.is_none() {
-                    self.schedule_vote_cleanup();
-                }
                 // A witness that forgets a release only keeps a vote too long, which its holder cleans up.
                 if (own_token.is_some() || held_by_other) && revision > self.known_revision(witness) {
                     raise_revision(&mut self.witness_memory.revisions, usize::from(witness), revision);

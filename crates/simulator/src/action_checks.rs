@@ -15,6 +15,8 @@ use crate::{MACHINE_NAMES, Simulation};
 pub struct ActionHistory {
     /// The step of a promotion or demotion that is under way.
     pub running_step: Option<FailoverStep>,
+    /// Whether a promotion has begun, and has neither completed nor given way to a demotion.
+    is_promoting: bool,
     drbd_up_at: Option<Millis>,
     /// When mfsmaster was last restarted in place.
     master_restarted_at: Option<Millis>,
@@ -45,6 +47,8 @@ pub struct CoreCall {
     pub persistent: PersistentState,
     pub requested_role: RequestedRole,
     pub paused: bool,
+    /// Whether no step of a promotion or demotion was under way, and no promotion was waiting for the witnesses.
+    pub was_idle: bool,
     /// Whether the last step belonged to a requested restart of mfsmaster.
     in_requested_restart: bool,
 }
@@ -86,6 +90,7 @@ impl Simulation {
             persistent: core.persistent.clone(),
             requested_role: core.runtime.requested_role,
             paused,
+            was_idle: history.running_step.is_none() && !history.is_promoting,
             in_requested_restart: history.in_requested_restart,
         }
     }
@@ -119,11 +124,13 @@ impl Simulation {
                 | FailoverStep::DemoteDrbd),
             ) => {
                 history.running_step = Some(step);
+                history.is_promoting = matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume);
                 history.in_requested_restart = call.event == CoreEvent::Operator(OperatorCommand::RestartMaster)
                     || (history.in_requested_restart && step == FailoverStep::StartMaster);
             }
             CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. } => history.has_unreleased_claim = true,
             CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.has_unreleased_claim = false,
+            CoreAction::RunStep(FailoverStep::AddVip) => history.is_promoting = true,
             CoreAction::Report(StatusEvent::MasterRestarting) => history.master_restarted_at = Some(now),
             _ => {}
         }
@@ -308,8 +315,6 @@ impl Simulation {
         if answers_fence {
             history.pending_fence = None;
         }
-        if let Some((_, description)) = requirements.iter().find(|(violated, _)| *violated) {
-            self.record_violation(ViolationKind::MissingAction, &format!("{} {description}", MACHINE_NAMES[node]));
-        }
+        self.record_first_broken_rule(node, &requirements);
     }
 }

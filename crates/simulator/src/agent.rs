@@ -2,8 +2,8 @@
 //! entry point is [`Simulation::start_agent`].
 
 use failover_core::{
-    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, MasterReport, Millis, Notification, PeerReply, PersistentState,
-    RequestedRole, VoteToken, WitnessSet,
+    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, MasterReport, Millis, Notification, PeerReply,
+    PersistentState, RequestedRole, VoteToken, WitnessSet,
 };
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline, probabilities};
@@ -46,7 +46,7 @@ impl Simulation {
         let (runtime, disk) = (std::mem::take(&mut master.core.runtime), &master.system_disk);
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
-        (master.history, master.rates, master.liveness_timers) = Default::default();
+        (master.history, master.decisions, master.rates, master.liveness_timers) = Default::default();
         master.rates.last_unhealthy_at = self.now;
         let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
         let requested_role = master.unread_role_request.take().unwrap_or(current_role);
@@ -104,6 +104,15 @@ impl Simulation {
         }
     }
 
+    /// Tells a master's core, once a second, if its connected peer is in a long save. The real agent sees that by the peer's writes.
+    pub fn watch_saving_peer(&mut self, node: usize) {
+        let (master, peer) = (&self.nodes[node], &self.nodes[1 - node]);
+        let is_saving = peer.has_long_save && peer.history.running_step == Some(FailoverStep::StopMaster);
+        if is_saving && master.session != 0 && master.core.runtime.requested_role == RequestedRole::Master {
+            self.send_to_core(node, CoreEvent::Notified(Notification::PeerSavingMetadata));
+        }
+    }
+
     /// Starts to write the core's persistent state to the system disk, or notes that another write must follow the current one.
     pub fn start_state_write(&mut self, node: usize) {
         let master = &mut self.nodes[node];
@@ -137,7 +146,11 @@ impl Simulation {
             return;
         }
         let is_readable = !master.drbd_up || master.disk != DrbdDiskState::Diskless;
-        let position = if self.legacy_master == Some(node) { DiskPosition::default() } else { master.backing_disk.position() };
+        let mut position = if self.legacy_master == Some(node) { DiskPosition::default() } else { master.backing_disk.position() };
+        if master.drbd_up && master.disk == DrbdDiskState::Inconsistent {
+            // A running resync has mixed old and new blocks of the journal.
+            position.offset /= 2;
+        }
         // While DRBD is up, the agent waits a second for the writes that are in flight.
         let delay = self.random_duration(probabilities::STEP_TIME) + if self.nodes[node].drbd_up { 1_000 } else { 0 };
         let event = CoreEvent::DiskPositionRead(is_readable.then_some(position));

@@ -96,6 +96,33 @@ pub fn all_fault_combinations() -> Vec<FaultCombination> {
         vec![(0.0, F::ForeignData(Standby), 400.0), (40.0, F::Hold(Active), 40.0)],
         // An operator forces a failover to a standby whose HA agent has just restarted.
         vec![(0.0, F::ForcedFailover, 70.0), (3.7, F::AgentKilled(Standby), 6.2)],
+        // The virtual IP is removed while DRBD waits for the witnesses, on a master that holds the votes already.
+        vec![
+            (0.0, F::DiskFails(Standby), 90.0),
+            (10.0, witnesses_off(), 10.0),
+            (11.0, F::MastersPartitioned, 40.0),
+            (15.0, F::VipRemoved, 1.0),
+        ],
+        // The virtual IP is added on a standby whose DRBD is down.
+        vec![(0.0, F::DrbdTakenDown(Standby, true), 30.0), (5.0, F::VipDuplicated, 1.0)],
+        // A master is stopped and started while it has a fault.
+        vec![(0.0, F::FileSystemShutdown(Active), 60.0), (0.0, F::MasterExits, 0.1), (1.5, F::StayDown(Active), 5.0)],
+        // The service moves, mfsctl is killed, and the new master reboots before the switchover has expired.
+        vec![(0.0, F::SwitchoverInterrupted(true), 300.0), (30.0, F::PowerLoss(Active), 20.0)],
+        // The disk of the master with the votes fails after a resync, all while its agent is down.
+        vec![(0.0, F::PowerLoss(Standby), 5.0), (10.0, F::AgentKilled(Active), 90.0), (95.0, F::DiskFails(Active), 90.0)],
+        // The standby is elected during a hold.
+        vec![(0.0, F::Hold(Standby), 20.0), (1.0, F::PowerLoss(Active), 400.0)],
+        // The final save of a switchover takes long.
+        vec![(0.0, F::LongSave(Active), 100.0), (0.1, F::Switchover, 120.0)],
+        // The standby's agent is upgraded during a resync.
+        vec![(40.0, F::DiskDetached(Standby), 5.0), (45.2, F::AgentUpgraded(Standby), 0.1)],
+        // The standby is replaced.
+        vec![(0.0, F::StandbyReinstalled, 30.0)],
+        // One master is lost while the witnesses are being changed.
+        vec![(0.0, F::NewWitnesses(0b1_1111), 60.0), (10.0, F::PowerLoss(Active), 40.0)],
+        vec![(0.0, F::NewWitnesses(0b1_1111), 60.0), (10.0, F::PowerLoss(Standby), 40.0)],
+        vec![(0.0, F::NewWitnesses(0b1_1111), 60.0), (10.0, F::ForcedFailover, 40.0)],
         // The machine is suspended while DRBD waits for the witnesses.
         vec![(0.0, witnesses_off(), 16.0), (0.0, F::MastersPartitioned, 60.0), (4.0, F::Suspended(Active, false), 9.0)],
     ]

@@ -2,7 +2,8 @@
 //! points are [`Simulation::note_delivered_event`], [`Simulation::check_witness_decision`] and [`Simulation::check_drbd_start`].
 
 use failover_core::{
-    CoreEvent, MasterReport, Millis, OperatorCommand, VoteToken, WitnessDecision, WitnessMask, WitnessReply, WitnessVerb, WitnessVerdict,
+    CoreEvent, DrbdRole, MasterReport, Millis, OperatorCommand, VoteToken, WitnessDecision, WitnessMask, WitnessReply, WitnessVerb,
+    WitnessVerdict,
 };
 
 use crate::limitations::Limitation;
@@ -25,6 +26,8 @@ pub struct MasterKnowledge {
     pub lost_disk_state: bool,
     /// A rollback has changed the system disk, and DRBD has not been brought up since.
     pub lost_system_state: bool,
+    /// The DRBD disk has been rolled back at some time.
+    pub has_had_disk_rollback: bool,
     /// The position of the DRBD disk after the last rollback.
     pub restored_offset: u64,
     /// The highest epoch of its list of witnesses that a reply has shown to the running HA agent.
@@ -78,6 +81,10 @@ impl Simulation {
     /// forgotten vote to the other master unnoticed.
     pub fn check_witness_decision(&mut self, from: usize, request: &SimulatedWitnessRequest, decision: &WitnessDecision<usize, VoteToken>) {
         let number = usize::from(request.witness);
+        let is_read = matches!(request.verb, WitnessVerb::Get | WitnessVerb::ReportInSync);
+        if is_read && decision.must_write && !self.must_abstain(number) {
+            self.record_violation(ViolationKind::ExcessiveActivity, &format!("{} writes for a read", MACHINE_NAMES[MASTER_COUNT + number]));
+        }
         if decision.verdict != WitnessVerdict::Granted {
             return;
         }
@@ -106,7 +113,9 @@ impl Simulation {
         let master = &self.nodes[node];
         let granted_by = master.knowledge.grants.iter().find(|(granted, _)| *granted == token).map_or(0, |(_, witnesses)| *witnesses);
         let mut lists = [master.agent_witness_set.current].into_iter().chain(master.agent_witness_set.previous);
-        let has_majorities = lists.all(|list| (list & granted_by).count_ones() > list.count_ones() / 2 || list == 0);
+        // Without witnesses, only the active master or an operator may decide, and so it is while the first ones are being added.
+        let may_decide_alone = master.role == DrbdRole::Primary || master.decisions.has_seized;
+        let has_majorities = lists.all(|list| (list & granted_by).count_ones() > list.count_ones() / 2 || (list == 0 && may_decide_alone));
         if !has_majorities && event != CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses) {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} records votes without a majority", MACHINE_NAMES[node]));
         }

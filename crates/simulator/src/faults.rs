@@ -64,6 +64,12 @@ pub enum InjectedFault {
     CannotStart(FaultTarget),
     /// The repairs before a start of mfsmaster on this master take this much extra time.
     SlowStart(FaultTarget, Millis),
+    /// mfsmaster's final save on this master takes longer than a minute.
+    LongSave(FaultTarget),
+    /// The HA agent replaces that of an older release, so it starts without a rollback check although DRBD is up.
+    AgentUpgraded(FaultTarget),
+    /// The standby is replaced by a new machine with empty disks.
+    StandbyReinstalled,
     /// The HA agent is killed, and started again when the fault ends.
     AgentKilled(FaultTarget),
     /// The HA agent's process is stopped, until the fault ends or systemd's watchdog kills it.
@@ -93,7 +99,7 @@ pub enum InjectedFault {
     Switchover,
     /// mfsctl is killed during a switchover: after it has committed it if the flag is true, and before that otherwise.
     SwitchoverInterrupted(bool),
-    /// An operator pauses failover on this master.
+    /// An operator pauses failover on this master, and either ends that or lets it expire.
     Hold(FaultTarget),
     /// An operator restarts mfsmaster on the active master.
     MasterRestart,

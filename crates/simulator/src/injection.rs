@@ -11,6 +11,7 @@ use crate::violations::ViolationKind;
 use crate::witness::WitnessDisk;
 use crate::{
     MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline,
+    probabilities,
 };
 
 /// The state of an operator's switchover that is in progress.
@@ -55,6 +56,8 @@ impl Simulation {
             InjectedFault::CannotStart(target) => InjectedFault::CannotStart(resolved(target)),
             InjectedFault::SlowStart(target, by) => InjectedFault::SlowStart(resolved(target), *by),
             InjectedFault::ForeignData(target) => InjectedFault::ForeignData(resolved(target)),
+            InjectedFault::LongSave(target) => InjectedFault::LongSave(resolved(target)),
+            InjectedFault::AgentUpgraded(target) => InjectedFault::AgentUpgraded(resolved(target)),
             InjectedFault::AgentKilled(target) => InjectedFault::AgentKilled(resolved(target)),
             InjectedFault::AgentFrozen(target) => InjectedFault::AgentFrozen(resolved(target)),
             InjectedFault::SlowSystemDisk(target) => InjectedFault::SlowSystemDisk(resolved(target)),
@@ -175,6 +178,19 @@ impl Simulation {
             InjectedFault::AgentKilled(FaultTarget::Master(node)) => {
                 self.nodes[node].agent_blockers += 1;
                 self.kill_agent(node);
+            }
+            InjectedFault::LongSave(FaultTarget::Master(node)) => self.nodes[node].has_long_save = true,
+            InjectedFault::AgentUpgraded(FaultTarget::Master(node)) => {
+                self.kill_agent(node);
+                let master = &mut self.nodes[node];
+                (master.core.runtime.rollback_check, master.checkpoints) = Default::default();
+                self.start_agent(node);
+            }
+            InjectedFault::StandbyReinstalled => {
+                let standby = 1 - active;
+                self.schedule[index].fault = InjectedFault::PowerLoss(FaultTarget::Master(standby));
+                self.cut_power(standby);
+                self.reinstall_master(standby);
             }
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.freeze_agent(node),
             InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns += 1,
@@ -314,6 +330,7 @@ impl Simulation {
                 self.nodes[node].agent_blockers -= 1;
                 self.schedule_on_master(node, 0, MasterEvent::AgentStarts);
             }
+            InjectedFault::LongSave(FaultTarget::Master(node)) => self.nodes[node].has_long_save = false,
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.thaw_agent(node),
             InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns -= 1,
             InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files -= 1,
@@ -321,7 +338,9 @@ impl Simulation {
                 self.power_cuts[node] -= 1;
                 self.boot_if_powered(node);
             }
-            InjectedFault::Hold(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::ReleaseHold),
+            InjectedFault::Hold(FaultTarget::Master(node)) if !self.random.one_in(probabilities::HOLD_EXPIRES_ONE_IN) => {
+                self.send_operator_command(node, OperatorCommand::ReleaseHold)
+            }
             InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
                 self.nodes[node].keepalived_stuck = false;
                 self.apply_health_check(node);

@@ -7,8 +7,10 @@
 
 mod action_checks;
 mod agent;
+mod checkpoint_checks;
 mod client;
 mod combinations;
+mod decision_checks;
 mod drbd;
 mod evidence_checks;
 pub mod faults;
@@ -464,6 +466,7 @@ impl Simulation {
             MasterEvent::KeepalivedStarts => self.start_keepalived(node),
             MasterEvent::Tick => {
                 self.supervise_agent(node);
+                self.watch_saving_peer(node);
                 self.send_to_core(node, CoreEvent::Tick);
                 self.check_liveness(node);
                 self.schedule_on_master(node, 1_000, MasterEvent::Tick);

@@ -2,13 +2,14 @@
 
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole, WitnessMask};
 
+use crate::faults::InjectedFault;
 use crate::keepalived::VrrpState;
 use crate::rollback::CHECKPOINT_LIMIT_MS;
 use crate::violations::ViolationKind;
 use crate::witness::{SimulatedWitness, members_of};
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 28;
+const LIVENESS_RULE_COUNT: usize = 31;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
 pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
@@ -63,7 +64,8 @@ impl Simulation {
             && self.witness_set.previous.is_none();
         let alone = !observed.is_connected();
         let serves = observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
-        let failed = runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
+        let failed = !master.decisions.is_fault_peer_related
+            && runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
         let is_list_known_outdated = master.knowledge.known_witness_epoch > master.agent_witness_set.epoch;
         let standby = observed.role == DrbdRole::Secondary
             && observed.is_in_sync()
@@ -103,6 +105,9 @@ impl Simulation {
         // A master whose settings come from a snapshot cannot release its votes at witnesses that they do not name.
         let releasable =
             if self.rollback_counts[node] == 0 { votes } else { self.count_votes_in(master.agent_witness_set.members(), node) };
+        let needs_no_quorum =
+            persistent.votes_forced || !has_witnesses || (observed.is_peer_known_stale() && persistent.held_votes.is_none());
+        let has_restored_witness = self.schedule.iter().any(|scheduled| matches!(scheduled.fault, InjectedFault::WitnessRolledBack(..)));
         let is_current = self.legacy_master != Some(node);
         let has_blank_witness = self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
         let lost_with_votes = master.drbd_up
@@ -126,7 +131,7 @@ impl Simulation {
                 "says that it serves, and cannot know",
             ),
             (
-                serves && !master.serving && (!alone || (has_majority && witnesses_reachable) || persistent.votes_forced),
+                serves && !master.serving && (!alone || (has_majority && witnesses_reachable) || needs_no_quorum),
                 45_000,
                 "serves, and does not say so",
             ),
@@ -149,6 +154,13 @@ impl Simulation {
                 master.healthy && observed.role == DrbdRole::Secondary && self.lacks_votes(node) && is_list_known_outdated,
                 10_000,
                 "is healthy with an outdated list of witnesses",
+            ),
+            (observed.is_in_sync() && witnesses_reachable && releasable > 0 && !has_restored_witness, 10_000, "is slow to release a vote"),
+            (observed.has_vip && !observed.is_primary() && !observed.mounted, 3_000, "keeps the address as the standby"),
+            (
+                is_current && !alone && witnesses_reachable && master.checkpoints.owes_report && !master.disk_hangs,
+                10_000,
+                "does not report to a peer that has returned",
             ),
             (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
             (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),

@@ -8,6 +8,8 @@ use failover_core::{
 
 use crate::action_checks::ActionHistory;
 use crate::agent::SystemDisk;
+use crate::checkpoint_checks::CheckpointHistory;
+use crate::decision_checks::DecisionHistory;
 use crate::drbd::SimulatedDisk;
 use crate::evidence_checks::MasterKnowledge;
 use crate::keepalived::VrrpState;
@@ -37,6 +39,10 @@ pub struct SimulatedMaster {
 
     pub core: FailoverCore,
     pub history: ActionHistory,
+    pub decisions: DecisionHistory,
+    pub checkpoints: CheckpointHistory,
+    /// The uptime at which an operator last forced a failover without the witnesses.
+    pub forced_at: Option<Millis>,
     pub rates: ActionRates,
     pub liveness_timers: LivenessTimers,
     pub last_tick_at: Millis,
@@ -103,6 +109,8 @@ pub struct SimulatedMaster {
     /// How many faults currently keep mfsmaster from starting.
     pub start_blockers: u8,
     pub extra_start_time: Millis,
+    /// Whether mfsmaster's next final save takes longer than a demotion may take without progress.
+    pub has_long_save: bool,
     pub pending_write: Option<PendingWrite>,
     /// How many acknowledged records its data lacked when mfsmaster loaded them. Cleared when the first client is served.
     pub missing_at_load: Option<u32>,
@@ -160,6 +168,8 @@ impl Simulation {
         self.note_delivered_event(node, &event);
         let (now, call) = (self.uptime(node), self.record_core_call(node, event));
         let observed = call.observed;
+        self.note_decision_input(node, &call);
+        self.note_checkpoint_input(node, &call);
         let witness_count = self.nodes[node].agent_witness_set.current.count_ones();
         self.nodes[node].rates.note_event(&event, witness_count);
         if matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged)
@@ -174,6 +184,8 @@ impl Simulation {
         if let Some(token) = self.nodes[node].core.persistent.held_votes.filter(|_| call.persistent.held_votes.is_none()) {
             self.check_recorded_votes(node, event, token);
         }
+        self.check_decisions(node, &call, &actions);
+        self.check_checkpoints(node, &call, &actions);
         for action in &actions {
             self.check_action(node, &call, action);
             self.execute_action(node, *action);
@@ -304,8 +316,9 @@ impl Simulation {
             }
             FailoverStep::StopMaster => {
                 self.nodes[node].master_listening = false;
-                // mfsmaster saves its metadata, for at most the permitted time.
-                self.random_duration(probabilities::MASTER_STOP_TIME) + (self.metadata_load_time / 4).min(45_000)
+                let save_time =
+                    if self.nodes[node].has_long_save { probabilities::LONG_SAVE_TIME } else { (self.metadata_load_time / 4).min(45_000) };
+                self.random_duration(probabilities::MASTER_STOP_TIME) + save_time
             }
             _ => self.random_duration(probabilities::STEP_TIME),
         };
@@ -438,8 +451,9 @@ impl Simulation {
     pub fn expect_peer_to_serve(&mut self, node: usize, other_faults: u32) {
         let other = 1 - node;
         let served = self.accepts_writes(node) || self.accepts_writes(other);
-        // Without witnesses, only the active master continues alone.
-        let may_continue = self.can_majority_vote() || (self.witness_set.members() == 0 && self.accepts_writes(other));
+        // Without witnesses, and until the first ones have been added, only the active master continues alone.
+        let may_continue =
+            self.witness_lists().all(|list| if list == 0 { self.accepts_writes(other) } else { self.can_majority_of_list_vote(list) });
         if self.is_green(node) && self.is_green(other) && served && other_faults == 0 && may_continue {
             let kind = if self.accepts_writes(node) { ViolationKind::StandbyDidNotTakeOver } else { ViolationKind::ActiveStopped };
             log_timeline!(self, MACHINE_NAMES[node], "is lost while both were green");

@@ -108,9 +108,11 @@ pub const FAULT_GAP_WEIGHTS: &[(u64, Millis)] = &[(1, 500), (1, 5_000), (1, 30_0
 /// How long a fault lasts.
 pub const FAULT_DURATION_WEIGHTS: &[(u64, (Millis, Millis))] = &[(1, (200, 15_000)), (1, (15_000, 120_000))];
 /// One run in this many has one of the prepared combinations instead of random faults.
-pub const COMBINATION_ONE_IN: u64 = 16;
+pub const COMBINATION_ONE_IN: u64 = 10;
 /// One run in this many does not end with a power loss of the active master after a quiet period.
 pub const NO_FINAL_POWER_LOSS_ONE_IN: u64 = 2;
+/// One hold in this many expires instead of being ended by the operator.
+pub const HOLD_EXPIRES_ONE_IN: u64 = 3;
 /// One run in this many continues to its end even after the cluster has recovered.
 pub const RUN_TO_END_ONE_IN: u64 = 16;
 
@@ -126,6 +128,8 @@ pub const SLOW_WITNESS_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);
 pub const STEP_TIME: (Millis, Millis) = (20, 300);
 pub const DRBD_UP_TIME: (Millis, Millis) = (20, 1_500);
 pub const MASTER_STOP_TIME: (Millis, Millis) = (100, 1_500);
+/// A final save of mfsmaster that outlasts the timeouts of a promotion and a stop together.
+pub const LONG_SAVE_TIME: Millis = 82_000;
 pub const FENCE_HANDLER_START_TIME: (Millis, Millis) = (10, 60);
 pub const STATE_WRITE_TIME: (Millis, Millis) = (2, 30);
 pub const SLOW_STATE_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);

@@ -59,6 +59,13 @@ impl Simulation {
             _ => {}
         }
     }
+    /// Gives a master that is powered off an empty system disk and an empty DRBD disk, as `mfsctl provision` sets a new machine up.
+    pub fn reinstall_master(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        master.system_disk = SystemDisk { witness_set: self.witness_set, ..SystemDisk::default() };
+        master.backing_disk = SimulatedDisk { state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
+        master.knowledge.forget_revisions();
+    }
     /// Extends the run, so that the operator can choose a disk and the other one can be copied in full.
     fn allow_time_for_operator(&mut self) {
         self.ends_at = self.ends_at.max(self.now + 1_200_000 + 3 * self.metadata_load_time);
@@ -76,6 +83,7 @@ impl Simulation {
         let untracked_missing =
             removed.union(&master.backing_disk.untracked_missing).difference(&disk.records).union(&disk.untracked_missing);
         (master.knowledge.lost_disk_state, master.knowledge.was_told_of_lost_changes) = (true, false);
+        master.knowledge.has_had_disk_rollback = true;
         master.backing_disk = SimulatedDisk { untracked_missing, ..disk };
     }
 
@@ -136,8 +144,7 @@ impl Simulation {
         } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {
             self.record_limitation(Limitation::NotProvablyOlder);
         }
-        let mut lists = [self.witness_set.current].into_iter().chain(self.witness_set.previous);
-        if !is_served && !lists.all(|list| self.can_majority_of_list_vote(list)) {
+        if !is_served && !self.witness_lists().all(|list| self.can_majority_of_list_vote(list)) {
             self.record_limitation(Limitation::NoQuorum);
         }
         self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[node]));
@@ -160,7 +167,9 @@ impl Simulation {
         if master.session == 0 && master.role == DrbdRole::Secondary && master.disk == DrbdDiskState::Outdated {
             (master.disk, master.backing_disk.state) = (DrbdDiskState::Consistent, DrbdDiskState::Consistent);
         }
-        self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
+        if self.nodes[node].system_disk.state.data_outdated {
+            self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
+        }
         let has_witnesses = self.witness_set.current != 0;
         self.send_operator_command(node, if has_witnesses { OperatorCommand::SeizeVotes } else { OperatorCommand::ForceWithoutWitnesses });
     }

@@ -124,6 +124,13 @@ impl Simulation {
         }
     }
 
+    /// Records a violation for the first of a master's `rules` that is broken. Each rule consists of that flag and its description.
+    pub fn record_first_broken_rule(&mut self, node: usize, rules: &[(bool, &str)]) {
+        if let Some((_, description)) = rules.iter().find(|(is_broken, _)| *is_broken) {
+            self.record_violation(ViolationKind::MissingAction, &format!("{} {description}", MACHINE_NAMES[node]));
+        }
+    }
+
     /// Records that a documented limitation has come into play.
     pub fn record_limitation(&mut self, limitation: Limitation) {
         log_timeline!(self, "limit", "{limitation:?}");

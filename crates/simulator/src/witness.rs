@@ -71,6 +71,10 @@ pub fn members_of(list: WitnessMask) -> impl Iterator<Item = usize> {
 }
 
 impl Simulation {
+    /// Returns the current list of witnesses and, during a change, the previous one.
+    pub fn witness_lists(&self) -> impl Iterator<Item = WitnessMask> {
+        [self.witness_set.current].into_iter().chain(self.witness_set.previous)
+    }
     /// Returns the witnesses of the current list.
     pub fn current_witnesses(&self) -> impl Iterator<Item = &SimulatedWitness> {
         members_of(self.witness_set.current).map(|number| &self.witnesses[number])

@@ -1,0 +1,115 @@
+//! Checks when a master reads its disk, what its checkpoints promise, and that it reports only rollbacks that have happened. The entry
+//! points are [`Simulation::note_checkpoint_input`] and [`Simulation::check_checkpoints`].
+
+use failover_core::{CoreAction, CoreEvent, DrbdDiskState, FailoverStep, Millis, StatusEvent, WitnessMask, WitnessReply};
+
+use crate::Simulation;
+use crate::action_checks::CoreCall;
+
+/// The uptime before which DRBD must not come up on a master that nobody has answered.
+const BOOT_WAIT_MS: Millis = 120_000;
+
+/// What a master has read and heard about its checkpoints since its boot.
+#[derive(Default)]
+pub struct CheckpointHistory {
+    pub has_read_disk: bool,
+    /// Whether a query to the peer has ended, with or without an answer.
+    has_asked_peer: bool,
+    has_peer_answered: bool,
+    answered_witnesses: WitnessMask,
+    /// Whether anybody has answered since the last checkpoint was made.
+    is_checkpoint_known: bool,
+    /// Whether no resync could discard what the disk had when it was last read.
+    was_read_durable: bool,
+    /// Whether the HA agent has seen the peer lost, and has not reported to it since. A machine that was restored with its memory returns
+    /// in this way.
+    pub owes_report: bool,
+    has_reported_system_rollback: bool,
+}
+
+impl Simulation {
+    /// Updates a master's history with the event that its core is about to receive.
+    pub fn note_checkpoint_input(&mut self, node: usize, call: &CoreCall) {
+        let observed = call.observed;
+        let may_serve = !self.is_cut_off(node) && !(observed.has_diskless_peer() && self.lacks_votes(node));
+        let master = &mut self.nodes[node];
+        let history = &mut master.checkpoints;
+        match call.event {
+            CoreEvent::Tick => history.owes_report |= master.drbd_up && !observed.is_connected(),
+            CoreEvent::DiskPositionRead(position) => {
+                history.has_read_disk |= position.is_some();
+                history.was_read_durable =
+                    observed.is_in_sync() || (observed.is_primary() && observed.disk == DrbdDiskState::UpToDate && may_serve);
+            }
+            CoreEvent::PeerReplied(reply) => {
+                history.has_asked_peer = true;
+                history.has_peer_answered |= reply.is_some();
+                history.is_checkpoint_known |= reply.is_some();
+            }
+            CoreEvent::WitnessReplied { witness, reply: WitnessReply::Answered { .. }, .. } => {
+                history.answered_witnesses |= 1 << witness;
+                history.is_checkpoint_known = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Records a violation if this call has made a checkpoint, brought DRBD up or reported a rollback without the evidence for it.
+    pub fn check_checkpoints(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
+        if self.legacy_master == Some(node) {
+            return;
+        }
+        let master = &self.nodes[node];
+        let (history, before, after) = (&master.checkpoints, &call.persistent, &master.core.persistent);
+        let reports = |event| actions.contains(&CoreAction::Report(event));
+        let asks_peer = actions.iter().any(|action| matches!(action, CoreAction::QueryPeer { .. }));
+        let is_new_checkpoint = call.event == CoreEvent::Tick && after.checkpoint != before.checkpoint;
+        let list = master.agent_witness_set.current;
+        let is_checked = history.has_peer_answered || (list & history.answered_witnesses).count_ones() > list.count_ones() / 2;
+        let has_waited = history.has_asked_peer && (is_checked || self.uptime(node) >= BOOT_WAIT_MS);
+        let is_reply = matches!(call.event, CoreEvent::PeerReplied(_) | CoreEvent::WitnessReplied { .. });
+        let learns_of_system_rollback = is_reply && after.data_uncertain && !before.data_uncertain;
+        // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that was rolled back with the system disk.
+        let is_at_checkpoint =
+            master.knowledge.lost_system_state && master.backing_disk.records.last() <= after.checkpoint.replicated_offset;
+        let rules = [
+            (actions.contains(&CoreAction::RunStep(FailoverStep::DrbdUp)) && !has_waited, "brings DRBD up before the rollback check"),
+            (asks_peer && !history.has_read_disk && actions.contains(&CoreAction::ReadDiskPosition), "reports before it has read its disk"),
+            (is_new_checkpoint && !history.is_checkpoint_known, "makes a checkpoint before anybody knows the last one"),
+            (
+                is_new_checkpoint && after.checkpoint.position != before.checkpoint.position && !history.was_read_durable,
+                "promises changes that a resync may discard",
+            ),
+            (
+                reports(StatusEvent::DiskRolledBack)
+                    && (before.rolled_back_offset.is_some()
+                        || !(master.knowledge.has_had_disk_rollback || is_at_checkpoint || before.checkpoint.sequence == 0)),
+                "reports a rollback of its DRBD disk without a cause",
+            ),
+            (
+                reports(StatusEvent::SystemRolledBack)
+                    && (self.rollback_counts[node] == 0 || (history.has_reported_system_rollback && before.data_uncertain)),
+                "reports a rollback of its system disk without a cause",
+            ),
+            (
+                learns_of_system_rollback && !history.has_reported_system_rollback && !reports(StatusEvent::SystemRolledBack),
+                "does not report the rollback of its system disk",
+            ),
+            (
+                reports(StatusEvent::SystemRolledBack)
+                    && is_at_checkpoint
+                    && history.has_read_disk
+                    && before.checkpoint.sequence != 0
+                    && !master.drbd_up
+                    && master.backing_disk.file_system == after.checkpoint.position.file_system
+                    && after.rolled_back_offset.is_none(),
+                "trusts a disk that has nothing beyond the checkpoint that it had forgotten",
+            ),
+        ];
+        self.record_first_broken_rule(node, &rules);
+        let master = &mut self.nodes[node];
+        master.checkpoints.is_checkpoint_known &= !is_new_checkpoint;
+        master.checkpoints.has_reported_system_rollback |= reports(StatusEvent::SystemRolledBack);
+        master.checkpoints.owes_report &= !(asks_peer && call.observed.is_connected());
+    }
+}
