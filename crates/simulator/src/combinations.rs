@@ -58,6 +58,19 @@ pub fn all_fault_combinations() -> Vec<FaultCombination> {
             (30.0, F::LinksCut(vec![(0, 3), (3, 0)]), 90.0),
             (40.0, F::WitnessRolledBack(1, 60_000), 3.0),
         ],
+        // After that, the first master reaches only a witness that votes for its peer.
+        vec![
+            (0.0, F::PowerLoss(Master(1)), 50.0),
+            (0.0, shared_witness(), 140.0),
+            (30.0, F::LinksCut(vec![(0, 3), (3, 0)]), 110.0),
+            (40.0, F::WitnessRolledBack(1, 60_000), 3.0),
+            (139.0, F::LinksCut(vec![(0, 1), (1, 0), (0, 2), (2, 0), (0, 3), (3, 0)]), 90.0),
+        ],
+        // One witness keeps a vote from the failed claim of a master that has lost power since.
+        vec![
+            (0.0, F::LinksCut(vec![(0, 1), (1, 0), (0, 4), (4, 0), (1, 2), (2, 1), (1, 3), (3, 1)]), 10.0),
+            (7.0, F::PowerLoss(Master(1)), 200.0),
+        ],
         // Two witnesses are reinstalled while the masters are in sync.
         vec![(0.0, F::WitnessLosesDisk(0), 5.0), (1.0, F::WitnessLosesDisk(1), 5.0)],
         // A snapshot brings back an older list of witnesses, and the masters are cut apart.

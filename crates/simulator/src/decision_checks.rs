@@ -8,6 +8,7 @@ use failover_core::{
 
 use crate::action_checks::CoreCall;
 use crate::violations::ViolationKind;
+use crate::witness::members_of;
 use crate::{MACHINE_NAMES, Simulation};
 
 /// How long after the loss of its peer a master assumes that it has a quorum.
@@ -46,9 +47,9 @@ impl Simulation {
     /// Updates a master's history with the event that its core is about to receive.
     pub fn note_decision_input(&mut self, node: usize, call: &CoreCall) {
         let (now, can_all_witnesses_answer) = (self.uptime(node), self.can_all_witnesses_answer(node));
-        let has_all_votes = self.current_witnesses().all(|witness| witness.vote().is_some_and(|(holder, _)| holder == node));
+        let has_secure_votes = self.holds_majority(node) && !members_of(self.witness_set.current).any(|number| self.must_abstain(number));
         let history = &mut self.nodes[node].decisions;
-        history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_all_votes);
+        history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_secure_votes);
         match call.event {
             CoreEvent::Tick if call.observed.is_connected() => history.connected_at = Some(now),
             CoreEvent::Operator(OperatorCommand::SeizeVotes) => history.has_seized = true,
