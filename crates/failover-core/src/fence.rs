@@ -19,7 +19,7 @@ pub(crate) struct PendingFence {
     deadline: Millis,
     /// The last claim ended without a decision, and is repeated at the next tick.
     retry_due: bool,
-    /// The deadline has passed. The votes that this claim has collected are being released, and must not count any more.
+    /// The deadline has passed, or the disk has failed. The votes that this claim has collected are being released, and must not count any more.
     expired: bool,
 }
 
@@ -92,6 +92,7 @@ impl FailoverCore {
     /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
     pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
         let (granted, refused) = if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
+        let is_failed_disk_redundant = self.is_failed_disk_redundant();
         let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && !fence.expired) else {
             // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that nobody needs could outlive a disk that
             // fails next.
@@ -99,6 +100,9 @@ impl FailoverCore {
         };
         if self.observed.is_connected() {
             self.cancel_fence(token);
+        } else if granted && is_failed_disk_redundant && self.observed.is_primary() {
+            fence.expired = true;
+            self.abandon_claim(token);
         } else if granted {
             self.record_votes(token);
             // After this answer DRBD marks the peer as outdated. That looks like a promotion without a fence request, which would claim the

@@ -193,18 +193,19 @@ impl FailoverCore {
         actions.append(&mut self.pending_actions);
     }
 
-    /// Runs all periodic checks: of the peer, a pending fence request, the checkpoint, mfsmaster, the virtual IP, the role, the node's health and
+    /// Runs all periodic checks: of the checkpoint, the peer, a pending fence request, mfsmaster, the virtual IP, the role, the node's health and
     /// keepalived.
     fn on_tick(&mut self) {
         self.expire_yield();
         self.publish_serving();
+        // This comes before the checks of the peer, some of which query the witnesses at every tick and would never let it have its turn.
+        self.advance_checkpoint();
         if self.observed.role == DrbdRole::Unknown {
             self.bring_drbd_up();
         } else {
             self.monitor_peer();
         }
         self.advance_fence();
-        self.advance_checkpoint();
         self.save_witness_revisions();
         self.monitor_master();
         self.monitor_vip();
@@ -217,7 +218,8 @@ impl FailoverCore {
     fn on_wakeup(&mut self) {
         self.advance_promotion();
         self.abort_unwanted_start();
-        if !self.has_requested_role() {
+        // A pause may have kept an undecided standby from settling on its role.
+        if !self.has_requested_role() || self.runtime.requested_role == RequestedRole::Undecided {
             self.reconcile();
         }
     }

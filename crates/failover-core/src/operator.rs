@@ -153,9 +153,13 @@ impl FailoverCore {
     }
     /// Handles the witnesses' answer to a seizure. With votes that an operator has granted, this node serves the data that it has.
     pub(crate) fn on_seize_finished(&mut self, granted: bool) {
-        if granted && self.persistent.data_uncertain {
-            self.persistent.data_uncertain = false;
-            self.emit(CoreAction::PersistState);
+        if !granted {
+            return;
+        }
+        self.persistent.data_uncertain = false;
+        self.emit(CoreAction::PersistState);
+        if self.pending_fence.is_some() {
+            self.answer_fence(true);
         }
     }
 

@@ -26,6 +26,8 @@ pub(crate) struct PeerTracker {
     /// Whether this process has observed DRBD's state before.
     observed_before: bool,
     was_connected: bool,
+    /// Whether the masters were in sync when they were last seen connected.
+    was_in_sync: bool,
     /// Until when a quorum is assumed after the loss of the peer, because the first query is still in progress.
     quorum_grace_until: Millis,
     next_quorum_check_at: Millis,
@@ -59,7 +61,7 @@ impl FailoverCore {
             if self.runtime.peer_lost_at.is_some() {
                 self.repeat_checkpoint_report();
             }
-            self.peer.contested_checks = 0;
+            (self.peer.contested_checks, self.peer.was_in_sync) = (0, observed.is_in_sync());
             self.runtime.may_reconnect = false;
             self.peer.reconnect_attempts = 0;
             (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
@@ -150,6 +152,10 @@ impl FailoverCore {
     /// Returns whether the local disk has failed while it alone had the newest data, and no votes record that.
     fn is_newest_data_on_failed_disk(&self) -> bool {
         self.observed.disk == DrbdDiskState::Diskless && self.persistent.newest_without_votes && !self.persistent.data_outdated
+    }
+    /// Returns whether the local disk has failed, and the lost peer has every acknowledged change. Votes would then only block that peer.
+    pub(crate) fn is_failed_disk_redundant(&self) -> bool {
+        self.observed.disk == DrbdDiskState::Diskless && self.peer.was_in_sync && self.persistent.held_votes.is_none()
     }
     /// Claims the votes without a fence request, at most every five seconds, because only this node has the newest data. DRBD sends no such
     /// request while the masters are connected. Does nothing if the node holds the votes or a query is pending.

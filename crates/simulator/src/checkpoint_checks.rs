@@ -15,7 +15,8 @@ pub struct CheckpointHistory {
     pub has_read_disk: bool,
     /// Whether a query to the peer has ended, with or without an answer.
     has_asked_peer: bool,
-    has_peer_answered: bool,
+    /// Whether the peer or a majority of the witnesses has answered.
+    is_checked: bool,
     answered_witnesses: WitnessMask,
     /// Whether anybody has answered since the last checkpoint was made.
     is_checkpoint_known: bool,
@@ -43,11 +44,13 @@ impl Simulation {
             }
             CoreEvent::PeerReplied(reply) => {
                 history.has_asked_peer = true;
-                history.has_peer_answered |= reply.is_some();
+                history.is_checked |= reply.is_some();
                 history.is_checkpoint_known |= reply.is_some();
             }
             CoreEvent::WitnessReplied { witness, reply: WitnessReply::Answered { .. }, .. } => {
+                let list = master.agent_witness_set.current;
                 history.answered_witnesses |= 1 << witness;
+                history.is_checked |= (list & history.answered_witnesses).count_ones() > list.count_ones() / 2;
                 history.is_checkpoint_known = true;
             }
             _ => {}
@@ -64,9 +67,7 @@ impl Simulation {
         let reports = |event| actions.contains(&CoreAction::Report(event));
         let asks_peer = actions.iter().any(|action| matches!(action, CoreAction::QueryPeer { .. }));
         let is_new_checkpoint = call.event == CoreEvent::Tick && after.checkpoint != before.checkpoint;
-        let list = master.agent_witness_set.current;
-        let is_checked = history.has_peer_answered || (list & history.answered_witnesses).count_ones() > list.count_ones() / 2;
-        let has_waited = history.has_asked_peer && (is_checked || self.uptime(node) >= BOOT_WAIT_MS);
+        let has_waited = history.has_asked_peer && (history.is_checked || self.uptime(node) >= BOOT_WAIT_MS);
         let is_reply = matches!(call.event, CoreEvent::PeerReplied(_) | CoreEvent::WitnessReplied { .. });
         let learns_of_system_rollback = is_reply && after.data_uncertain && !before.data_uncertain;
         // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that was rolled back with the system disk.

@@ -216,7 +216,10 @@ impl Simulation {
         let granted_claim = master.decisions.last_claim.filter(|_| self.has_granted_claim(node));
         // While the first witnesses are being added, their votes do not count for a standby.
         let do_votes_count = observed.is_primary() || persistent.held_votes.is_some() || master.agent_witness_set.previous != Some(0);
-        let has_won_fence = granted_claim.is_some_and(|claim| claim.is_for_fence) && is_fence_pending && do_votes_count;
+        let has_won_fence = granted_claim.is_some_and(|claim| claim.is_for_fence)
+            && is_fence_pending
+            && do_votes_count
+            && observed.disk != DrbdDiskState::Diskless;
         let has_seized =
             granted_claim.is_some_and(|claim| claim.verb == WitnessVerb::Seize && claim.replied_by == master.agent_witness_set.members());
         let is_demoted = event == CoreEvent::StepFinished { step: FailoverStep::DemoteDrbd, succeeded: true };

@@ -161,6 +161,10 @@ impl Simulation {
         if master.agent_frozen_since.is_some() {
             return master.frozen_events.extend((event != CoreEvent::Tick).then_some(event));
         }
+        // DRBD's handler has one request at a time, which an agent that has just started may find twice.
+        if event == CoreEvent::FenceRequested && (!master.fence_pending || master.history.pending_fence.is_some()) {
+            return;
+        }
         master.core.state_unreadable = master.unreadable_files > 0;
         if self.legacy_master == Some(node) {
             legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
