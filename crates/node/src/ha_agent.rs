@@ -4,12 +4,14 @@
 //! If the agent is not running, a command runs the same loop in its own process, for its own request only.
 
 mod actions;
+mod checkpoints;
 mod commands;
 mod control_socket;
 mod observe;
 mod reporting;
 mod requests;
 mod retry;
+mod rollback;
 mod self_fence;
 mod startup;
 mod step_runner;
@@ -21,7 +23,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-pub use commands::run_agent_command;
+pub use commands::{check_before_drbd_starts, run_agent_command};
 use control_socket::ControlRequest;
 use failover_core::{
     CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
@@ -94,6 +96,8 @@ struct HaAgent {
     endpoints: startup::ControlEndpoints,
     observation_state: observe::ObservationState,
     queries: witness_queries::WitnessQueries,
+    checkpoint_tasks: checkpoints::CheckpointTasks,
+    repair_outcome: rollback::RepairOutcome,
     steps: step_runner::StepRunner,
     retries: retry::RetryState,
     requests: requests::PendingRequests,
@@ -106,6 +110,7 @@ impl HaAgent {
     /// requests. A due tick comes before messages, so that no flood can delay it.
     fn run_once(&mut self) {
         let now = uptime_ms();
+        self.queue_saved_checkpoint();
         if let Some(event) = self.queued_events.pop_front() {
             self.dispatch_event(event);
         } else if now >= self.next_tick_at {
@@ -142,6 +147,7 @@ impl HaAgent {
         self.check_peer_save_progress();
         if self.mode == AgentMode::Daemon {
             self.ensure_control_endpoints();
+            self.ensure_peer_listener();
             // A command that demotes this node would otherwise have to kill the agent to unmount the volume.
             if self.core.externally_controlled {
                 readers::interrupt_all_readers();

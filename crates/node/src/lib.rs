@@ -4,6 +4,7 @@
 mod alert;
 mod alerts;
 mod arp_probe;
+mod checkpoint_format;
 mod chunks;
 mod commands;
 mod connections;
@@ -16,8 +17,10 @@ mod maintenance;
 pub mod metadata;
 mod monitors;
 mod neighbours;
+mod peer_channel;
 mod readers;
 mod restore;
+mod sealed_channel;
 pub mod settings;
 mod signals;
 mod space;
@@ -28,6 +31,7 @@ mod subprocess;
 mod tick;
 mod volume_view;
 mod witness_client;
+mod witness_protocol;
 mod witness_server;
 
 use std::io::{IsTerminal, Write};

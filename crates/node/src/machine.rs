@@ -9,6 +9,7 @@ mod drbd_events;
 mod kernel_table;
 pub mod liveness;
 mod ports;
+pub mod xfs_log;
 
 use std::cell::RefCell;
 use std::fs::{self, File};

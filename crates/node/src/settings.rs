@@ -59,6 +59,8 @@ pub struct HaSettings {
     pub witnesses: Vec<String>,
     /// The previous witnesses, while the witnesses are being changed. An empty list is a valid list, and differs from `None`.
     pub earlier_witnesses: Option<Vec<String>>,
+    /// Grows with every change of the witnesses.
+    pub witness_epoch: u64,
     pub witness_port: u16,
     pub witness_secret: String,
     pub emergency_directories: Vec<PathBuf>,
@@ -131,6 +133,7 @@ impl HaSettings {
             master_port: port("MASTER_PORT", "9421")?,
             witnesses: list(value_or("WITNESSES", "")),
             earlier_witnesses: value_of("EARLIER").map(list),
+            witness_epoch: number("WITNESS_EPOCH", "0")?,
             witness_port: port("WITNESS_PORT", "9479")?,
             witness_secret: value_or("WITNESS_SECRET", ""),
             run_dir: value_or("RUN", "/run/mfs-ha").into(),

@@ -196,7 +196,7 @@ fn find_nonexistent_chunks(
     let new = new.get(new.len().saturating_sub(MAX_CHUNKS_PER_QUERY)..).unwrap_or_default();
     let chunks: Vec<u64> = new.iter().map(|new| new.chunk).collect();
     let HaSettings { resource, node, witness_secret: secret, witness_port: port, .. } = settings;
-    let request = WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0 };
+    let request = WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0, context: None };
     let answers = std::thread::scope(|scope| {
         let queries: Vec<_> = servers
             .iter()

@@ -4,14 +4,19 @@
 //! authoritative: the agent picks up any change at its next tick.
 
 mod cache;
+mod checkpoints;
 pub mod codes;
 mod core_state;
 mod persistent_writer;
+mod rollback;
 mod run_directory;
 
 use cache::StateFileCache;
+pub use checkpoints::{CHECKPOINT_FILE, CheckpointStore};
 use failover_core::{Millis, RequestedRole, RuntimeState};
 use persistent_writer::{PersistentStateWriter, StateDirectories};
+use rollback::ROLLED_BACK_MARKER;
+pub use rollback::WITNESS_LIST_OUTDATED_MARKER;
 pub use run_directory::{prepare_run_directory, process_start_stamp, read_requested_role_name, wake_agent};
 
 use crate::alert::{AlertSeverity, raise_alert};
@@ -19,9 +24,9 @@ use crate::log_message;
 use crate::settings::HaSettings;
 
 /// The state files that survive a reboot. While the disk does not accept one, it is kept under `run` instead.
-const PERSISTENT_STATE_FILES: [&str; 5] = ["older", "newest", "unsure", "forced", "holding"];
+const PERSISTENT_STATE_FILES: [&str; 6] = [ROLLED_BACK_MARKER, "older", "newest", "unsure", "forced", "holding"];
 /// The files under `run` that can forbid a promotion.
-const RUNTIME_STATE_FILES: [&str; 7] = ["released", "taken", "data", "hold", "restarting", "fault", "yield"];
+const RUNTIME_STATE_FILES: [&str; 8] = [rollback::ROLLBACK_CHECK_FILE, "released", "taken", "data", "hold", "restarting", "fault", "yield"];
 
 /// Cached access to the HA agent's state files. Methods that take a file name refer to the run directory, unless their comment says
 /// otherwise.
@@ -29,6 +34,7 @@ pub struct StateFiles {
     run: StateFileCache,
     var: StateFileCache,
     writer: PersistentStateWriter,
+    pub checkpoints: CheckpointStore,
     /// The core's runtime state before the current event. Only fields that the core changes are written back, because a command may write
     /// these files at any time.
     runtime_before: RuntimeState,
@@ -45,6 +51,7 @@ impl StateFiles {
             run: StateFileCache::new(&settings.run_dir),
             var: StateFileCache::new(&settings.var_dir),
             writer,
+            checkpoints: CheckpointStore::new(settings),
             runtime_before: RuntimeState::default(),
         }
     }
@@ -110,12 +117,18 @@ impl StateFiles {
     /// Returns an error message, with its remedy, if a state file that decides on a promotion cannot be read. As long as there is one, this
     /// node is not promoted. A node that already serves continues with the values that it read last.
     pub fn unreadable_state_error(&self) -> Option<String> {
-        // A copy under `run` replaces the file on the disk.
-        let persistent_error =
-            |name: &&str| self.run.read_error(name).or_else(|| self.read_value(name).is_none().then(|| self.var.read_error(name))?);
-        let error = PERSISTENT_STATE_FILES.iter().find_map(persistent_error).or_else(|| self.var.read_error("down"));
-        let error = error.or_else(|| RUNTIME_STATE_FILES.iter().find_map(|name| self.run.read_error(name)))?;
-        Some(format!("{error}: repair the disk, or delete it while the masters are in sync"))
+        let error = PERSISTENT_STATE_FILES.iter().find_map(|name| self.persistent_read_error(name)).or_else(|| self.var.read_error("down"));
+        let error = error.or_else(|| RUNTIME_STATE_FILES.iter().find_map(|name| self.run.read_error(name)));
+        // The checkpoint and the revisions are read only at the start.
+        let error =
+            error.map(|error| (error, "")).or_else(|| Some((self.checkpoints.read_error()?.clone(), ", and restart mfs-ha.service")));
+        error.map(|(error, restart)| format!("{error}: repair the disk, or delete it while the masters are in sync{restart}"))
+    }
+
+    /// Returns a message with the path and the error if a persistent state file cannot be read. A copy under `run` replaces the file on the
+    /// disk.
+    fn persistent_read_error(&self, name: &str) -> Option<String> {
+        self.run.read_error(name).or_else(|| self.read_value(name).is_none().then(|| self.var.read_error(name))?)
     }
 
     /// Removes the timer files that have expired, and logs their end. The expiry of an operator's hold also raises an alert.

@@ -14,6 +14,7 @@ mod master_stop;
 mod master_unit;
 mod repair;
 mod replication;
+mod rollback;
 mod skip_save;
 mod stop_monitor;
 mod vip;
@@ -59,7 +60,8 @@ impl RoleChangeDirection {
             | FailoverStep::KillMaster
             | FailoverStep::ReconnectDrbd
             | FailoverStep::RestartKeepalived
-            | FailoverStep::FullResync => None,
+            | FailoverStep::FullResync
+            | FailoverStep::KeepRolledBackDisk => None,
         }
     }
 }
@@ -158,7 +160,7 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
         // Restarting keepalived demotes this node, which needs the lock itself.
         FailoverStep::KillMaster | FailoverStep::RemoveVip | FailoverStep::RestartKeepalived => None,
         // Replication must not wait for an mfsmaster that loads for minutes, nor a failover for a `drbdadm` that hangs.
-        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => Some(StepLock::acquire(&context.settings, "up.lock")),
+        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => Some(StepLock::acquire(&context.settings, lock::UP_LOCK_FILE)),
         _ => Some(StepLock::acquire(&context.settings, lock::ROLE_LOCK_FILE)),
     };
     if context.deadline.has_expired() {
@@ -199,7 +201,8 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
         FailoverStep::DemoteDrbd => replication::demote_drbd(context).map(|()| context.log_demotion("done")),
         FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => replication::bring_resource_up(context),
         FailoverStep::DrbdDown => context.run_drbdadm(30, "down"),
-        FailoverStep::FullResync => replication::adjust_resource(context).and_then(|()| context.run_drbdadm(30, "invalidate")),
+        FailoverStep::FullResync => rollback::discard_disk(context),
+        FailoverStep::KeepRolledBackDisk => rollback::keep_disk(context),
         FailoverStep::KillMaster => master_stop::kill_hung_master(context),
         FailoverStep::RestartKeepalived => restart_keepalived(context),
     };

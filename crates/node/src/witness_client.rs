@@ -3,24 +3,23 @@
 //! The shared secret authenticates both the request and the response, and is never sent.
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use failover_core::{VoteToken, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
-use moosefs::metadata::sha256_hex;
+use failover_core::{MasterReport, RequestContext, VoteToken, WitnessMask, WitnessReply, WitnessSet, WitnessVerb, WitnessVerdict};
 use sha2::{Digest, Sha256};
 
+use crate::checkpoint_format::{WIRE_SEPARATOR, parse_report};
 use crate::machine::uptime_ms;
+use crate::sealed_channel::{EMPTY_FIELD, LineChannel};
 use crate::settings::HaSettings;
+use crate::witness_protocol::{EXTENDED_NONCE_PREFIX, format_context, parse_verdict};
 use crate::{files, log_message};
 
 /// Stands for a witness whose address is invalid. Nothing can listen on port 0.
 const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
-/// No witness sends more than this.
-const MAX_RESPONSE_BYTES: u64 = 4096;
 
 /// Maps between the failover core's numeric tokens and the text that witnesses keep, `BOOT.UPTIME.RANDOM`.
 ///
@@ -98,6 +97,35 @@ pub struct WitnessRequest<'a> {
     pub secret: &'a str,
     pub verb: WitnessVerb,
     pub token: VoteToken,
+    /// It is sent only to a witness that announces that it understands it.
+    pub context: Option<RequestContext>,
+}
+
+/// The fields of a witness's authenticated response. An older witness has revision 0 and knows no report.
+struct ResponseFields {
+    verdict: WitnessVerdict,
+    holder: String,
+    token: String,
+    revision: u64,
+    known_report: MasterReport,
+}
+
+/// What a witness says about its vote.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum VoteStatus {
+    /// The witness gave no authenticated response.
+    Silent,
+    /// The witness has lost its state, and counts towards no quorum.
+    Abstains,
+    Free,
+    HeldBy(String),
+}
+
+impl VoteStatus {
+    /// Returns whether the witness counts towards a quorum.
+    pub fn is_voting(&self) -> bool {
+        matches!(self, Self::Free | Self::HeldBy(_))
+    }
 }
 
 /// Sends one request to a witness. Returns [`WitnessReply::Silent`] on a timeout, or if the reply is not authenticated.
@@ -116,34 +144,44 @@ pub fn query_witness_if_needed(
 ) -> WitnessReply {
     let verb = wire_verb(request.verb);
     let token = if verb == "get" { NO_TOKEN.to_owned() } else { tokens.text_for(request.token) };
-    let Some([verdict, holder, held_token]) = exchange_messages_if_needed(&is_still_needed, address, timeout, request, verb, &token) else {
+    let Some(response) = exchange_messages_if_needed(&is_still_needed, address, timeout, request, verb, &token) else {
         return WitnessReply::Silent;
     };
-    let (is_ours, is_free) = (holder == request.node, holder == NO_HOLDER);
+    let ResponseFields { verdict, holder, token: held_token, revision, known_report } = response;
+    if verdict == WitnessVerdict::Abstained {
+        return WitnessReply::Abstained { revision };
+    }
+    let (is_ours, is_free) = (holder == request.node, holder == EMPTY_FIELD);
     WitnessReply::Answered {
-        granted: verdict == "yes",
+        granted: verdict == WitnessVerdict::Granted,
         own_token: is_ours.then(|| tokens.number_for(&held_token)),
         held_by_other: !is_ours && !is_free,
-        epoch: 0,
+        revision,
+        known_report,
     }
 }
 
 /// The token of a request that refers to no claim.
 const NO_TOKEN: &str = "0";
-const NO_HOLDER: &str = "-";
 
-/// Returns the node that holds a witness's vote, or `-` if nobody does. Returns `None` if the witness gives no authenticated response.
-pub fn query_vote_holder(address: SocketAddr, timeout: Duration, request: &WitnessRequest) -> Option<String> {
-    exchange_messages(address, timeout, request, "get", NO_TOKEN).map(|[_, holder, _]| holder)
+/// Returns the state of a witness's vote, without changing anything there.
+pub fn query_vote_status(address: SocketAddr, timeout: Duration, request: &WitnessRequest) -> VoteStatus {
+    match exchange_messages(address, timeout, request, "peek", NO_TOKEN) {
+        None => VoteStatus::Silent,
+        Some(response) if response.verdict == WitnessVerdict::Abstained => VoteStatus::Abstains,
+        Some(response) if response.holder == EMPTY_FIELD => VoteStatus::Free,
+        Some(response) => VoteStatus::HeldBy(response.holder),
+    }
 }
 
 /// Asks a witness to delete its vote if the holder is neither this node nor `peer`. The caller must be in sync with its peer, so that
 /// nobody needs that vote.
 pub fn clear_vote_of_former_master(address: SocketAddr, timeout: Duration, request: &WitnessRequest, peer: &str) {
-    let Some(holder) = query_vote_holder(address, timeout, request).filter(|holder| holder != NO_HOLDER) else { return };
+    let VoteStatus::HeldBy(holder) = query_vote_status(address, timeout, request) else { return };
     if holder != request.node
         && holder != peer
-        && exchange_messages(address, timeout, request, "forget", NO_TOKEN).is_some_and(|[verdict, ..]| verdict == "yes")
+        && exchange_messages(address, timeout, request, "forget", NO_TOKEN)
+            .is_some_and(|response| response.verdict == WitnessVerdict::Granted)
     {
         log_message(&format!("votes of {holder}, which is no master any more, were deleted (1)"));
     }
@@ -152,13 +190,14 @@ pub fn clear_vote_of_former_master(address: SocketAddr, timeout: Duration, reque
 /// Asks the witness on a chunkserver which of these newly created `chunks` it has. Returns `None` if it does not answer or cannot tell.
 pub fn query_new_chunks(address: SocketAddr, timeout: Duration, request: &WitnessRequest, chunks: &[u64]) -> Option<Vec<u64>> {
     let names: Vec<String> = chunks.iter().map(|chunk| format!("{chunk:016X}")).collect();
-    let [verdict, _, listed] = exchange_messages(address, timeout, request, "chunks", &names.join("."))?;
-    (verdict == "yes").then(|| listed.split('.').filter(|name| *name != "-").map(|name| u64::from_str_radix(name, 16).ok()).collect())?
+    let ResponseFields { verdict, token: listed, .. } = exchange_messages(address, timeout, request, "chunks", &names.join("."))?;
+    (verdict == WitnessVerdict::Granted)
+        .then(|| listed.split('.').filter(|name| *name != "-").map(|name| u64::from_str_radix(name, 16).ok()).collect())?
 }
 
-/// Sends `verb` and `token` to a witness, and returns the fields of its response: `yes` or `no`, the holder, and the token. Returns `None`
-/// on a timeout, or if the response is not authenticated.
-fn exchange_messages(address: SocketAddr, timeout: Duration, request: &WitnessRequest, verb: &str, token: &str) -> Option<[String; 3]> {
+/// Sends `verb` and `token` to a witness, and returns its response. Returns `None` on a timeout, or if the response is not
+/// authenticated.
+fn exchange_messages(address: SocketAddr, timeout: Duration, request: &WitnessRequest, verb: &str, token: &str) -> Option<ResponseFields> {
     exchange_messages_if_needed(&|| true, address, timeout, request, verb, token)
 }
 
@@ -171,43 +210,33 @@ fn exchange_messages_if_needed(
     request: &WitnessRequest,
     verb: &str,
     token: &str,
-) -> Option<[String; 3]> {
+) -> Option<ResponseFields> {
     let deadline = Instant::now() + timeout;
-    let time_left = || deadline.checked_duration_since(Instant::now()).filter(|time_left| !time_left.is_zero());
-    let stream = TcpStream::connect_timeout(&address, time_left()?).ok()?;
-    stream.set_nodelay(true).ok()?;
-    let mut reader = BufReader::new(std::io::Read::take(stream.try_clone().ok()?, MAX_RESPONSE_BYTES));
-    let mut line = || -> Option<String> {
-        stream.set_read_timeout(Some(time_left()?)).ok()?;
-        let mut line = String::new();
-        reader.read_line(&mut line).ok()?;
-        line.strip_suffix('\n').map(str::to_owned)
+    let mut channel = LineChannel::new(TcpStream::connect_timeout(&address, timeout).ok()?, deadline)?;
+    let nonce = channel.receive().filter(|_| is_still_needed())?;
+    let WitnessRequest { resource, node, secret, context, .. } = request;
+    let context = context.filter(|_| nonce.starts_with(EXTENDED_NONCE_PREFIX));
+    // Older witnesses do not know `peek`, and their `get` changes nothing either.
+    let verb = if verb == "peek" && context.is_none() { "get" } else { verb };
+    let extension = context.map(|context| format!(" {}", format_context(context))).unwrap_or_default();
+    let response = channel.request(secret, &nonce, &format!("{verb} {resource} {node} {token}{extension}"))?;
+    let [verdict, holder, token, extension @ ..] = &response[..] else { return None };
+    let (revision, known_report) = match (context, extension) {
+        (None, []) => (0, MasterReport::default()),
+        (Some(_), [revision, report]) => (revision.parse().ok()?, parse_report(report, WIRE_SEPARATOR)?),
+        _ => return None,
     };
-    let nonce = line().filter(|_| is_still_needed())?;
-    let WitnessRequest { resource, node, secret, .. } = request;
-    let signed_text = format!("{nonce}|{verb}|{resource}|{node}|{token}");
-    let sealed = compute_seal(secret, &signed_text);
-    stream.set_write_timeout(Some(time_left()?)).ok()?;
-    (&stream).write_all(format!("{verb} {resource} {node} {token} {sealed}\n").as_bytes()).ok()?;
-    let response = line()?;
-    let [verdict, holder, held_token, sealed] = response.split(' ').collect::<Vec<_>>()[..] else { return None };
-    let is_authentic = sealed == compute_seal(secret, &format!("{signed_text}|{verdict}|{holder}|{held_token}"));
-    is_authentic.then(|| [verdict, holder, held_token].map(str::to_owned))
+    Some(ResponseFields { verdict: parse_verdict(verdict)?, holder: holder.clone(), token: token.clone(), revision, known_report })
 }
 
 /// Returns the protocol's verb for a verb of the failover core. Those that real witnesses do not know are sent as `get` or `claim`.
 fn wire_verb(verb: WitnessVerb) -> &'static str {
     match verb {
-        WitnessVerb::Get | WitnessVerb::ReportInSync | WitnessVerb::ReportEpoch => "get",
+        WitnessVerb::Get | WitnessVerb::ReportInSync => "get",
         WitnessVerb::Claim | WitnessVerb::Hold => "claim",
         WitnessVerb::Release => "release",
         WitnessVerb::Seize => "seize",
     }
-}
-
-/// Returns the hash that authenticates `text` with the shared `secret`: the SHA-256 of `SECRET|TEXT|SECRET` and a newline, in hex.
-pub fn compute_seal(secret: &str, text: &str) -> String {
-    sha256_hex(format!("{secret}|{text}|{secret}\n").as_bytes())
 }
 
 /// Returns the sets of witnesses that each need a majority, and the address of each witness by its number. The settings separate several
@@ -230,7 +259,8 @@ pub fn configured_witnesses(settings: &HaSettings) -> (WitnessSet, Vec<SocketAdd
     let earlier = settings.earlier_witnesses.as_ref().map(|words| words.join(" "));
     let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(parse_set);
     // This leaks a few bytes, and only if an interrupted change of the witnesses is followed by another.
-    let lists = WitnessSet { current: now, previous: earlier.next(), older: earlier.collect::<Vec<_>>().leak() };
+    let lists =
+        WitnessSet { current: now, previous: earlier.next(), older: earlier.collect::<Vec<_>>().leak(), epoch: settings.witness_epoch };
     (lists, all.into_iter().map(|(_, address)| address).collect())
 }
 

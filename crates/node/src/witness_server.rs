@@ -1,19 +1,23 @@
 //! `mfs-witness`: the witness, which records which master holds its vote. The entry point is [`run_witness`]. See docs/develop/takeover.md.
 //!
-//! systemd starts one process per connection, with the socket as standard input and output. The witness sends a nonce, reads one line `VERB
-//! RESOURCE NODE TOKEN SEAL`, and answers `yes|no HOLDER TOKEN SEAL`. The seal is a hash that proves knowledge of the secret, which itself
-//! is never sent.
+//! systemd starts one process per connection, with the socket as standard input and output. The witness sends a nonce, reads one
+//! request and sends one response, as [`witness_protocol`](crate::witness_protocol) describes.
 
 mod chunks;
 mod record;
+mod reports;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use failover_core::{RequestContext, WitnessVerdict};
+
+use crate::checkpoint_format::{WIRE_SEPARATOR, format_report};
+use crate::sealed_channel::{EMPTY_FIELD, MAX_MESSAGE_BYTES, Transcript};
 use crate::settings::parse_shell_assignments;
-use crate::witness_client::compute_seal;
+use crate::witness_protocol::{EXTENDED_NONCE_PREFIX, format_verdict, parse_context};
 use crate::{files, log_message, resolve_config_path};
 
 // The exit statuses follow sysexits.h.
@@ -22,11 +26,6 @@ const EXIT_BAD_REQUEST: u8 = 65;
 const EXIT_BUSY: u8 = 75;
 const EXIT_REFUSED: u8 = 77;
 const EXIT_NOT_CONFIGURED: u8 = 78;
-
-/// No valid request is longer.
-const MAX_REQUEST_BYTES: u64 = 4096;
-/// Stands for no holder, no token or no chunk in a response.
-const EMPTY_FIELD: &str = "-";
 
 /// The assignments in `/etc/mfs-witness.conf`.
 struct WitnessConfig(BTreeMap<String, String>);
@@ -46,6 +45,11 @@ impl WitnessConfig {
     fn path_or(&self, name: &str, default: &str) -> PathBuf {
         self.0.get(name).map_or(default, String::as_str).into()
     }
+
+    /// Returns the directory that holds the vote and the masters' reports.
+    fn state_directory(&self) -> PathBuf {
+        self.path_or("VAR", "/var/lib/mfs-witness")
+    }
 }
 
 /// A master's request whose seal, resource and node have been verified.
@@ -54,13 +58,16 @@ struct AuthenticatedRequest<'a> {
     resource: &'a str,
     node: &'a str,
     token: &'a str,
+    /// `None` unless the request is an extended one.
+    context: Option<RequestContext>,
 }
 
 /// The witness's response to one request, before it is sealed.
 struct WitnessResponse {
-    granted: bool,
+    verdict: WitnessVerdict,
     holder: String,
     token: String,
+    revision: u64,
     /// A message for the journal. It is logged after the response is sent, so that the master does not wait for it.
     log_entry: Option<String>,
 }
@@ -80,27 +87,36 @@ fn serve_request() -> Result<(), u8> {
         return Err(EXIT_NOT_CONFIGURED);
     }
     check_remote_address(&settings)?;
-    let nonce = files::read_first_line(&settings.path_or("PROC", "/proc").join("sys/kernel/random/uuid")).ok_or(EXIT_FAILED)?;
+    let uuid = files::read_first_line(&settings.path_or("PROC", "/proc").join("sys/kernel/random/uuid")).ok_or(EXIT_FAILED)?;
+    let nonce = format!("{EXTENDED_NONCE_PREFIX}{uuid}");
     send_line(&nonce)?;
     let mut line = String::new();
-    std::io::stdin().lock().take(MAX_REQUEST_BYTES).read_line(&mut line).map_err(|_| EXIT_BAD_REQUEST)?;
+    std::io::stdin().lock().take(MAX_MESSAGE_BYTES).read_line(&mut line).map_err(|_| EXIT_BAD_REQUEST)?;
     let fields: Vec<&str> = line.strip_suffix('\n').ok_or(EXIT_FAILED)?.split_ascii_whitespace().collect();
     let is_well_formed = fields.iter().flat_map(|field| field.bytes()).all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    let (&[verb, resource, node, token, sealed], true) = (fields.as_slice(), is_well_formed) else { return Err(EXIT_BAD_REQUEST) };
-    let signed_text = format!("{nonce}|{verb}|{resource}|{node}|{token}");
+    let (&[verb, resource, node, token, ref extension @ .., _seal], true) = (fields.as_slice(), is_well_formed) else {
+        return Err(EXIT_BAD_REQUEST);
+    };
+    let context = if extension.is_empty() { None } else { Some(parse_context(extension).ok_or(EXIT_BAD_REQUEST)?) };
     // While the secret is being changed, a master may still use an earlier one. The response is sealed with the secret that it used.
-    let mut secrets = [settings.value("SECRET")].into_iter().chain(settings.value("EARLIER_SECRETS").split_whitespace());
-    let secret = secrets.find(|secret| compute_seal(secret, &signed_text) == sealed).ok_or(EXIT_REFUSED)?;
+    let secrets = [settings.value("SECRET")].into_iter().chain(settings.value("EARLIER_SECRETS").split_whitespace());
+    let mut transcripts = secrets.map(|secret| Transcript::new(secret, &nonce));
+    let authenticate = |mut transcript| Transcript::open(&mut transcript, &fields.join(" ")).is_some().then_some(transcript);
+    let mut transcript = transcripts.find_map(authenticate).ok_or(EXIT_REFUSED)?;
     if resource != settings.value("RESOURCE") || !settings.list_contains("NODES", node) {
         return Err(EXIT_BAD_REQUEST);
     }
-    let request = AuthenticatedRequest { verb, resource, node, token };
-    let WitnessResponse { granted: yes, holder, token, log_entry } =
-        if verb == "chunks" { chunks::answer_chunk_query(&settings, &request) } else { record::answer_vote_request(&settings, &request)? };
-    let yes = if yes { "yes" } else { "no" };
-    let sent = send_line(&format!("{yes} {holder} {token} {}", compute_seal(secret, &format!("{signed_text}|{yes}|{holder}|{token}"))));
+    let request = AuthenticatedRequest { verb, resource, node, token, context };
+    let known_report = reports::read_known_report(&settings, &request)?;
+    let WitnessResponse { verdict, holder, token, revision, log_entry } = match verb {
+        "chunks" => chunks::answer_chunk_query(&settings, &request),
+        _ => record::answer_vote_request(&settings, &request, known_report)?,
+    };
+    let extension = context.map(|_| format!(" {revision} {}", format_report(known_report, WIRE_SEPARATOR))).unwrap_or_default();
+    let sent = send_line(&transcript.seal(&format!("{} {holder} {token}{extension}", format_verdict(verdict))));
     log_entry.inspect(|log_entry| log_message(log_entry));
-    sent
+    // A claim must not wait for a second write to the disk.
+    reports::store_new_report(&settings, &request, known_report).and(sent)
 }
 
 /// Refuses a connection that does not come from a master's address. This is only a first filter: older systemd does not report the address,

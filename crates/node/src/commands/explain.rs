@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation,
-    PersistentState, RebootCause, RequestedRole, RuntimeState, WitnessReply, WitnessVerb,
+    RebootCause, RequestedRole, RuntimeState, WitnessReply, WitnessVerb,
 };
 
 use super::report::{non_empty_or, query_unit_state};
@@ -17,7 +17,7 @@ use crate::monitors::transitions;
 use crate::monitors::vote_counts::{count_answering_witnesses, query_vote_holders};
 use crate::settings::{HaSettings, core_timeouts};
 use crate::state_files::StateFiles;
-use crate::witness_client::{TokenRegistry, configured_witnesses};
+use crate::witness_client::{TokenRegistry, VoteStatus, configured_witnesses};
 
 /// The length of the simulation. No failover takes longer unless it is refused.
 const MAX_SIMULATED_SECONDS: u64 = 60;
@@ -40,10 +40,11 @@ pub fn render_explanation(settings: &HaSettings) -> String {
     let HaSettings { node, peer, .. } = settings;
     let holders = query_vote_holders(settings, Duration::from_secs(3));
     let (mut machine, mut files, now) = (LocalMachine::new(&settings.proc), StateFiles::new(settings), uptime_ms());
-    let mut memory =
-        RuntimeState { requested_role: files.requested_role(), epoch_queried: true, epoch_confirmed: true, ..RuntimeState::default() };
+    let mut memory = RuntimeState { requested_role: files.requested_role(), ..RuntimeState::default() };
     files.restore_runtime_state(&mut memory);
-    let mut core = FailoverCore::new(1, 1, configured_witnesses(settings).0, PersistentState::default(), memory);
+    // The agent waits only seconds for the first round of the rollback check, so that is no obstacle to report.
+    memory.rollback_check.confirmed = true;
+    let mut core = FailoverCore::new(1, 1, configured_witnesses(settings).0, files.checkpoints.restore(false), memory);
     core.timeouts = core_timeouts(settings);
     files.load_core_state(&mut core, &TokenRegistry::default());
     let volume = machine.read_drbd_state(settings);
@@ -56,14 +57,18 @@ pub fn render_explanation(settings: &HaSettings) -> String {
     let missing_prerequisites = if observation.is_primary() { Vec::new() } else { read_missing_prerequisites(settings) };
     let has_votes = core.persistent.held_votes.is_some();
 
-    let vote = |holder: Option<&str>| match holder {
-        None => WitnessReply::Silent,
-        Some(holder) => {
-            let other = holder != "-" && holder != node;
-            WitnessReply::Answered { granted: !other, own_token: None, held_by_other: other, epoch: 0 }
-        }
+    let vote = |status: &VoteStatus| {
+        let other = matches!(status, VoteStatus::HeldBy(holder) if holder != node);
+        let answer = WitnessReply::Answered {
+            granted: !other,
+            own_token: None,
+            held_by_other: other,
+            revision: 0,
+            known_report: Default::default(),
+        };
+        if status.is_voting() { answer } else { WitnessReply::Silent }
     };
-    let votes: Vec<WitnessReply> = holders.iter().map(|(_, holder)| vote(holder.as_deref())).collect();
+    let votes: Vec<WitnessReply> = holders.iter().map(|(_, status)| vote(status)).collect();
     let agree = votes.iter().filter(|vote| matches!(vote, WitnessReply::Answered { granted: true, .. })).count();
     let (count, total) = (count_answering_witnesses(settings, &holders), votes.len());
     let outcome =
@@ -108,10 +113,11 @@ pub fn render_explanation(settings: &HaSettings) -> String {
     lines.extend(stopped);
     lines.extend(files.unreadable_state_error().filter(|error| *error != problem));
     lines.push(format!("witnesses that would agree: {agree} of {total}"));
-    lines.extend(holders.iter().map(|(witness, holder)| match holder.as_deref() {
-        None => format!("  {} does not answer", witness.ip()),
-        Some("-") => format!("  {} names nobody", witness.ip()),
-        Some(holder) => format!("  {} names {holder}", witness.ip()),
+    lines.extend(holders.iter().map(|(witness, holder)| match holder {
+        VoteStatus::Abstains => format!("  {} abstains: it is new or has lost its state", witness.ip()),
+        VoteStatus::Silent => format!("  {} does not answer", witness.ip()),
+        VoteStatus::Free => format!("  {} names nobody", witness.ip()),
+        VoteStatus::HeldBy(holder) => format!("  {} names {holder}", witness.ip()),
     }));
     lines.push(format!("if {peer} died now, it would {prediction}\n"));
     lines.join("\n")
@@ -177,6 +183,7 @@ fn simulate_peer_loss(
                         let reply = if matches!(verb, WitnessVerb::Release) { WitnessReply::Silent } else { votes(witness) };
                         inputs.push(CoreEvent::WitnessReplied { query_id: question, witness, reply });
                     }
+                    CoreAction::QueryPeer { .. } => inputs.push(CoreEvent::PeerReplied(None)),
                     // DRBD calls the fence handler before a node becomes Primary, unless it knows that the peer's data are older.
                     CoreAction::RunStep(FailoverStep::PromoteDrbd) if !observation.is_connected() && !observation.is_peer_known_stale() => {
                         inputs.push(CoreEvent::FenceRequested)

@@ -10,9 +10,10 @@ use super::local_state::LocalServiceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::vote_counts::query_vote_holders;
 use crate::settings::HaSettings;
-use crate::state_files::StateFiles;
 use crate::state_files::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
+use crate::state_files::{StateFiles, WITNESS_LIST_OUTDATED_MARKER};
 use crate::subprocess::run_with_timeout;
+use crate::witness_client::VoteStatus;
 
 /// The timeout is long because systemd answers late on a machine under load, and while it reloads its units.
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -115,19 +116,33 @@ pub fn render_report(settings: &HaSettings) -> String {
             Some(earlier) => format!("{};{}", lists(&settings.witnesses), lists(earlier)),
         },
     );
+    let rolled_back = match () {
+        () if files.rolled_back_offset().is_some() => "disk",
+        () if files.rollback_check().system_rolled_back => "system",
+        () => "no",
+    };
+    report.add("rolled_back", rolled_back);
+    report.add("witness_list_outdated", format_yes_no(files.exists(WITNESS_LIST_OUTDATED_MARKER)));
     for (witness, holder) in query_vote_holders(settings, Duration::from_secs(3)) {
-        report.add("vote", format!("{} {}", witness.ip(), holder.as_deref().unwrap_or("?")));
+        let holder = match &holder {
+            VoteStatus::Silent | VoteStatus::Abstains => "?",
+            VoteStatus::Free => "-",
+            VoteStatus::HeldBy(holder) => holder,
+        };
+        report.add("vote", format!("{} {holder}", witness.ip()));
     }
     report.0
 }
 
-/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote.
+/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote, which is `?` if
+/// it abstains.
 pub fn render_votes(settings: &HaSettings) -> String {
-    let line = |(witness, holder): (std::net::SocketAddr, Option<String>)| {
-        let holder = match holder.as_deref() {
-            Some("-") => VoteHolder::Nobody,
-            Some(holder) => VoteHolder::Master(holder),
-            None => VoteHolder::Unknown,
+    let line = |(witness, holder): (std::net::SocketAddr, VoteStatus)| {
+        let holder = match &holder {
+            VoteStatus::Free => VoteHolder::Nobody,
+            VoteStatus::HeldBy(holder) => VoteHolder::Master(holder),
+            VoteStatus::Abstains => VoteHolder::Master("?"),
+            VoteStatus::Silent => VoteHolder::Unknown,
         };
         format!("{}: {holder}\n", witness.ip())
     };

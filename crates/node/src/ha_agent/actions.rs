@@ -42,6 +42,7 @@ impl HaAgent {
         if !self.core.externally_controlled {
             self.files.update_value("busy", self.core.has_job().then_some(""));
         }
+        self.publish_checkpoint_state();
         self.log_state_changes(votes_before.is_none(), !was_in_grace);
         if let Some((_, message)) = &fault_message {
             self.report_new_fault(message);
@@ -95,6 +96,8 @@ impl HaAgent {
             CoreAction::SetHealthy(healthy) => self.files.write_value("health", if healthy { "0" } else { "1" }),
             CoreAction::SetServing(serving) => self.files.write_value("serving", if serving { "1" } else { "0" }),
             CoreAction::Report(event) => self.log_report(event),
+            CoreAction::QueryPeer { report, timeout } => self.send_peer_report(report, timeout),
+            CoreAction::ReadDiskPosition => self.start_disk_read(),
             CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}
         }
     }

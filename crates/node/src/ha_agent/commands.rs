@@ -6,14 +6,15 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Duration;
 
-use failover_core::RequestedRole;
+use failover_core::{DrbdRole, RequestedRole};
 
 use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse};
+use super::rollback::RollbackRequest;
 use super::startup;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
-use crate::state_files::{StateFiles, process_start_stamp, wake_agent};
+use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_agent};
 use crate::{files, log_failure, log_message, print_with_status, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
@@ -44,6 +45,14 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
         ("seize", _) => log_failure("seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data", 64),
         ("force-primary", "I-ACCEPT-THE-LOSS") => crate::exit_code_for(force_drbd_primary(settings), "force-primary"),
         ("force-primary", _) => log_failure("force-primary: add I-ACCEPT-THE-LOSS: changes that only the peer has are lost", 64),
+        ("rollback", choice @ ("discard" | "keep")) if arg(2) == "I-ACCEPT-THE-LOSS" => {
+            print_response(submit(ControlRequest::Rollback(if choice == "keep" {
+                RollbackRequest::Keep
+            } else {
+                RollbackRequest::Discard
+            })))
+        }
+        ("rollback", _) => log_failure("rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose changes", 64),
         ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
         ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
         ("clear-fault", _) => print_response(submit(ControlRequest::ClearFault)),
@@ -59,6 +68,27 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
         ("master-exited", _) => run_master_exited(settings),
         _ => return None,
     })
+}
+
+/// Decides whether systemd may bring DRBD up. At the first start after a boot, that takes one round of the rollback check, because a resync
+/// would hide the evidence of a rollback.
+///
+/// # Errors
+/// The disk is rolled back, or the check has not passed within a few seconds. The HA agent continues with it.
+pub fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
+    let files = StateFiles::new(settings);
+    files.require_disk_not_rolled_back()?;
+    if files.exists("was-up")
+        || !files::may_exist(&settings.var_dir.join(CHECKPOINT_FILE))
+        || LocalMachine::new(&settings.proc).read_drbd_state(settings).role() != DrbdRole::Unknown
+    {
+        return Ok(());
+    }
+    match submit_request(settings, ControlRequest::Rollback(RollbackRequest::Check)) {
+        // A slow witness may have revealed a rollback after the response.
+        (0, _) => files.require_disk_not_rolled_back(),
+        (_, reason) => Err(reason),
+    }
 }
 
 /// Prints the message of a response, as output on success and as an error otherwise, and returns its exit code.
@@ -106,8 +136,9 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
 /// Runs `drbdadm primary --force`, which makes data that are not up to date the only valid data, and tells the core to accept the loss.
 ///
 /// # Errors
-/// The resource is down or has no disk, the peer is connected, this node does not hold the votes, or `drbdadm` fails.
+/// The resource is down, its disk is missing or rolled back, the peer is connected, this node does not hold the votes, or `drbdadm` fails.
 fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
+    StateFiles::new(settings).require_disk_not_rolled_back()?;
     let mut machine = LocalMachine::new(&settings.proc);
     let drbd_state = machine.read_drbd_state(settings);
     let refusal = match (drbd_state.role.as_str(), drbd_state.disk.as_str()) {

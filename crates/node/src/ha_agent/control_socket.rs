@@ -15,6 +15,7 @@ use std::time::Duration;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use super::AgentMessage;
+use super::rollback::RollbackRequest;
 use crate::files::to_single_line;
 use crate::settings::HaSettings;
 
@@ -52,10 +53,12 @@ pub enum ControlRequest {
     DeclineElection(String),
     /// Reports that mfsmaster has exited, with a description of how.
     MasterExited(String),
+    /// Checks for a rollback, or repairs a rolled-back disk.
+    Rollback(RollbackRequest),
 }
 
 /// The keyword of each request that has no argument.
-const REQUEST_KEYWORDS: [(&str, ControlRequest); 10] = [
+const REQUEST_KEYWORDS: [(&str, ControlRequest); 13] = [
     ("fence", ControlRequest::Fence),
     ("seize", ControlRequest::SeizeVotes),
     ("alone", ControlRequest::ForceWithoutWitnesses),
@@ -66,6 +69,9 @@ const REQUEST_KEYWORDS: [(&str, ControlRequest); 10] = [
     ("check", ControlRequest::CheckHealth),
     ("reconcile", ControlRequest::Reconcile),
     ("stop-all", ControlRequest::StopAll),
+    ("rollback-check", ControlRequest::Rollback(RollbackRequest::Check)),
+    ("rollback-discard", ControlRequest::Rollback(RollbackRequest::Discard)),
+    ("rollback-keep", ControlRequest::Rollback(RollbackRequest::Keep)),
 ];
 
 impl ControlRequest {

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, RequestedRole};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, Notification, RequestedRole};
 
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;
@@ -38,16 +38,26 @@ impl HaAgent {
     /// events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
         // With DRBD 9, an uncached observation starts a process.
-        let may_use_cache =
-            matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }) && !self.steps.has_running_step();
+        let is_about_checkpoint = matches!(
+            event,
+            CoreEvent::PeerReplied(_) | CoreEvent::DiskPositionRead(_) | CoreEvent::Notified(Notification::CheckpointSaved(_))
+        );
+        let is_routine =
+            is_about_checkpoint || matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. });
+        let may_use_cache = is_routine && !self.steps.has_running_step();
         self.drbd_state =
             if may_use_cache { self.machine.cached_drbd_state(&self.settings) } else { self.machine.read_drbd_state(&self.settings) };
+        // A repair makes the disk Primary for a moment, which is no change of role to react to.
+        if self.steps.is_repairing_rollback() {
+            self.drbd_state = Default::default();
+        }
         if !may_use_cache {
             self.machine.invalidate_tables();
         }
         self.observed = self.machine.observe(&self.settings, &self.drbd_state);
         // The files are read after the machine, because a process that changes the machine writes its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
+        self.follow_checkpoint_of_agent();
         let manual_step_running =
             !self.steps.is_changing_role() && self.files.exists("busy") && steps::is_manual_step_running(&self.settings);
         self.core.externally_controlled = manual_step_running || self.mode == AgentMode::VotesCommand;

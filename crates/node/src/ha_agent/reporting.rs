@@ -122,9 +122,22 @@ impl HaAgent {
         (kind, format!("promotion failed: {why}"))
     }
 
-    /// Logs a report of the core, and raises an alert for a hanging mfsmaster. Faults and changes of health are logged elsewhere.
+    /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or contested votes. Faults and other changes of
+    /// health are logged elsewhere.
     pub(super) fn log_report(&mut self, event: StatusEvent) {
+        let log_and_alert = |severity, kind: &str, message: &str| {
+            log_message(message);
+            raise_alert(severity, kind, message);
+        };
         match event {
+            StatusEvent::DiskRolledBack => {
+                let remedy = "DRBD stays down until the disk is copied from a peer that serves, or mfs-ha rollback discard|keep is run";
+                log_and_alert(AlertSeverity::Critical, "disk-rolled-back", &format!("{}: {remedy}", event.message()));
+            }
+            StatusEvent::SystemRolledBack => log_and_alert(AlertSeverity::Warning, "system-rolled-back", event.message()),
+            StatusEvent::BecameUnhealthy(problem @ HealthProblem::VotesContested) => {
+                log_and_alert(AlertSeverity::Critical, "votes-contested", &format!("this node gives up serving: {}", problem.message()));
+            }
             StatusEvent::Promoted => log_message(&format!("promote: {}", event.message())),
             StatusEvent::MasterRestarting => log_message(&format!("{}: starting it again here", self.describe_master_exit())),
             // An mfsmaster that waits for a disk in the kernel survives its kill, and is killed again every second. So this report is
@@ -132,9 +145,7 @@ impl HaAgent {
             StatusEvent::MasterHangs
                 if tick::claim_notification_slot(&self.settings.run_dir.join("told-hangs"), uptime_ms() / 1000, 600, "hangs") =>
             {
-                let message = self.describe_master_hang();
-                log_message(&message);
-                raise_alert(AlertSeverity::Critical, "master-hangs", &message);
+                log_and_alert(AlertSeverity::Critical, "master-hangs", &self.describe_master_hang());
             }
             _ => {}
         }

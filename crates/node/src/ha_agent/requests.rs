@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use failover_core::{CoreEvent, DrbdRole, Millis, Notification, OperatorCommand, RequestedRole};
 
 use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
+use super::rollback::RollbackRequest;
 use super::{AgentMode, HaAgent};
 use crate::log_message;
 use crate::machine::uptime_ms;
@@ -34,6 +35,8 @@ enum CompletionCondition {
     VotesReleased,
     /// The agent has done all it can to reach the requested role.
     RoleReached,
+    /// The rollback check or the repair has ended.
+    RollbackHandled(RollbackRequest),
 }
 
 /// A request that has not had its response yet.
@@ -164,6 +167,9 @@ impl HaAgent {
                 CompletionCondition::Immediately(success_response(""))
             }
             ControlRequest::CheckHealth => self.check_health(),
+            ControlRequest::Rollback(request) => {
+                self.start_rollback_request(request).map_or_else(immediate_refusal, |()| CompletionCondition::RollbackHandled(request))
+            }
             ControlRequest::Reconcile | ControlRequest::StopAll => {
                 if request == ControlRequest::StopAll {
                     // The command may have failed to write the requested role, because `/run` is full.
@@ -297,6 +303,7 @@ impl HaAgent {
             CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved())
                 || witnesses_timed_out)
                 .then(|| success_response("")),
+            CompletionCondition::RollbackHandled(request) => self.rollback_response(*request, waited),
             CompletionCondition::RoleReached => self.is_role_settled(waited).then(|| success_response("")),
         }
     }

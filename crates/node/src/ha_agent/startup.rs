@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 
-use failover_core::{CoreEvent, FailoverCore, Millis, PersistentState, RuntimeState};
+use failover_core::{CoreEvent, FailoverCore, Millis, RuntimeState};
 use rustix::fs::{FlockOperation, flock};
 
 use super::control_socket::{self, ControlRequest, ControlResponse};
@@ -86,6 +86,8 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
     if request == ControlRequest::Reconcile {
         agent.apply_initial_role();
     }
+    // The answer comes at once and changes nothing, so it does not wait for a round of the rollback check.
+    agent.core.runtime.rollback_check.confirmed |= request == ControlRequest::CheckHealth;
     agent.accept_request(request, None);
     let response = loop {
         match agent.requests.local_response.take() {
@@ -112,12 +114,12 @@ impl HaAgent {
     fn new(settings: &HaSettings, mode: AgentMode) -> Self {
         let (sender, inbox) = channel();
         let (witnesses, addresses) = witness_client::configured_witnesses(settings);
-        let files = StateFiles::new(settings);
+        let mut files = StateFiles::new(settings);
         let requested_role = files.requested_role();
-        let mut runtime = RuntimeState { requested_role, epoch_queried: true, epoch_confirmed: true, ..RuntimeState::default() };
+        let mut runtime = RuntimeState { requested_role, ..RuntimeState::default() };
         files.restore_runtime_state(&mut runtime);
-        let mut core = FailoverCore::new(1, std::process::id(), witnesses, PersistentState::default(), runtime);
-        (core.timeouts, core.epochs_disabled) = (core_timeouts(settings), true);
+        let mut core = FailoverCore::new(1, std::process::id(), witnesses, files.checkpoints.restore(mode == AgentMode::Daemon), runtime);
+        core.timeouts = core_timeouts(settings);
         let mut agent = Self {
             settings: Arc::new(settings.clone()),
             mode,
@@ -139,6 +141,8 @@ impl HaAgent {
             endpoints: ControlEndpoints::default(),
             observation_state: Default::default(),
             queries: witness_queries::WitnessQueries::new(addresses),
+            checkpoint_tasks: Default::default(),
+            repair_outcome: None,
             steps: Default::default(),
             retries: Default::default(),
             requests: Default::default(),

@@ -55,6 +55,11 @@ impl StepRunner {
         !self.running.is_empty()
     }
 
+    /// Returns whether a step is repairing a rolled-back disk.
+    pub fn is_repairing_rollback(&self) -> bool {
+        self.running.iter().any(|step| matches!(step, FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk))
+    }
+
     /// Returns whether a step of a promotion or demotion is running. A restart of keepalived does not count, because it waits for this node
     /// to become passive.
     pub fn is_changing_role(&self) -> bool {
@@ -123,6 +128,7 @@ impl HaAgent {
             let settings = Arc::clone(&self.settings);
             let _ = succeeded && try_spawn_thread(move || after_full::verify_after_restart(&settings)).is_ok();
         }
+        self.report_rollback_repair(step, &result);
         self.report_details.last_step_error = result.err();
         // A failed step of a role change is reported by the resulting fault or self-fence.
         if let Some(error) = &self.report_details.last_step_error

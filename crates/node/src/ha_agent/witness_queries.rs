@@ -49,7 +49,7 @@ impl WitnessQueries {
 impl HaAgent {
     /// Sends the request of a `QueryWitness` action from a new thread, which posts the reply to the event loop. Ignores any other action.
     pub(super) fn send_witness_request(&mut self, action: CoreAction) {
-        let CoreAction::QueryWitness { query_id, witness, verb, token, not_before, timeout } = action else { return };
+        let CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } = action else { return };
         self.queries.outstanding_replies += 1;
         let witnesses = self.witnesses;
         self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
@@ -77,7 +77,8 @@ impl HaAgent {
             // Connecting in advance would use up the head start of the peer, which has to open its own connection.
             thread::sleep(Duration::from_millis(not_before.saturating_sub(uptime_ms())));
             let HaSettings { resource, node, witness_secret: secret, .. } = &*settings;
-            let (request, timeout) = (WitnessRequest { resource, node, secret, verb, token }, Duration::from_millis(timeout));
+            let (request, timeout) =
+                (WitnessRequest { resource, node, secret, verb, token, context: Some(context) }, Duration::from_millis(timeout));
             // A claim that a standby began during a network outage may get through when its peer is back. That peer serves, and will need
             // the votes.
             let is_still_needed = || not_before == 0 || !connected.load(Ordering::Relaxed);

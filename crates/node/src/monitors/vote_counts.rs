@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use failover_core::{VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
+use failover_core::{RequestContext, VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::log_message;
 use crate::settings::HaSettings;
+use crate::state_files::CheckpointStore;
 use crate::tick::{TickContext, claim_notification_slot};
-use crate::witness_client::{self, WitnessRequest, configured_witnesses};
+use crate::witness_client::{self, VoteStatus, WitnessRequest, configured_witnesses};
 
 const SECONDS_PER_DAY: u64 = 86_400;
 /// How long a missing quorum is not reported, so that witnesses can restart.
@@ -80,7 +81,7 @@ impl VoteCounter {
         match reply {
             WitnessReply::Answered { granted: true, .. } => replies.granted_by |= bit,
             WitnessReply::Answered { .. } => replies.refused_by |= bit,
-            WitnessReply::Silent => replies.silent |= bit,
+            WitnessReply::Silent | WitnessReply::Abstained { .. } => replies.silent |= bit,
         }
         let replies = *replies;
         if matches!(replies.verb, WitnessVerb::Claim | WitnessVerb::Hold) {
@@ -137,24 +138,33 @@ pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
     }
 }
 
-/// Queries all witnesses concurrently for the holder of their vote. `-` stands for nobody, and `None` for a witness that does not answer.
-pub fn query_vote_holders(settings: &HaSettings, timeout: Duration) -> Vec<(SocketAddr, Option<String>)> {
+/// Queries all witnesses concurrently for the holder of their vote.
+pub fn query_vote_holders(settings: &HaSettings, timeout: Duration) -> Vec<(SocketAddr, VoteStatus)> {
     let HaSettings { resource, node, witness_secret: secret, .. } = settings;
-    let request = &WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0 };
+    let checkpoints = &CheckpointStore::new(settings);
     std::thread::scope(|scope| {
-        let query_holder = move |witness| witness_client::query_vote_holder(witness, timeout, request);
+        let query_holder = move |witness: SocketAddr| {
+            let context = Some(RequestContext { report: None, ..checkpoints.request_context(witness.ip()) });
+            witness_client::query_vote_status(
+                witness,
+                timeout,
+                &WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0, context },
+            )
+        };
         let spawn_query = |witness| (witness, std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness)));
         let queries: Vec<_> = configured_witnesses(settings).1.into_iter().map(spawn_query).collect();
         queries
             .into_iter()
-            .map(|(witness, queries)| (witness, queries.map_or_else(|_| query_holder(witness), |queries| queries.join().ok().flatten())))
+            .map(|(witness, queries)| {
+                (witness, queries.map_or_else(|_| query_holder(witness), |queries| queries.join().unwrap_or(VoteStatus::Silent)))
+            })
             .collect()
     })
 }
 
 /// Counts the witnesses that answered in the result of [`query_vote_holders`], and tallies whether they form a quorum.
-pub fn count_answering_witnesses(settings: &HaSettings, holders: &[(SocketAddr, Option<String>)]) -> VoteCount {
-    let answering = holders.iter().enumerate().filter(|(_, (_, holder))| holder.is_some());
+pub fn count_answering_witnesses(settings: &HaSettings, holders: &[(SocketAddr, VoteStatus)]) -> VoteCount {
+    let answering = holders.iter().enumerate().filter(|(_, (_, holder))| holder.is_voting());
     let answered_by = answering.filter_map(|(number, _)| WitnessMask::checked_shl(1, u32::try_from(number).ok()?)).sum();
     QueryReplies { verb: WitnessVerb::Get, granted_by: answered_by, refused_by: 0, silent: 0 }
         .count(configured_witnesses(settings).0, false)
@@ -168,7 +178,8 @@ mod tests {
     fn a_query_is_counted_only_when_all_witnesses_have_replied() {
         let witness_set = WitnessSet { current: 0b111, ..WitnessSet::default() };
         let mut counter = VoteCounter::default();
-        let granted = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        let granted =
+            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 0, known_report: Default::default() };
         counter.register_query(7, WitnessVerb::ReportInSync);
         assert!(
             counter.record_reply(7, 0, granted, witness_set, true).is_none()

@@ -42,6 +42,7 @@ impl StateFiles {
         runtime.last_quorum_check = (checked_at > 0).then_some((checked_at, quorate == "yes"));
         runtime.votes_lost_to_peer = self.read_value("taken").is_some_and(|taken| self.held_votes() == Some(taken));
         runtime.peer_may_hold_votes = self.exists("peer-named");
+        runtime.rollback_check = self.rollback_check();
     }
 
     /// Loads into `core` the runtime and persistent state that other processes may have changed. Called before each event.
@@ -64,12 +65,15 @@ impl StateFiles {
         runtime.fault_history = (count, u64::from(at) * 1000);
         self.runtime_before = runtime.clone();
         core.state_unreadable = self.unreadable_state_error().is_some();
+        core.checkpoint_unreadable = self.checkpoints.is_checkpoint_unreadable();
         if !is_writing {
             let on_disk = PersistedValues::read(self);
             self.writer.update_from_disk(on_disk);
         }
-        let PersistedValues { votes, forced, newest, older, unsure } = &self.writer.desired;
+        self.advance_checkpoint_write();
+        let PersistedValues { votes, forced, newest, older, unsure, rolled_back } = &self.writer.desired;
         let persistent = &mut core.persistent;
+        persistent.rolled_back_offset = *rolled_back;
         (persistent.held_votes, persistent.votes_forced) =
             (votes.as_ref().map(|token| tokens.number_for(token)), votes.is_some() && votes == forced);
         (persistent.newest_without_votes, persistent.data_outdated, persistent.data_uncertain, persistent.stay_down) =
@@ -86,12 +90,25 @@ impl StateFiles {
             newest: persistent.newest_without_votes,
             older: persistent.data_outdated,
             unsure: persistent.data_uncertain,
+            rolled_back: persistent.rolled_back_offset,
         });
+        self.checkpoints.set_desired(persistent);
+        self.advance_checkpoint_write();
+    }
+
+    /// Starts to write a new checkpoint once all markers are durable. A checkpoint that survived a reboot without them would hide a
+    /// rollback that has been detected.
+    fn advance_checkpoint_write(&mut self) {
+        self.checkpoints.finish_write();
+        if self.checkpoints.has_unsaved_changes() && self.writer.is_durable() && self.var.read_value("holding") == self.writer.desired.votes
+        {
+            self.checkpoints.start_write();
+        }
     }
 
     /// Returns whether no write of the persistent state is running or due.
     pub fn is_persistent_state_saved(&self) -> bool {
-        self.writer.is_idle()
+        self.writer.is_idle() && !self.checkpoints.is_writing()
     }
 
     /// Returns the core's runtime state as it was loaded before the current event.
@@ -120,6 +137,9 @@ impl StateFiles {
         save_timer("restarting", before.restarting_until, runtime.restarting_until, restart_reason);
         save_timer("yield", before.yield_until, runtime.yield_until, "");
         save_timer("restarted", before.master_restarted_at.unwrap_or(0), runtime.master_restarted_at.unwrap_or(0), "");
+        if runtime.rollback_check != before.rollback_check {
+            self.save_rollback_check(runtime.rollback_check);
+        }
         if runtime.drbd_was_up != before.drbd_was_up {
             self.update_value("was-up", runtime.drbd_was_up.then_some(""));
         }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{Builder, JoinHandle};
 
-use super::{PERSISTENT_STATE_FILES, StateFiles};
+use super::{PERSISTENT_STATE_FILES, ROLLED_BACK_MARKER, StateFiles};
 use crate::files;
 
 /// The failover core's persistent state in the form in which the files store it.
@@ -20,13 +20,22 @@ pub struct PersistedValues {
     pub newest: bool,
     pub older: bool,
     pub unsure: bool,
+    /// The offset to which the DRBD disk was rolled back.
+    pub rolled_back: Option<u64>,
 }
 
 impl PersistedValues {
     /// Reads the values that the state files currently hold.
     pub fn read(files: &StateFiles) -> Self {
         let [newest, older, unsure] = ["newest", "older", "unsure"].map(|name| files.read_persistent(name).is_some());
-        Self { votes: files.held_votes(), forced: files.read_persistent("forced"), newest, older, unsure }
+        Self {
+            votes: files.held_votes(),
+            forced: files.read_persistent("forced"),
+            newest,
+            older,
+            unsure,
+            rolled_back: files.rolled_back_offset(),
+        }
     }
 }
 
@@ -65,6 +74,16 @@ impl PersistentStateWriter {
         self.thread.is_none() && !self.write_due
     }
 
+    /// Returns whether the disk holds the desired state, so that none of it would be lost in a reboot.
+    pub fn is_durable(&self) -> bool {
+        self.is_idle() && !self.is_retry_needed()
+    }
+
+    /// Returns whether the disk has refused a write.
+    fn is_retry_needed(&self) -> bool {
+        self.desired != self.on_disk || PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name))
+    }
+
     /// Takes in the state that was read from the files while no write was running, and starts a write that is due. A change that this
     /// writer did not make comes from another process, and becomes the desired state.
     pub fn update_from_disk(&mut self, on_disk: PersistedValues) {
@@ -85,8 +104,7 @@ impl PersistentStateWriter {
 
     /// Marks a write as due if the disk has refused an earlier one.
     pub fn schedule_retry(&mut self) {
-        let has_volatile_copy = PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name));
-        self.write_due |= has_volatile_copy || self.desired != self.on_disk;
+        self.write_due |= self.is_retry_needed();
     }
 
     /// Starts a background write if one is due and none is outstanding. Writes in the calling thread if no thread can be started.
@@ -113,6 +131,9 @@ impl StateDirectories {
     /// The votes are written last. Before they are removed, the disk must show that the data are outdated; before they are added, that an
     /// operator has forced them.
     fn write_changes(&self, on_disk: &PersistedValues, desired: &PersistedValues) {
+        if desired.rolled_back != on_disk.rolled_back || self.has_volatile_copy(ROLLED_BACK_MARKER) {
+            self.write_with_fallback(ROLLED_BACK_MARKER, desired.rolled_back.map(|offset| offset.to_string()).as_deref());
+        }
         let (older, newer) = (format!("{} has older data", self.peer), format!("{} has newer data", self.peer));
         let markers = [
             ("older", on_disk.older, desired.older, newer.as_str()),

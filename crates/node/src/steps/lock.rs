@@ -10,6 +10,8 @@ use super::context::poll_until;
 use crate::settings::HaSettings;
 
 pub const ROLE_LOCK_FILE: &str = "lock";
+/// The lock of the steps that bring the resource up, or that need it to stay down.
+pub const UP_LOCK_FILE: &str = "up.lock";
 
 /// An exclusive lock on a file in the run directory, held until it is dropped. If the file cannot be created, nobody can hold the lock, and
 /// the work proceeds without it.

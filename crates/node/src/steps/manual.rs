@@ -13,6 +13,7 @@ use super::lock::{ROLE_LOCK_FILE, StepLock};
 use super::{
     RoleChangeDirection, execute_step, master_start, master_stop, master_unit, repair, replication, run_step_with_deadline, volume,
 };
+use crate::ha_agent::check_before_drbd_starts;
 use crate::machine::{liveness, uptime_ms};
 use crate::settings::HaSettings;
 use crate::start::trial;
@@ -33,6 +34,7 @@ pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCo
         "restart-master" => require_valid_master_config(&context).and_then(|()| run_exclusively(context, restart_master)),
         "reload-master" => require_valid_master_config(&context).and_then(|()| reload_master(&context)),
         "bring-up" => run_bring_up(&context),
+        "before-drbd" => check_before_drbd_starts(settings),
         "end-master" => {
             // systemd passes no pid if mfsmaster has already exited.
             if let Some(pid) = argument.and_then(|number| number.parse().ok()).filter(|pid| *pid > 1) {
@@ -153,8 +155,13 @@ fn reload_master(context: &StepContext) -> Result<(), String> {
     master_unit::run_systemctl(context, 120, &["reload"]).map_err(|output| format!("systemctl reload failed: {output}"))
 }
 
-/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings the DRBD resource up.
+/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings the DRBD resource up. It leaves that to
+/// the HA agent, and succeeds all the same, if the rollback check has not passed.
 fn run_bring_up(context: &StepContext) -> Result<(), String> {
+    if let Err(reason) = check_before_drbd_starts(&context.settings) {
+        context.log(&format!("bring-up: {reason}: the agent will bring DRBD up when that is safe"));
+        return Ok(());
+    }
     replication::adjust_resource_with_retries(context).map_err(|error| {
         context.log(&error);
         "failed; the agent tries again".to_owned()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use failover_core::{DrbdDiskState, DrbdRole, WitnessMask, WitnessReply, WitnessVerb};
 
-use super::context::{StepContext, UptimeStopwatch, redact_shared_secret, run_with_timeout, sleep_before_retry};
+use super::context::{StepContext, UptimeStopwatch, poll_until, redact_shared_secret, run_with_timeout, sleep_before_retry};
 use super::{StepError, blocking_processes, volume};
 use crate::machine::{liveness, uptime_ms};
 use crate::witness_client::{self, TokenRegistry, WitnessRequest};
@@ -18,6 +18,7 @@ use crate::{files, subprocess, volume_view};
 /// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which queries the witnesses.
 pub fn try_promote_drbd(context: &StepContext) -> Result<(), StepError> {
     require_readable_state(context)?;
+    context.state_files().require_disk_not_rolled_back()?;
     let result = context.run_drbdadm(context.settings.fence_timeout + 25, "primary");
     result.map_err(|error| if context.read_drbd_state().is_connected() { StepError::Failed(error) } else { StepError::PeerLost(error) })
 }
@@ -32,6 +33,7 @@ pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
 /// ones.
 pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
     require_readable_state(context)?;
+    context.state_files().require_disk_not_rolled_back()?;
     let (settings, stopwatch) = (&context.settings, UptimeStopwatch::start());
     let (mut peer_timeout, mut received_before) = ((settings.promote_timeout + settings.stop_timeout) * 1000, None);
     loop {
@@ -93,7 +95,7 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
         match reply {
             WitnessReply::Answered { granted: true, .. } => granted |= bit,
             WitnessReply::Answered { .. } => refused |= bit,
-            WitnessReply::Silent => {}
+            WitnessReply::Silent | WitnessReply::Abstained { .. } => {}
         }
         let tally = witness_set.tally(granted, refused, false);
         if tally.refused {
@@ -122,6 +124,7 @@ fn request_vote(context: &StepContext, witness: SocketAddr, tokens: &TokenRegist
         secret: &settings.witness_secret,
         verb: WitnessVerb::Claim,
         token: MANUAL_CLAIM_TOKEN,
+        context: Some(context.state_files().checkpoints.request_context(witness.ip())),
     };
     witness_client::query_witness(witness, Duration::from_secs(settings.witness_timeout), &request, tokens)
 }
@@ -144,7 +147,7 @@ pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
 }
 
 /// Runs `drbdadm adjust`, which brings the resource in line with its configuration. Changes made before a failure stay in effect.
-pub fn adjust_resource(context: &StepContext) -> Result<(), String> {
+fn adjust_resource(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     let outcome =
         subprocess::run_while(Command::new("drbdadm").args(["adjust", &context.settings.resource]), || !stopwatch.has_elapsed(60));
@@ -174,8 +177,11 @@ pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String>
     adjust_resource(context)
 }
 
-/// Brings the DRBD resource up or reconnects it, and clears the failed state of its systemd units.
+/// Brings the DRBD resource up or reconnects it, and clears the failed state of its systemd units. Refuses a rolled-back disk.
 pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
+    // Just after a repair, the marker is still being removed in the background.
+    poll_until(5, || context.state_files().rolled_back_offset().is_none());
+    context.state_files().require_disk_not_rolled_back()?;
     adjust_resource_with_retries(context)?;
     context.remove_marker("gave-up");
     // If a unit stayed failed, the resource would be brought up again after an operator has taken it down.

@@ -7,6 +7,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use failover_core::WitnessVerdict;
+
 use super::{AuthenticatedRequest, EMPTY_FIELD, WitnessConfig, WitnessResponse};
 use crate::files;
 
@@ -22,7 +24,8 @@ pub(super) fn answer_chunk_query(settings: &WitnessConfig, request: &Authenticat
         Err(reason) => (Vec::new(), Some(format!("cannot tell {} which new chunks are here: {reason}", request.node))),
     };
     let token = if found.is_empty() { EMPTY_FIELD.to_owned() } else { found.join(".") };
-    WitnessResponse { granted: log_entry.is_none(), holder: EMPTY_FIELD.to_owned(), token, log_entry }
+    let verdict = if log_entry.is_none() { WitnessVerdict::Granted } else { WitnessVerdict::Refused };
+    WitnessResponse { verdict, holder: EMPTY_FIELD.to_owned(), token, revision: 0, log_entry }
 }
 
 /// Returns those of the chunks in `token` that exist on a local disk. Fails if the result would not be certain, as shortly after a boot or

@@ -15,12 +15,13 @@ use crate::node_binary::program_path;
 ///
 /// `drbdadm` edits `proc/drbd`, `mount` and `umount` edit `proc/mounts`, and `systemctl` keeps the state of mfsmaster's unit in `unit`. A
 /// test injects a failure by creating a file such as `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can
-/// have.
+/// have. The file `disk` is DRBD's backing disk.
 const FAKE_PROGRAMS: &[(&str, &str)] = &[
     (
         "drbdadm",
         r#"
 case $1 in
+sh-ll-dev) echo "$S/disk" ;;
 primary) [ ! -e "$S/primary-fails" ] || { cat "$S/primary-fails" >&2; exit 17; }
   sed -i 's|ro:[A-Za-z]*/|ro:Primary/|' "$PROC/drbd" ;;
 secondary) [ ! -e "$S/secondary-fails" ] || { echo 'Device is held open by someone' >&2; exit 11; }
@@ -123,7 +124,7 @@ impl MasterSandbox {
         node.write(
             "conf",
             &format!(
-                "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS=10.0.0.2 INTERFACE=\n\
+                "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS= INTERFACE=\n\
                  VIP=127.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
                  WITNESSES='{witnesses}' WITNESS_PORT={witness_port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
@@ -144,6 +145,7 @@ impl MasterSandbox {
         node.write("bin/mfsmaster", &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"));
         node.make_executable("bin/mfsmaster");
         node.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n");
+        node.write("disk", &"\0".repeat(4096));
         node.write("unit", "inactive\n");
         node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
         node.write("proc/net/tcp", "  sl  local_address rem_address   st\n");

@@ -60,7 +60,7 @@ fn witness_responds_like_the_first_release() {
                 ("claim other node1 f", ""),
             ],
         );
-        assert_eq!(std::fs::read_to_string(witness.path("w1/mfs")).unwrap(), "node2 d\n");
+        assert_eq!(std::fs::read_to_string(witness.path("w1/mfs")).unwrap().lines().next(), Some("node2 d"));
         assert_responses(&witness, &[("release mfs node2 d", "yes - -")]);
     }
 }

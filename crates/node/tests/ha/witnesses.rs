@@ -1,6 +1,6 @@
 //! Real witnesses for sandboxed masters. The entry point is [`WitnessSandbox`].
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::ha::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::MasterSandbox;
 use crate::node_binary::program_path;
 
 /// Witnesses that listen on 127.0.0.1, 127.0.0.2 and so on, all on one port, and are numbered from 1. Each connection starts one process,
@@ -36,6 +36,9 @@ impl WitnessSandbox {
             let listener = TcpListener::bind((format!("127.0.0.{n}"), port)).unwrap();
             port = listener.local_addr().unwrap().port();
             let var = dir.path().join(format!("w{n}"));
+            // A witness without a record would abstain.
+            std::fs::create_dir(&var).unwrap();
+            std::fs::write(var.join("mfs"), "- -\n").unwrap();
             let conf = dir.path().join(format!("conf{n}"));
             let text = format!(
                 "SECRET='s3cret $x' MASTERS=127.0.0.1 NODES='node1 node2' RESOURCE=mfs VAR={}\n\
@@ -121,9 +124,9 @@ impl WitnessSandbox {
     pub fn exchange_raw(&self, build_request: impl Fn(&str) -> String) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        let mut nonce = [0; 37];
-        stream.read_exact(&mut nonce).unwrap();
-        stream.write_all(build_request(lossy_text(&nonce).trim()).as_bytes()).unwrap();
+        let mut nonce = String::new();
+        BufReader::new(&stream).read_line(&mut nonce).unwrap();
+        stream.write_all(build_request(nonce.trim()).as_bytes()).unwrap();
         let mut rest = String::new();
         let _ = stream.read_to_string(&mut rest);
         rest

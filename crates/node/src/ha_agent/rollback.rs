@@ -1,0 +1,96 @@
+//! Handles the requests for the rollback check and for the repair of a rolled-back disk, and reports both. The entry points are
+//! [`HaAgent::start_rollback_request`] and [`HaAgent::rollback_response`].
+
+use failover_core::{CoreEvent, FailoverStep, Millis, OperatorCommand, StatusEvent};
+
+use super::control_socket::ControlResponse;
+use super::{AgentMode, HaAgent};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::machine::uptime_ms;
+use crate::steps::StepError;
+use crate::{log_message, tick};
+
+/// How long one round of the rollback check may take: a read of the disk, and a report that times out.
+const CHECK_TIMEOUT_MS: Millis = 5_000;
+/// How long a finished repair waits for its state to be written. The system disk may hang.
+const SAVE_TIMEOUT_MS: Millis = 5_000;
+/// The shortest time between two alerts about a failed repair, which the core repeats every few seconds.
+const FAILURE_ALERT_INTERVAL_SECS: u64 = 3_600;
+
+/// A command's request about a rollback.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RollbackRequest {
+    /// Waits for one round of the rollback check, and succeeds if DRBD may come up.
+    Check,
+    /// Gives up the data on the rolled-back disk.
+    Discard,
+    /// Gives up the changes that the rolled-back disk lacks.
+    Keep,
+}
+
+/// When the last repair step ended, and the response for a command that waits for it.
+pub type RepairOutcome = Option<(Millis, ControlResponse)>;
+
+impl HaAgent {
+    /// Starts the repair that `request` asks for, if any. The error is the reason for a refusal.
+    pub(super) fn start_rollback_request(&mut self, request: RollbackRequest) -> Result<(), &'static str> {
+        let command = match request {
+            RollbackRequest::Check => return Ok(()),
+            _ if self.core.persistent.rolled_back_offset.is_none() => return Err("rollback: refused: the disk is not rolled back"),
+            // A repair ends with a new checkpoint.
+            _ if self.mode != AgentMode::Daemon => return Err("rollback: refused: mfs-ha.service does not run"),
+            _ if self.steps.is_repairing_rollback() => return Err("rollback: refused: a repair is running"),
+            RollbackRequest::Discard => OperatorCommand::DiscardRolledBackDisk,
+            RollbackRequest::Keep => OperatorCommand::KeepRolledBackDisk,
+        };
+        self.repair_outcome = None;
+        self.dispatch_event(CoreEvent::Operator(command));
+        if self.steps.is_repairing_rollback() { Ok(()) } else { Err("rollback: refused: DRBD is still up") }
+    }
+
+    /// Returns the response to a request that began `waited` ago, or `None` if it has to wait longer.
+    pub(super) fn rollback_response(&self, request: RollbackRequest, waited: Millis) -> Option<ControlResponse> {
+        if request != RollbackRequest::Check {
+            let (ended_at, response) = self.repair_outcome.as_ref()?;
+            return (self.files.is_persistent_state_saved() || uptime_ms() >= ended_at + SAVE_TIMEOUT_MS).then(|| response.clone());
+        }
+        if self.core.has_passed_rollback_check() {
+            return Some((0, String::new()));
+        }
+        let is_rolled_back = self.core.persistent.rolled_back_offset.is_some();
+        let reason = match self.core.runtime.rollback_check.trusted_position {
+            _ if is_rolled_back => StatusEvent::DiskRolledBack.message(),
+            None => "the DRBD disk cannot be read for the rollback check",
+            Some(_) => "neither the peer nor a majority of the witnesses has answered the rollback check",
+        };
+        (is_rolled_back || waited >= CHECK_TIMEOUT_MS).then(|| (1, reason.to_owned()))
+    }
+
+    /// Logs the end of a repair step, raises its alert, and keeps the response for a waiting command. Ignores any other step.
+    pub(super) fn report_rollback_repair(&mut self, step: FailoverStep, result: &Result<(), StepError>) {
+        let peer = &self.settings.peer;
+        let success = match step {
+            FailoverStep::FullResync => format!("the rolled-back disk was discarded: the whole volume is copied from {peer}"),
+            FailoverStep::KeepRolledBackDisk => {
+                format!("the rolled-back disk was kept, by hand: its later changes are lost, and the disk of {peer} must be discarded")
+            }
+            _ => return,
+        };
+        let response = match result {
+            Ok(()) => {
+                log_message(&success);
+                raise_alert(AlertSeverity::Warning, "rollback-repaired", &success);
+                (0, success)
+            }
+            Err(error) => {
+                let message = format!("the repair of the rolled-back disk failed: {error}");
+                let slot = self.settings.run_dir.join("told-rollback-repair");
+                if tick::claim_notification_slot(&slot, uptime_ms() / 1000, FAILURE_ALERT_INTERVAL_SECS, "failed") {
+                    raise_alert(AlertSeverity::Critical, "rollback-repair-failed", &message);
+                }
+                (1, message)
+            }
+        };
+        self.repair_outcome = Some((uptime_ms(), response));
+    }
+}

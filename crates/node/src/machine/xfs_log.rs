@@ -1,0 +1,100 @@
+//! Finds the head of the journal of an XFS file system by reading its device. The entry point is [`read_disk_position`].
+//!
+//! XFS writes its log as a ring, and stamps every sector with the number of the current pass, the cycle. So the head is where the cycle
+//! changes. The layout is that of the kernel's `xfs_format.h` and `xfs_log_format.h`, and the search that of `xlog_find_head`.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+use failover_core::DiskPosition;
+
+const SECTOR_BYTES: usize = 512;
+/// The size and the alignment of a direct read. It suits devices with sectors of 512 and of 4096 bytes.
+const DIRECT_READ_BYTES: usize = 4096;
+const SUPERBLOCK_MAGIC: &[u8] = b"XFSB";
+/// The first word of the header of a log record. The cycle is then in the second word.
+const LOG_RECORD_MAGIC: u64 = 0xFEED_BABE;
+/// How long log writes that are in flight get to reach the device.
+const IN_FLIGHT_WAIT: Duration = Duration::from_secs(1);
+
+type Sector = [u8; SECTOR_BYTES];
+
+/// A buffer that is aligned for direct I/O.
+#[repr(align(4096))]
+struct AlignedBlock([u8; DIRECT_READ_BYTES]);
+
+/// Returns a position that the file system on `device` has reached and would keep after a power cut. It is the default if the device has no
+/// XFS with an internal log.
+///
+/// While the device `is_in_use`, log writes may complete out of order or sit in its cache. The first position then counts only after they
+/// have had time to arrive and the cache has been flushed.
+pub fn read_disk_position(device: &Path, is_in_use: bool) -> io::Result<DiskPosition> {
+    // DRBD writes past the page cache of its backing device, so a cached read would return old data.
+    let device = File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(device)?;
+    let first = find_log_head(&device)?;
+    if !is_in_use || first == DiskPosition::default() {
+        return Ok(first);
+    }
+    std::thread::sleep(IN_FLIGHT_WAIT);
+    device.sync_data()?;
+    let second = find_log_head(&device)?;
+    Ok(if first.is_behind(second) { first } else { second })
+}
+
+/// Reads the sector with this number.
+fn read_sector(device: &File, number: u64) -> io::Result<Sector> {
+    let sectors_per_block = (DIRECT_READ_BYTES / SECTOR_BYTES) as u64;
+    let offset = (number / sectors_per_block).checked_mul(DIRECT_READ_BYTES as u64).ok_or(io::ErrorKind::InvalidData)?;
+    let mut block = AlignedBlock([0; DIRECT_READ_BYTES]);
+    device.read_exact_at(&mut block.0, offset)?;
+    Ok(block.0.as_chunks().0[(number % sectors_per_block) as usize])
+}
+
+/// Returns the big-endian number of `length` bytes at `offset`.
+fn number_at(sector: &Sector, offset: usize, length: usize) -> u64 {
+    sector[offset..offset + length].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// Returns the first sector and the number of sectors of the internal log, or `None` if `superblock` describes no such log.
+fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
+    let field = |offset, length| number_at(superblock, offset, length);
+    let (block_bytes, log_start, blocks_per_group, log_blocks) = (field(4, 4), field(48, 8), field(84, 4), field(96, 4));
+    let (group_shift, is_being_created) = (field(124, 1), field(126, 1) != 0);
+    let is_plausible = block_bytes.is_power_of_two() && (512..=65_536).contains(&block_bytes) && group_shift < 32 && log_blocks != 0;
+    if !superblock.starts_with(SUPERBLOCK_MAGIC) || !is_plausible || is_being_created || log_start == 0 {
+        return None;
+    }
+    // The upper bits of a block number are its allocation group, whose size need not be a power of two.
+    let first_block = (log_start >> group_shift).checked_mul(blocks_per_group)?.checked_add(log_start & ((1 << group_shift) - 1))?;
+    let sectors_per_block = block_bytes / SECTOR_BYTES as u64;
+    Some((first_block.checked_mul(sectors_per_block)?, log_blocks * sectors_per_block))
+}
+
+/// Returns the file system's identity, and the cycle and the sector at which its log will be written next.
+fn find_log_head(device: &File) -> io::Result<DiskPosition> {
+    let superblock = read_sector(device, 0)?;
+    let Some((log_start, log_sectors)) = locate_log(&superblock) else { return Ok(DiskPosition::default()) };
+    let file_system = (number_at(&superblock, 32, 8) ^ number_at(&superblock, 40, 8)).max(1);
+    let read_cycle = |index: u64| {
+        let sector = read_sector(device, log_start.saturating_add(index))?;
+        io::Result::Ok(number_at(&sector, if number_at(&sector, 0, 4) == LOG_RECORD_MAGIC { 4 } else { 0 }, 4))
+    };
+    let cycle = read_cycle(0)?;
+    let (mut written, mut head) = (0, log_sectors - 1);
+    if read_cycle(head)? == cycle {
+        // The pass is complete, and the next one begins at the first sector. A log of zeros has had no pass.
+        return Ok(DiskPosition { file_system, offset: (cycle + 1) << 32 });
+    }
+    while head - written > 1 {
+        let middle = written.midpoint(head);
+        if read_cycle(middle)? == cycle {
+            written = middle;
+        } else {
+            head = middle;
+        }
+    }
+    Ok(DiskPosition { file_system, offset: cycle << 32 | head })
+}

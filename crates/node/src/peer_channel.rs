@@ -1,0 +1,116 @@
+//! The channel over which each master reports its checkpoint to the other. The entry points are [`query_peer`] and [`serve_peer`].
+//!
+//! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is `checkpoint RESOURCE NODE REPORT`, and the
+//! response is `KNOWN_REPORT SERVING_CHECKPOINT`.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use failover_core::{Checkpoint, MasterReport, PeerReply};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
+
+use crate::checkpoint_format::{
+    WIRE_SEPARATOR, format_checkpoint, format_report, parse_checkpoint, parse_report, read_report, store_report,
+};
+use crate::sealed_channel::{EMPTY_FIELD, LineChannel, Transcript, parse_optional_field};
+use crate::settings::HaSettings;
+use crate::{files, log_message};
+
+const VERB: &str = "checkpoint";
+/// The file in the persistent state directory that holds the peer's report.
+const PEER_REPORT_FILE: &str = "peer-checkpoint";
+/// How long one connection may occupy the listener.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Returns this node's address and the peer's, or `None` if the settings lack one of them or the secret.
+fn channel_addresses(settings: &HaSettings) -> Option<(IpAddr, IpAddr)> {
+    settings.address.parse().ok().zip(settings.peer_address.parse().ok()).filter(|_| !settings.witness_secret.is_empty())
+}
+
+/// Connects from the address `source`, because the peer accepts no other, and the route may prefer the virtual IP.
+fn connect_from(source: IpAddr, destination: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+    let family = if source.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let stream = TcpStream::from(rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?);
+    rustix::net::bind(&stream, &SocketAddr::new(source, 0))?;
+    // On Linux this timeout also limits `connect`.
+    stream.set_write_timeout(Some(timeout))?;
+    rustix::net::connect(&stream, &destination)?;
+    Ok(stream)
+}
+
+/// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
+pub fn query_peer(settings: &HaSettings, report: MasterReport, timeout: Duration) -> Option<PeerReply> {
+    let ((own_address, peer_address), deadline) = (channel_addresses(settings)?, Instant::now() + timeout);
+    let stream = connect_from(own_address, SocketAddr::new(peer_address, settings.witness_port), timeout).ok()?;
+    let mut channel = LineChannel::new(stream, deadline)?;
+    let nonce = channel.receive()?;
+    let request = format!("{VERB} {} {} {}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
+    let [known_report, serving_checkpoint] = &channel.request(&settings.witness_secret, &nonce, &request)?[..] else { return None };
+    Some(PeerReply {
+        known_report: parse_report(known_report, WIRE_SEPARATOR)?,
+        serving_checkpoint: parse_optional_field(serving_checkpoint, |text| parse_checkpoint(text, WIRE_SEPARATOR))?,
+    })
+}
+
+/// Answers the peer's reports for ever, or returns at once if the settings allow no channel. `serving_checkpoint` returns this node's
+/// checkpoint while it is a safe source for a resync.
+pub fn serve_peer(settings: &HaSettings, serving_checkpoint: impl Fn() -> Option<Checkpoint>) {
+    let Some((own_address, peer_address)) = channel_addresses(settings) else { return };
+    let listener = bind_with_retries(SocketAddr::new(own_address, settings.witness_port));
+    let (path, mut was_failing) = (settings.var_dir.join(PEER_REPORT_FILE), false);
+    loop {
+        match listener.accept() {
+            Ok((stream, from)) if from.ip() == peer_address => {
+                let result = answer_and_store(settings, stream, &path, &serving_checkpoint);
+                if let (Err(error), false) = (&result, std::mem::replace(&mut was_failing, result.is_err())) {
+                    log_message(&format!("cannot keep the checkpoint of {} in {}: {error}", settings.peer, path.display()));
+                }
+            }
+            Ok(_) => {}
+            // For example, the process has no free file descriptor.
+            Err(_) => thread::sleep(Duration::from_millis(100)),
+        }
+    }
+}
+
+/// Listens on `address` as soon as that is possible. The address may appear long after the boot, so only other errors are logged, once.
+fn bind_with_retries(address: SocketAddr) -> TcpListener {
+    let mut is_logged = false;
+    loop {
+        match TcpListener::bind(address) {
+            Ok(listener) => return listener,
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable || std::mem::replace(&mut is_logged, true) => {}
+            Err(error) => log_message(&format!("cannot listen on {address} for the peer's checkpoints: {error}")),
+        }
+        thread::sleep(BIND_RETRY_INTERVAL);
+    }
+}
+
+/// Answers one connection with the report that is stored at `path`, and then merges the new one into it. An invalid request is ignored.
+///
+/// # Errors
+/// The stored report cannot be read, so that the peer gets no answer, or it cannot be written.
+fn answer_and_store(
+    settings: &HaSettings,
+    stream: TcpStream,
+    path: &Path,
+    serving_checkpoint: impl Fn() -> Option<Checkpoint>,
+) -> io::Result<()> {
+    let known_report = format_report(read_report(path)?, WIRE_SEPARATOR);
+    let exchange = || {
+        let mut channel = LineChannel::new(stream, Instant::now() + SERVER_TIMEOUT)?;
+        let nonce = files::read_first_line(&settings.proc.join("sys/kernel/random/uuid"))?;
+        channel.send(&nonce)?;
+        let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
+        let [VERB, resource, node, report] = transcript.open(&line)?[..] else { return None };
+        let report = parse_report(report, WIRE_SEPARATOR).filter(|_| resource == settings.resource && node == settings.peer)?;
+        let serving = serving_checkpoint().map_or(EMPTY_FIELD.to_owned(), |checkpoint| format_checkpoint(checkpoint, WIRE_SEPARATOR));
+        channel.send(&transcript.seal(&format!("{known_report} {serving}")));
+        Some(report)
+    };
+    exchange().map_or(Ok(()), |report| store_report(path, report))
+}
