@@ -10,15 +10,18 @@ use crate::FailoverCore;
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
 use crate::events::StatusEvent;
 use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
-use crate::observation::{DrbdDiskState, DrbdRole, Millis};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis, NodeObservation};
 use crate::votes::QueryPurpose;
 
 /// The uptime after which DRBD is brought up even without an answer. After a general power cut, the peer and the witnesses may be the last
 /// machines to return.
 const BOOT_WAIT_MS: Millis = 120_000;
-const CHECKPOINT_INTERVAL_MS: Millis = 31_000;
+/// The time from a checkpoint until the disk is read for the next one, which then follows after half a minute.
+const READ_INTERVAL_MS: Millis = 27_000;
 /// How soon an unanswered report or a failed read of the disk is repeated.
 const RETRY_INTERVAL_MS: Millis = 5_000;
+/// DRBD notices a lost peer within this time.
+const CANDIDATE_DELAY_MS: Millis = 4_000;
 const REPORT_TIMEOUT_MS: Millis = 3_000;
 /// How far the sequence is raised after a repair. A node that is unreachable may know later checkpoints than those that revealed the
 /// rollback.
@@ -49,6 +52,17 @@ enum ReportProgress {
     Answered,
 }
 
+/// A position that has been read, and becomes a checkpoint if the connection to the peer stays as it is for a while. A write that was in
+/// flight when the peer was lost may be discarded by the next resync, so no checkpoint must promise it.
+#[derive(Clone, Copy)]
+struct CheckpointCandidate {
+    /// `None` if the disk could not be read, or holds an unfinished resync.
+    position: Option<DiskPosition>,
+    was_connected: bool,
+    was_in_sync: bool,
+    due_at: Millis,
+}
+
 /// The timers and the pending work for this node's checkpoints.
 #[derive(Default)]
 pub(crate) struct CheckpointTracker {
@@ -66,8 +80,9 @@ pub(crate) struct CheckpointTracker {
     has_finished_report: bool,
     next_report_at: Millis,
     next_checkpoint_at: Millis,
-    /// While the disk is being read: whether the masters were in sync when that began.
+    /// While the disk is being read: whether the masters were connected when that began.
     pending_read: Option<bool>,
+    candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
     /// While a repair step is running: the offset that both masters will have in common after it.
     pending_repair: Option<u64>,
@@ -102,11 +117,18 @@ impl FailoverCore {
         !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
     }
 
+    /// Returns whether the disk is being read, and its position since the boot is not known yet.
+    fn is_reading_disk_first_time(&self) -> bool {
+        self.checkpoints.pending_read.is_some() && self.runtime.rollback_check.trusted_position.is_none()
+    }
+
     /// Brings DRBD up after a boot, once the rollback check has passed or the wait for it is over. A rolled-back disk stays down.
     ///
     /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose.
     pub(crate) fn bring_drbd_up(&mut self) {
-        let may_come_up = self.has_passed_rollback_check() || (self.now >= BOOT_WAIT_MS && self.persistent.rolled_back_offset.is_none());
+        // An agent that starts late makes one attempt at the check too.
+        let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time() && !self.is_rollback_check_pending();
+        let may_come_up = self.has_passed_rollback_check() || (has_waited && self.persistent.rolled_back_offset.is_none());
         if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
             self.checkpoints.next_up_attempt_at = self.now + 30_000;
             self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
@@ -116,6 +138,7 @@ impl FailoverCore {
     /// Does the periodic work: reads the disk for a new checkpoint, reports the saved one until it is confirmed, and takes DRBD down on a
     /// standby whose disk has turned out to be rolled back.
     pub(crate) fn advance_checkpoint(&mut self) {
+        self.advance_candidate();
         let (now, observed) = (self.now, self.observed);
         let check = &mut self.runtime.rollback_check;
         check.was_primary_unconfirmed |= observed.is_primary() && !check.confirmed;
@@ -125,14 +148,12 @@ impl FailoverCore {
         // The next checkpoint waits for the confirmation. Otherwise a rolled-back node that reaches nobody would catch up with its old
         // sequence, and the evidence would be lost.
         let may_advance = tracker.is_confirmed && tracker.saved == Some(latest) && !is_rolled_back && self.pending_fence.is_none();
-        // A resync may discard changes that only this disk had, so the checkpoint must stop promising them.
-        let is_being_overwritten = observed.disk == DrbdDiskState::Inconsistent && latest.position.offset > latest.replicated_offset;
         let is_read_due = match check.trusted_position {
             None => now >= tracker.next_checkpoint_at,
-            Some(_) => may_advance && observed.role != DrbdRole::Unknown && (now >= tracker.next_checkpoint_at || is_being_overwritten),
+            Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
-        if is_read_due && tracker.pending_read.is_none() {
-            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_in_sync()), now + RETRY_INTERVAL_MS);
+        if is_read_due && tracker.pending_read.is_none() && tracker.candidate.is_none() {
+            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed.is_connected()), now + RETRY_INTERVAL_MS);
             self.emit(CoreAction::ReadDiskPosition);
         }
         self.report_checkpoint();
@@ -146,12 +167,10 @@ impl FailoverCore {
     /// because it needs a source for its resync.
     fn report_checkpoint(&mut self) {
         let (can_query, has_witnesses) = (!self.has_pending_query() && self.pending_fence.is_none(), self.witnesses.members() != 0);
-        let (report, tracker) = (self.own_report(), &mut self.checkpoints);
-        let is_reading_first_time = tracker.pending_read.is_some() && self.runtime.rollback_check.trusted_position.is_none();
+        let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
-        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || (is_reading_first_time && self.now < BOOT_WAIT_MS)
-        {
+        if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time {
             return;
         }
         let Some(report) = report else { return tracker.has_finished_report = true };
@@ -168,9 +187,11 @@ impl FailoverCore {
     pub(crate) fn repeat_checkpoint_report(&mut self) {
         (self.checkpoints.is_confirmed, self.checkpoints.next_report_at) = (false, 0);
     }
-    /// Takes the checkpoint that the HA agent started with as saved. Called before every event.
-    pub(crate) fn initialise_checkpoints(&mut self) {
+    /// Takes the checkpoint that the HA agent started with as saved, and returns whether this is the first event since that start.
+    pub(crate) fn initialise_checkpoints(&mut self) -> bool {
+        let is_first_event = self.checkpoints.saved.is_none();
         self.checkpoints.saved.get_or_insert(self.persistent.checkpoint);
+        is_first_event
     }
     /// Starts to report the latest checkpoint if `sequence`, which is on the system disk now, belongs to it.
     pub(crate) fn on_checkpoint_saved(&mut self, sequence: u64) {
@@ -204,7 +225,7 @@ impl FailoverCore {
         let replicated_offset = own.replicated_offset.max(source.replicated_offset);
         let is_provably_older =
             source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
-        if is_provably_older && self.can_repair_rollback() && !self.is_paused() {
+        if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }
     }
@@ -227,13 +248,13 @@ impl FailoverCore {
     }
 
     /// Handles the result of [`CoreAction::ReadDiskPosition`]. The first position of a boot is compared with the latest checkpoint, and
-    /// each later one becomes a new checkpoint.
+    /// each later one is a candidate for the next checkpoint.
     pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
-        let Some(was_in_sync) = self.checkpoints.pending_read.take() else { return };
+        let Some(was_connected) = self.checkpoints.pending_read.take() else { return };
         let (observed, latest) = (self.observed, self.persistent.checkpoint);
-        let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
         if self.runtime.rollback_check.trusted_position.is_none() {
             // The target of a resync holds a mixture of old and new blocks, which has no position.
+            let is_resync_target = observed.role != DrbdRole::Unknown && observed.disk == DrbdDiskState::Inconsistent;
             let Some(position) = position.map(|position| if is_resync_target { DiskPosition::default() } else { position }) else { return };
             (self.runtime.rollback_check.trusted_position, self.checkpoints.next_checkpoint_at) = (Some(position), self.now);
             if position.is_behind(latest.position) {
@@ -241,19 +262,29 @@ impl FailoverCore {
             }
             return self.report_checkpoint();
         }
-        if self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest) {
+        let position = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk > DrbdDiskState::Inconsistent);
+        let (was_in_sync, due_at) = (observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
+        self.checkpoints.candidate = Some(CheckpointCandidate { position, was_connected, was_in_sync, due_at });
+    }
+    /// Drops the candidate for the next checkpoint if the peer was lost or has returned, and otherwise saves it when its time is over.
+    fn advance_candidate(&mut self) {
+        let (now, observed, latest) = (self.now, self.observed, self.persistent.checkpoint);
+        let is_disturbed =
+            self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest);
+        self.checkpoints.candidate.take_if(|candidate| is_disturbed || candidate.was_connected != observed.is_connected());
+        let Some(CheckpointCandidate { position, was_in_sync, .. }) =
+            self.checkpoints.candidate.take_if(|candidate| now >= candidate.due_at)
+        else {
             return;
-        }
+        };
         let mut next = Checkpoint { sequence: latest.sequence + 1, ..latest };
-        if is_resync_target {
-            next.position.offset = latest.replicated_offset;
-        } else if let Some(position) = position.filter(|_| observed.role != DrbdRole::Unknown && observed.disk != DrbdDiskState::Diskless) {
+        if let Some(position) = position {
             let earlier_offset = if position.is_comparable_to(latest.position) { latest.replicated_offset.min(position.offset) } else { 0 };
             next.position = position;
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
         (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
-        self.checkpoints.next_checkpoint_at = self.now + CHECKPOINT_INTERVAL_MS;
+        self.checkpoints.next_checkpoint_at = now + READ_INTERVAL_MS;
         self.emit(CoreAction::PersistState);
     }
 
@@ -300,8 +331,8 @@ impl FailoverCore {
     }
 
     /// Returns whether the disk is rolled back, DRBD is down, and no repair is running.
-    pub(crate) fn can_repair_rollback(&self) -> bool {
-        self.persistent.rolled_back_offset.is_some() && self.observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
+    pub(crate) fn can_repair_rollback(&self, observed: &NodeObservation) -> bool {
+        self.persistent.rolled_back_offset.is_some() && observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
     }
     /// Starts the step `FullResync` or `KeepRolledBackDisk`. `replicated_offset` is what both masters will have in common afterwards.
     pub(crate) fn start_rollback_repair(&mut self, step: FailoverStep, replicated_offset: u64) {

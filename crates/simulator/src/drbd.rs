@@ -1,8 +1,9 @@
 //! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
 //! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
+use crate::limitations::Limitation;
 use crate::probabilities;
 use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
@@ -22,13 +23,17 @@ pub struct SimulatedDisk {
     pub peer_outdated: bool,
     /// Whether the node was Primary when this metadata was last written.
     pub was_primary: bool,
-    /// The epoch of the failover core, which is stored on this disk.
-    pub epoch: u64,
+    /// Identifies the file system, or is 0 if there is none.
+    pub file_system: u64,
 }
 impl SimulatedDisk {
     /// Returns an empty disk that is up to date, as in a new cluster.
     pub fn blank() -> SimulatedDisk {
-        SimulatedDisk { current_uuid: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
+        SimulatedDisk { current_uuid: 1, file_system: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
+    }
+    /// Returns the position of the file system's journal, for which the latest record stands.
+    pub fn position(&self) -> DiskPosition {
+        DiskPosition { file_system: self.file_system, offset: self.records.last() }
     }
 }
 
@@ -220,8 +225,8 @@ impl Simulation {
     /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait for the answer to a fence request.
     pub fn try_promote_drbd(&mut self, node: usize) -> Option<bool> {
         let master = &mut self.nodes[node];
-        let succeeded = if master.role == DrbdRole::Primary {
-            true
+        let succeeded = if !master.drbd_up || master.role == DrbdRole::Primary {
+            master.drbd_up
         } else if master.session != 0 {
             master.peer_role != DrbdRole::Primary && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
         } else if master.disk < DrbdDiskState::Consistent {
@@ -234,6 +239,9 @@ impl Simulation {
             true
         };
         if succeeded {
+            if self.observe(node).has_diskless_peer() && self.holds_majority(1 - node) {
+                self.record_limitation(Limitation::PromotedBesideDisklessPeer);
+            }
             self.set_drbd_primary(node);
         }
         Some(succeeded)

@@ -98,3 +98,66 @@ fn find_log_head(device: &File) -> io::Result<DiskPosition> {
     }
     Ok(DiskPosition { file_system, offset: cycle << 32 | head })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Runs a program of xfsprogs on `image` and returns its output, or `None` if it is not installed.
+    fn run_xfsprogs(program: &str, args: &[&str], image: &Path) -> Option<String> {
+        let output = Command::new(program).args(args).arg(image).output().ok()?;
+        assert!(output.status.success(), "{output:?}");
+        Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Asserts that the log's head is in `cycle`, at the sector that `xfs_logprint` finds.
+    fn assert_head_matches_logprint(image: &Path, cycle: u64) -> DiskPosition {
+        let printed = run_xfsprogs("xfs_logprint", &["-t"], image).unwrap();
+        let head: u64 = printed.split(" head: ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+        let position = read_disk_position(image, false).unwrap();
+        assert_eq!(position.offset, cycle << 32 | head, "{printed}");
+        position
+    }
+
+    #[test]
+    fn finds_the_same_head_as_xfsprogs_in_a_new_and_in_a_wrapped_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (image, mut identities) = (dir.path().join("image"), Vec::new());
+        for options in [["-b", "size=4096"], ["-b", "size=1024"], ["-s", "size=4096"], ["-l", "su=64k"]] {
+            // The size of an allocation group is then no power of two.
+            File::create(&image).unwrap().set_len(333 << 20).unwrap();
+            let Some(_) = run_xfsprogs("mkfs.xfs", &options, &image) else { return };
+            let new = assert_head_matches_logprint(&image, 1);
+            run_xfsprogs("xfs_db", &["-x", "-c", "logformat -c 5"], &image).unwrap();
+            assert!(new.is_behind(assert_head_matches_logprint(&image, 5)) && !identities.contains(&new.file_system));
+            identities.push(new.file_system);
+        }
+    }
+
+    #[test]
+    fn finds_the_head_at_every_sector_of_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (image, mut disk) = (dir.path().join("image"), vec![0; 4096 * 4]);
+        disk[..4].copy_from_slice(SUPERBLOCK_MAGIC);
+        // A log of three blocks of 4096 bytes follows the first block.
+        for (offset, byte) in [(6, 16), (55, 1), (87, 16), (99, 3), (124, 4)] {
+            disk[offset] = byte;
+        }
+        for (cycle, sector) in (1..=2).flat_map(|cycle| (0..24).map(move |sector| (cycle, sector))) {
+            std::fs::write(&image, &disk).unwrap();
+            assert_eq!(read_disk_position(&image, false).unwrap(), DiskPosition { file_system: 1, offset: cycle << 32 | sector as u64 });
+            let stamp = if sector % 5 == 0 { LOG_RECORD_MAGIC << 32 | cycle } else { cycle << 32 };
+            disk[4096 + sector * SECTOR_BYTES..][..8].copy_from_slice(&stamp.to_be_bytes());
+        }
+        assert_eq!(read_disk_position(&image, true).unwrap().offset, 3 << 32);
+        // An external log has the start 0.
+        disk[55] = 0;
+        for without_log in [disk, vec![0; 4096]] {
+            std::fs::write(&image, without_log).unwrap();
+            assert_eq!(read_disk_position(&image, true).unwrap(), DiskPosition::default());
+        }
+        assert!(read_disk_position(&dir.path().join("missing"), false).is_err());
+    }
+}

@@ -56,6 +56,7 @@ impl StateFiles {
         runtime.drbd_was_up = self.exists("was-up");
         runtime.hold_until = self.read_timer("hold").0;
         runtime.restarting_until = self.read_timer("restarting").0;
+        runtime.forced_votes_until = self.read_timer("alone").0;
         runtime.yield_until = self.read_timer("yield").0;
         runtime.keep_serving_until = self.read_timer("serve-on").0;
         runtime.master_restarted_at = Some(self.read_timer("restarted").0).filter(|at| *at > 0);

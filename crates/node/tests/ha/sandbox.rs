@@ -145,7 +145,7 @@ impl MasterSandbox {
         node.write("bin/mfsmaster", &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"));
         node.make_executable("bin/mfsmaster");
         node.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n");
-        node.write("disk", &"\0".repeat(4096));
+        node.set_disk_position(2);
         node.write("unit", "inactive\n");
         node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
         node.write("proc/net/tcp", "  sl  local_address rem_address   st\n");
@@ -219,6 +219,20 @@ impl MasterSandbox {
     /// Sets the mode of a file in the sandbox to 0755.
     pub fn make_executable(&self, relative_path: &str) {
         fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    /// Makes the backing disk an XFS with the identity 7, whose log of 64 sectors has been written up to `sector` in its first cycle.
+    /// Returns the offset of that position.
+    pub fn set_disk_position(&self, sector: usize) -> u64 {
+        let mut disk = vec![0; 4096 * 9];
+        disk[..4].copy_from_slice(b"XFSB");
+        // The last bytes of the block size, the UUID, the start of the log, the size of a group and of the log, and the group's shift.
+        for (offset, byte) in [(6, 16), (47, 7), (55, 1), (87, 16), (99, 8), (124, 4)] {
+            disk[offset] = byte;
+        }
+        (0..sector).for_each(|written| disk[4096 + written * 512 + 3] = 1);
+        self.write("disk", std::str::from_utf8(&disk).unwrap());
+        1 << 32 | sector as u64
     }
 
     /// Sets the state line of `/proc/drbd`, in the format of DRBD 8.4.

@@ -157,3 +157,37 @@ fn connection_from_an_unexpected_address_is_refused_and_logged() {
     );
     assert_eq!([stderr_for("10.1.0.2"), stderr_for("::ffff:10.1.0.1")], ["", ""]);
 }
+
+#[test]
+fn an_extended_request_gets_the_revision_and_the_report_from_before() {
+    let witness = WitnessSandbox::new(1);
+    assert_responses(
+        &witness,
+        &[
+            ("claim mfs node1 a 0 - 2.5.7.90.80", "yes node1 a 1 0.0.0.0.0"),
+            ("get mfs node1 0 1 - 1.4.7.70.70", "yes node1 a 1 2.5.7.90.80"),
+            ("get mfs node2 0 0 - -", "yes node1 a 1 0.0.0.0.0"),
+            ("get mfs node1 0 1 - 1.4", ""),
+            ("release mfs node1 a", "yes - -"),
+        ],
+    );
+    let read = |name| std::fs::read_to_string(witness.path(name)).unwrap();
+    assert_eq!([read("w1/mfs"), read("w1/mfs.node1.checkpoint")], ["- -\n2 votes\n", "2 5 7 90 80\n"]);
+    std::fs::write(witness.path("w1/mfs.node1.checkpoint"), "").unwrap();
+    assert_responses(&witness, &[("claim mfs node1 b 0 - -", ""), ("seize mfs node1 b 0 - -", "yes node1 b 3 0.0.0.0.0")]);
+}
+
+#[test]
+fn an_abstaining_witness_answers_an_older_master_only_for_a_seize() {
+    assert_responses(
+        &WitnessSandbox::new(1),
+        &[
+            ("peek mfs node1 0 4 - -", "abstain - - 1048580 0.0.0.0.0"),
+            ("get mfs node2 0", "yes - -"),
+            ("get mfs node1 0 4 - -", "abstain - - 1048580 0.0.0.0.0"),
+            ("get mfs node2 0", ""),
+            ("claim mfs node2 a", ""),
+            ("seize mfs node2 a", "yes node2 a"),
+        ],
+    );
+}

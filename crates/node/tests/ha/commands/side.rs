@@ -130,6 +130,7 @@ fn a_secondary_whose_peer_writes_is_not_read() {
     assert!(value_of_key(&node.ha_stdout(&["side"]), "unread").contains("receives the peer's writes"));
     // Neither is a Secondary whose backing device is unknown.
     node.set_drbd_state("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
+    node.fake_program("drbdadm", ":");
     node.fake_program("dmsetup", "exit 1");
     assert!(value_of_key(&node.ha_stdout(&["side"]), "unread").contains("no backing device"));
     assert!(!node.exists("run/view") && !node.exists("var/view.cow"));

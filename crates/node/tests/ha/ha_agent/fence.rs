@@ -83,7 +83,7 @@ fn a_standby_whose_peer_is_back_claims_nothing() {
     assert_eq!(fence.0.wait().unwrap().code(), Some(1));
     wait_for_log(&node, "fence: the peer is back (Connected)");
     wait_for_ticks(&node, 7);
-    assert!(!witnesses.path("w1/mfs").exists() && witnesses.vote_holders() == ["-"; 3]);
+    assert!(std::fs::read_to_string(witnesses.path("w1/mfs")).unwrap() == "- -\n" && witnesses.vote_holders() == ["-"; 3]);
 }
 
 #[test]

@@ -139,13 +139,8 @@ fn won_and_lost_votes_raise_alerts() {
         "{:?}",
         raised_alerts(&node)
     );
-    let set_holder = |holder: Option<&str>| {
-        for file in (1..=3).map(|n| witnesses.path(&format!("w{n}/mfs"))) {
-            std::fs::create_dir_all(file.parent().unwrap()).unwrap();
-            holder.map_or_else(|| std::fs::remove_file(&file), |holder| std::fs::write(&file, holder)).unwrap();
-        }
-    };
-    set_holder(Some("node2 token\n"));
+    let set_record = |record: &str| (1..=3).for_each(|n| std::fs::write(witnesses.path(&format!("w{n}/mfs")), record).unwrap());
+    set_record("node2 token\n");
     witnesses.set_all_unreachable(false);
     node.wait_until("it is refused", |n| n.ha_exit_status(&["fence"]) == 1 && alerts_of_kinds(n, &kinds).len() > 1);
     assert!(
@@ -153,7 +148,7 @@ fn won_and_lost_votes_raise_alerts() {
         "{:?}",
         raised_alerts(&node)
     );
-    set_holder(None);
+    set_record("- -\n");
     node.wait_until("it has the votes", |n| n.ha_exit_status(&["fence"]) == 4);
     assert!(wait_for_alert(&node, &kinds, 2).starts_with("warning votes-won: "), "each answer is told once: {:?}", raised_alerts(&node));
 }

@@ -113,7 +113,8 @@ fn new_chunk_that_no_chunkserver_has_is_rolled_back_once() {
     assert_eq!(added, [ROLLBACK_CHANGE], "{stderr}");
     assert!(stderr.contains("1 of them had created a chunk that no chunkserver has: rolled back"), "{stderr}");
     assert_eq!(cluster.run_check().0, Vec::<String>::new());
-    assert!(!cluster.witnesses.path("w1").exists(), "a witness keeps nothing of it");
+    assert_eq!(std::fs::read_dir(cluster.witnesses.path("w1")).unwrap().count(), 1, "only the unused vote");
+    assert_eq!(std::fs::read_to_string(cluster.witnesses.path("w1/mfs")).unwrap(), "- -\n", "a witness keeps nothing of it");
 }
 
 /// Ubuntu 26.04 has the coreutils that are written in Rust, whose messages differ.

@@ -1,0 +1,147 @@
+//! Tests checkpoints, and the detection and repair of masters that were restored from a snapshot.
+
+use std::fs;
+
+use super::*;
+
+const DISCARD: [&str; 3] = ["rollback", "discard", "I-ACCEPT-THE-LOSS"];
+const KEEP: [&str; 3] = ["rollback", "keep", "I-ACCEPT-THE-LOSS"];
+
+/// Returns `node2` just after a boot, with DRBD down, its disk at `disk_sector`, and checkpoint 5 at `checkpoint_sector`.
+fn booted_master(witnesses: &WitnessSandbox, disk_sector: usize, checkpoint_sector: usize) -> MasterSandbox {
+    let node = witnesses.create_master("node2");
+    node.set_drbd_state("cs:Unconfigured");
+    let offset = node.set_disk_position(checkpoint_sector);
+    node.write("var/checkpoint", &format!("5 7 {offset} {offset}\n"));
+    node.set_disk_position(disk_sector);
+    node
+}
+
+/// Starts `node1` as the serving peer of `standby`, with its disk at sector 40. Both get addresses on which they reach each other.
+fn start_serving_peer(witnesses: &WitnessSandbox, standby: &MasterSandbox) -> (MasterSandbox, ChildGuard) {
+    let peer = witnesses.create_master("node1");
+    peer.add_settings("ADDRESS=127.0.0.101 PEER_ADDRESS=127.0.0.102");
+    standby.add_settings("ADDRESS=127.0.0.102 PEER_ADDRESS=127.0.0.101");
+    peer.set_serving();
+    peer.write("run/wish", "master\n");
+    let offset = peer.set_disk_position(40);
+    let service = start_agent(&peer);
+    wait_for_file_content(&peer, "var/checkpoint", &format!("1 7 {offset} {offset}"));
+    (peer, service)
+}
+
+/// Returns the value of `rolled_back` in `mfs-ha report`.
+fn reported_rollback(node: &MasterSandbox) -> String {
+    node.ha_stdout(&["report"]).lines().find_map(|line| line.strip_prefix("rolled_back=")).unwrap().to_owned()
+}
+
+#[test]
+fn drbd_starts_at_boot_only_after_the_check_and_commands_create_no_checkpoint() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 30, 20);
+    let checkpoint = node.read("var/checkpoint");
+    witnesses.set_all_unreachable(true);
+    assert_exit_status(&node, &["bring-up"], 0);
+    node.assert_refuses(&["before-drbd"], "neither the peer nor a majority of the witnesses has answered");
+    assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
+    witnesses.set_all_unreachable(false);
+    assert_exit_status(&node, &["before-drbd"], 0);
+    assert_exit_status(&node, &["bring-up"], 0);
+    assert_eq!((count_calls(&node, "drbdadm adjust"), node.read("var/checkpoint")), (1, checkpoint));
+}
+
+#[test]
+fn a_rolled_back_disk_stays_down_until_it_is_copied_from_the_serving_peer() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 20);
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    assert_exit_status(&node, &["bring-up"], 0);
+    assert_eq!((node.read("var/rolled-back"), reported_rollback(&node)), (format!("{}\n", (1u64 << 32) + 10), "disk".to_owned()));
+    for command in [&["before-drbd"][..], &["promote"], &["force-primary", "I-ACCEPT-THE-LOSS"]] {
+        node.assert_refuses(command, "the DRBD disk was rolled back");
+    }
+    node.assert_refuses(&DISCARD, "mfs-ha.service does not run");
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+    peer.wait_until("it has the new checkpoint", |p| p.read("var/peer-checkpoint").starts_with("0 1005 7 "));
+    assert_eq!(reported_rollback(&node), "no");
+}
+
+#[test]
+fn a_master_that_was_restored_with_both_disks_is_detected_and_repaired() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 10);
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    peer.write("var/peer-checkpoint", &format!("0 9 7 {0} {0}\n", (1u64 << 32) + 20));
+    node.write("var/holding", "old.1.token\n");
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+    wait_for_log(&node, "the system disk of this node was rolled back");
+    node.wait_until("a new series begins", |n| n.read("var/checkpoint").starts_with("1009 "));
+    assert!(!node.exists("var/holding") && node.exists("var/unsure"));
+}
+
+#[test]
+fn a_rolled_back_system_disk_needs_no_resync() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 30, 10);
+    for number in 1..=3 {
+        fs::write(witnesses.path(&format!("w{number}/mfs.node2.checkpoint")), format!("0 9 7 {0} {0}\n", (1u64 << 32) + 20)).unwrap();
+    }
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0 && n.exists("var/unsure"));
+    assert_eq!((reported_rollback(&node).as_str(), count_calls(&node, "drbdadm -- --force")), ("system", 0));
+    node.set_in_sync("Secondary/Primary");
+    node.wait_until("it is over", |n| reported_rollback(n) == "no");
+}
+
+#[test]
+fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
+    let kept = ["new-resource", "new-minor", "attach", "primary --force", "secondary", "down"];
+    for (command, after_creation) in [(DISCARD, &[][..]), (KEEP, &kept)] {
+        let witnesses = WitnessSandbox::new(3);
+        let node = booted_master(&witnesses, 10, 20);
+        let _service = start_agent(&node);
+        wait_for_log(&node, "the DRBD disk of this node was rolled back");
+        assert_exit_status(&node, &command[..2], 64);
+        if command == KEEP {
+            node.write("primary-fails", "no access to the disk");
+            node.assert_refuses(&command, "no access to the disk");
+            fs::remove_file(node.path("primary-fails")).unwrap();
+        }
+        node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
+        assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
+        node.write("calls", "");
+        assert_exit_status(&node, &command, 0);
+        assert!(!node.exists("var/rolled-back") && node.read("var/checkpoint").starts_with("1005 "));
+        node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+        let calls = node.read("calls");
+        let calls: Vec<&str> = calls.lines().filter_map(|call| call.strip_prefix("drbdadm ")?.strip_suffix(" mfs")).collect();
+        let calls: Vec<&str> = calls.into_iter().filter(|call| *call != "sh-ll-dev").collect();
+        assert_eq!(calls, [&["down", "-- --force create-md"], after_creation, &["adjust"]].concat());
+        node.assert_refuses(&command, "the disk is not rolled back");
+    }
+}
+
+#[test]
+fn a_standby_whose_disk_turns_out_to_be_rolled_back_takes_drbd_down() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 20);
+    node.set_peer_lost("Secondary");
+    let _service = start_agent(&node);
+    node.wait_until("DRBD is taken down", |n| count_calls(n, "drbdadm down mfs") > 0);
+    node.assert_refuses(&DISCARD, "DRBD is still up");
+}
+
+#[test]
+fn a_damaged_checkpoint_makes_the_standby_unhealthy_and_is_not_replaced() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = witnesses.create_master("node2");
+    node.write("var/checkpoint", "\0\0\0");
+    let _service = start_agent(&node);
+    wait_for_ticks(&node, 8);
+    assert!(node.status_value("why").starts_with(&format!("cannot read {}", node.path("var/checkpoint").display())));
+    assert_eq!((node.status_value("health").as_str(), node.read("var/checkpoint").as_str()), ("1", "\0\0\0"));
+}
