@@ -7,7 +7,7 @@ use failover_core::{CoreEvent, Millis, Notification, OperatorCommand, RefusalRea
 
 use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
 use super::operator_commands::{OperatorOutcome, OperatorProgress};
-use super::rollback::RollbackRequest;
+use super::rollback::{self, RollbackRequest};
 use super::{AgentMode, HaAgent};
 use crate::log_message;
 use crate::machine::uptime_ms;
@@ -38,6 +38,8 @@ enum CompletionCondition {
     RoleReached,
     /// The rollback check or the repair has ended.
     RollbackHandled(RollbackRequest),
+    /// The first round of the rollback check has ended, so that the health can be evaluated.
+    HealthKnown,
     /// The background write with this id has ended, and the core has handled the `stay-down` or `come-back`.
     StopMarkerWritten(u64),
     /// The agent cannot handle the request. It closes the connection, so that the client runs the core itself.
@@ -193,6 +195,7 @@ impl HaAgent {
                 OperatorProgress::Writing(write_id) => CompletionCondition::StopMarkerWritten(write_id),
                 OperatorProgress::NoThread => CompletionCondition::LeftToClient,
             },
+            ControlRequest::CheckHealth if self.core.is_rollback_check_pending() => CompletionCondition::HealthKnown,
             ControlRequest::CheckHealth => self.check_health(),
             ControlRequest::Rollback(request) => {
                 self.start_rollback_request(request).map_or_else(immediate_refusal, |()| CompletionCondition::RollbackHandled(request))
@@ -304,7 +307,12 @@ impl HaAgent {
 
     /// Responds to every request that is complete, and removes it from the queue.
     pub(super) fn send_ready_responses(&mut self) {
-        for waiting in std::mem::take(&mut self.requests.waiting) {
+        for mut waiting in std::mem::take(&mut self.requests.waiting) {
+            if waiting.condition == CompletionCondition::HealthKnown
+                && (!self.core.is_rollback_check_pending() || uptime_ms() >= waiting.since + rollback::CHECK_TIMEOUT_MS)
+            {
+                waiting.condition = self.check_health();
+            }
             match (self.response_if_ready(&waiting), &waiting.stream) {
                 (None, _) => self.requests.waiting.push(waiting),
                 (Some((status, message)), Some(stream)) => {
@@ -334,6 +342,7 @@ impl HaAgent {
             CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved())
                 || witnesses_timed_out)
                 .then(|| success_response("")),
+            CompletionCondition::HealthKnown => None,
             CompletionCondition::RollbackHandled(request) => self.rollback_response(*request, waited),
             CompletionCondition::RoleReached => self.is_role_settled(waited).then(|| success_response("")),
         }

@@ -11,7 +11,7 @@ use crate::steps::StepError;
 use crate::{log_message, tick};
 
 /// How long one round of the rollback check may take: a read of the disk, and a report that times out.
-const CHECK_TIMEOUT_MS: Millis = 5_000;
+pub const CHECK_TIMEOUT_MS: Millis = 5_000;
 /// How long a finished repair waits for its state to be written. The system disk may hang.
 const SAVE_TIMEOUT_MS: Millis = 5_000;
 /// The shortest time between two alerts about a failed repair, which the core repeats every few seconds.

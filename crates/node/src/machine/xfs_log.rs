@@ -151,6 +151,7 @@ mod tests {
             let stamp = if sector % 5 == 0 { LOG_RECORD_MAGIC << 32 | cycle } else { cycle << 32 };
             disk[4096 + sector * SECTOR_BYTES..][..8].copy_from_slice(&stamp.to_be_bytes());
         }
+        std::fs::write(&image, &disk).unwrap();
         assert_eq!(read_disk_position(&image, true).unwrap().offset, 3 << 32);
         // An external log has the start 0.
         disk[55] = 0;

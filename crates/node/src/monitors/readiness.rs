@@ -37,6 +37,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 static MASTER_UNIT_CACHE: QueryCache = QueryCache::new();
 static BACKING_DISK_CACHE: QueryCache = QueryCache::new();
+/// The sector size of a backing disk that does not report it to an ioctl.
+static SECTOR_SIZE_CACHE: QueryCache = QueryCache::new();
 
 /// Schedules the readiness checks of a standby.
 #[derive(Default)]
@@ -347,7 +349,8 @@ fn read_first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
         let offset = buffer.as_ptr().align_offset(4096);
         let block = buffer.get_mut(offset..offset + 4096)?;
         let count = file.read(block).ok()?;
-        let query_blockdev = || run_with_timeout(CHECK_TIMEOUT, Command::new("blockdev").args(["--getss", &disk])).ok()?.parse().ok();
+        let run_blockdev = || run_with_timeout(CHECK_TIMEOUT, Command::new("blockdev").args(["--getss", &disk]));
+        let query_blockdev = || SECTOR_SIZE_CACHE.get_or_query(&[disk.clone().into()], run_blockdev).ok()?.parse().ok();
         Some((block.get(..count)?.to_vec(), rustix::fs::ioctl_blksszget(&file).ok().or_else(query_blockdev).unwrap_or(0)))
     };
     run_in_thread_with_timeout(CHECK_TIMEOUT, read).flatten()

@@ -65,6 +65,7 @@ stop) echo inactive >"$S/unit"; rm -rf "$PROC/5000000"; sed -i '/:24CD/d' "$PROC
 esac"#,
     ),
     ("logger", r#"shift 3; echo "$*" >>"$S/log""#),
+    ("blockdev", r#"[ "$1" = --getss ] && echo 512"#),
     ("arping", ":"),
     ("reboot", r#"echo reboot >>"$S/calls""#),
 ];
@@ -226,8 +227,8 @@ impl MasterSandbox {
     pub fn set_disk_position(&self, sector: usize) -> u64 {
         let mut disk = vec![0; 4096 * 9];
         disk[..4].copy_from_slice(b"XFSB");
-        // The last bytes of the block size, the UUID, the start of the log, the size of a group and of the log, and the group's shift.
-        for (offset, byte) in [(6, 16), (47, 7), (55, 1), (87, 16), (99, 8), (124, 4)] {
+        // One byte each of the block size, the UUID, the log's start, a group's size, the log's size, the sector size and a group's shift.
+        for (offset, byte) in [(6, 16), (47, 7), (55, 1), (87, 16), (99, 8), (102, 2), (124, 4)] {
             disk[offset] = byte;
         }
         (0..sector).for_each(|written| disk[4096 + written * 512 + 3] = 1);

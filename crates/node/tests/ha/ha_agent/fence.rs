@@ -210,7 +210,7 @@ fn leftover_votes_are_deleted_only_when_in_sync() {
     assert_fence_status(&node1, 4);
     witnesses.wait_until_all_vote_for(&node1, "node1");
     node1.write("var/holding", "");
-    std::fs::write(witnesses.path("w3/mfs"), "burnt 1-2\n").unwrap();
+    std::fs::write(witnesses.path("w3/mfs"), "burnt 1-2\n2 votes\n").unwrap();
     let _service = start_agent(&node1);
     wait_for_ticks(&node1, 2);
     assert_eq!((node1.status_value("holding").as_str(), witnesses.vote_holders().join(" ").as_str()), ("no", "node1 node1 burnt"));

@@ -42,7 +42,10 @@ fn a_resource_that_did_not_come_up_at_boot_is_brought_up() {
 fn bring_up_that_fails_before_connecting_is_retried() {
     let node = MasterSandbox::without_witnesses("node1");
     node.set_drbd_state("cs:Unconfigured");
-    node.fake_program("drbdadm", r#"echo " 0: cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown" >"$S/proc/drbd"; exit 20"#);
+    node.fake_program(
+        "drbdadm",
+        r#"[ "$1" = adjust ] && echo " 0: cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown" >"$S/proc/drbd"; exit 20"#,
+    );
     let _service = node.spawn_agent();
     node.wait_until("it is tried again", |n| n.read("calls").matches("drbdadm adjust mfs").count() > 1);
 }
