@@ -162,7 +162,7 @@ fn stale_data_are_not_served_if_a_diskless_peer_connects_during_the_promotion() 
     node2.fake_program(
         "drbdadm",
         &format!(
-            "case $1 in primary) sed -i '{beside_none}' \"$PROC/drbd\" ;; *) sed -i s/ro:Primary/ro:Secondary/ \"$PROC/drbd\" ;; esac"
+            "case $1 in primary) sed -i '{beside_none}' \"$PROC/drbd\" ;; secondary) sed -i s/ro:Primary/ro:Secondary/ \"$PROC/drbd\" ;; esac"
         ),
     );
     assert!(
