@@ -17,6 +17,7 @@ mod bad_environment;
 mod changed;
 mod chaos;
 mod chunk_mounts;
+mod disk_snapshot;
 mod doctor;
 mod drbd9;
 mod drill;
@@ -37,6 +38,7 @@ mod remove;
 mod renamed;
 mod restore;
 mod returned;
+mod rollback;
 mod scale;
 mod secrets;
 mod seeing;
@@ -82,6 +84,7 @@ const GROUPS: &[ScenarioGroup] = &[
     },
     ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
     ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
+    ScenarioGroup { name: "rollback", inventory: include_str!("rollback.yaml"), scenarios: &[rollback::SCENARIOS] },
     ScenarioGroup {
         name: "restore",
         inventory: include_str!("small.yaml"),

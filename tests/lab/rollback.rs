@@ -1,0 +1,280 @@
+//! Tests machines that return to an earlier state: a standby that is restored from a snapshot, a witness that forgets its vote, and a
+//! standby with an outdated list of witnesses.
+//!
+//! Each scenario needs only a healthy cluster, and checks what the clients and the disks show before it checks any message.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::LabScenario;
+use crate::disk_snapshot::{DATA_DISK, DiskSnapshot, SYSTEM_DISK};
+use crate::doctor::active_master;
+use crate::harness::LabWorld;
+use crate::remedies::DRBD_CONNECTED_AND_IN_SYNC;
+
+/// The client that writes. It is also the witness that only the active master reaches in a partition.
+const WRITER: &str = "c1";
+/// The client that reads. It is also the witness that only the standby reaches in a partition.
+const READER: &str = "cl";
+/// The witness that both masters reach when it forgets its vote.
+const SHARED_WITNESS: &str = "cs";
+/// The inventory's list of witnesses.
+const ALL_WITNESSES: &str = "witnesses: [c1, cs, cl]";
+/// A list whose majority has no witness in common with the majority that the active master reaches in a partition.
+const ONE_WITNESS: &str = "witnesses: [cl]";
+const VOTE_FILE: &str = "/var/lib/mfs-witness/mfs";
+/// How long the client writes after a snapshot. Each master saves at least one checkpoint in this time.
+const SNAPSHOT_AGE_SECS: u64 = 50;
+/// Half the size of the metadata volume. Only a full resync writes more.
+const FULL_RESYNC_THRESHOLD_KIB: u64 = 256 * 1024;
+/// Long enough for a heavily loaded host.
+const TIMEOUT_SECS: u64 = 300;
+
+pub const SCENARIOS: &[LabScenario] = &[
+    ("a_cluster_with_three_witnesses_serves", |w| {
+        w.boot_lab();
+        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+        MasterPair::observe(w).wait_until_settled(w);
+        w.wait_until_healthy(TIMEOUT_SECS);
+    }),
+    ("standby_restored_from_a_snapshot_is_resynchronised", |w| {
+        let pair = MasterPair::observe(w);
+        roll_back_standby_and_assert_repair(w, &pair, &[SYSTEM_DISK, DATA_DISK]);
+        w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        assert_eq!(active_master(w), pair.standby, "the restored master does not serve");
+        assert_acknowledged_files_exist(w);
+        w.wait_until_healthy(TIMEOUT_SECS);
+    }),
+    ("standby_with_only_its_drbd_disk_restored_is_resynchronised", |w| {
+        roll_back_standby_and_assert_repair(w, &MasterPair::observe(w), &[DATA_DISK]);
+    }),
+    ("power_cut_and_reboot_of_the_standby_need_no_full_resync", |w| {
+        let pair = MasterPair::observe(w);
+        write_files(w, 3);
+        w.lab().cut_power(&pair.standby).unwrap();
+        write_files(w, 0);
+        w.lab().boot(&pair.standby).unwrap();
+        assert_no_full_resync(w, &pair);
+        w.lab().reboot(&pair.standby).unwrap();
+        assert_no_full_resync(w, &pair);
+        w.wait_until_healthy(TIMEOUT_SECS);
+    }),
+    ("witness_that_forgets_its_vote_gives_the_standby_no_majority", |w| {
+        let pair = MasterPair::observe(w);
+        w.wait_until(SHARED_WITNESS, &format!("test -d /var/lib/mfs-witness && ! grep -qs '^m[12] ' {VOTE_FILE}"), 120);
+        run_with_witness_stopped(w, "rm -rf /root/witness-backup && cp -a /var/lib/mfs-witness /root/witness-backup");
+        let partition = Partition::begin(w, &pair);
+        // The standby reaches the shared witness only now, so that it cannot win the race for the votes.
+        w.lab().reconnect(Some(SHARED_WITNESS)).unwrap();
+        assert_witness_recovers(w, &partition, "rm -r /var/lib/mfs-witness");
+        assert_witness_recovers(w, &partition, "rm -r /var/lib/mfs-witness && cp -a /root/witness-backup /var/lib/mfs-witness");
+        partition.heal(w);
+        w.wait_until_healthy(TIMEOUT_SECS);
+        assert_acknowledged_files_exist(w);
+    }),
+    ("standby_with_an_outdated_witness_list_does_not_take_over", |w| {
+        let pair = MasterPair::observe(w);
+        change_witnesses(w, &pair, ALL_WITNESSES, ONE_WITNESS);
+        w.sh(&pair.standby, "cp -p /etc/mfs-ha.conf /root/mfs-ha.conf.old");
+        change_witnesses(w, &pair, ONE_WITNESS, ALL_WITNESSES);
+        // New witnesses abstain until they have seen the masters in sync for some seconds.
+        thread::sleep(Duration::from_secs(20));
+        w.wait_until_healthy(TIMEOUT_SECS);
+        w.sh(&pair.standby, "cp -p /root/mfs-ha.conf.old /etc/mfs-ha.conf && systemctl restart mfs-ha");
+        let partition = Partition::begin(w, &pair);
+        partition.assert_only_active_master_serves(w, 35);
+        let report = w.sh(&pair.standby, "mfs-ha report");
+        assert!(report.lines().any(|line| line == "witness_list_outdated=yes"), "{report}");
+        partition.heal(w);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+        w.wait_until_healthy(TIMEOUT_SECS);
+        assert_acknowledged_files_exist(w);
+    }),
+];
+
+/// The names of the masters, by their roles at the start of a scenario.
+struct MasterPair {
+    active: String,
+    standby: String,
+}
+
+impl MasterPair {
+    /// Waits until a master serves, and returns the roles.
+    fn observe(w: &LabWorld) -> Self {
+        let active = active_master(w);
+        let standby = if active == "m1" { "m2" } else { "m1" }.to_owned();
+        Self { active, standby }
+    }
+
+    /// Waits until DRBD is in sync and neither master holds the votes.
+    #[track_caller]
+    fn wait_until_settled(&self, w: &LabWorld) {
+        for master in [&self.standby, &self.active] {
+            w.wait_until(master, &format!("{DRBD_CONNECTED_AND_IN_SYNC} && mfs-ha status | grep -qx holding=no"), TIMEOUT_SECS);
+        }
+    }
+}
+
+/// A network partition between the masters, in which the active master holds the votes.
+struct Partition<'a> {
+    pair: &'a MasterPair,
+    /// The process id of mfsmaster before the partition.
+    master_pid: String,
+}
+
+impl<'a> Partition<'a> {
+    /// Cuts the masters apart, and waits until the active one holds the votes. It reaches [`WRITER`] and [`SHARED_WITNESS`], and the standby
+    /// reaches only [`READER`].
+    fn begin(w: &LabWorld, pair: &'a MasterPair) -> Self {
+        let partition = Self { pair, master_pid: w.sh(&pair.active, "pgrep -xo mfsmaster") };
+        // From now on, any promotion in the kernel log is a failure.
+        w.sh(&pair.standby, "dmesg -C");
+        w.lab().disconnect(&pair.active, &[READER]).unwrap();
+        w.lab().disconnect(&pair.standby, &[&pair.active, WRITER, SHARED_WITNESS]).unwrap();
+        w.wait_until(&pair.active, "mfs-ha status | grep -qx holding=yes", 60);
+        partition
+    }
+
+    /// Asserts for `seconds` that the standby has never been Primary, and that the same mfsmaster acknowledges writes. The standby's
+    /// back-off is ended again and again, so that it keeps trying to take over.
+    #[track_caller]
+    fn assert_only_active_master_serves(&self, w: &LabWorld, seconds: u64) {
+        let begin = Instant::now();
+        while begin.elapsed() < Duration::from_secs(seconds) {
+            self.assert_standby_was_never_primary(w);
+            w.sh(&self.pair.standby, "mfs-ha clear-fault");
+            write_files(w, 0);
+            thread::sleep(Duration::from_secs(2));
+        }
+        self.assert_standby_was_never_primary(w);
+        assert_eq!(w.sh(&self.pair.active, "pgrep -xo mfsmaster"), self.master_pid, "mfsmaster was restarted");
+    }
+
+    /// Asserts that the standby is Secondary, and that its kernel has logged no promotion since the partition began.
+    #[track_caller]
+    fn assert_standby_was_never_primary(&self, w: &LabWorld) {
+        let standby = &self.pair.standby;
+        let (state, kernel_log) = (w.sh(standby, "drbd"), w.sh(standby, "dmesg"));
+        let was_promoted = state.contains("ro:Primary/") || kernel_log.contains("role( Secondary -> Primary )");
+        assert!(!was_promoted, "{standby} became Primary beside the active master:\n{state}{kernel_log}");
+        assert!(state.contains("ro:Secondary/"), "{standby}: {state}");
+    }
+
+    /// Reconnects all machines, and waits until the masters are in sync with their roles unchanged.
+    #[track_caller]
+    fn heal(self, w: &LabWorld) {
+        w.lab().reconnect(None).unwrap();
+        self.pair.wait_until_settled(w);
+        self.assert_standby_was_never_primary(w);
+    }
+}
+
+/// Restores `disks` of the standby from a snapshot that lacks [`SNAPSHOT_AGE_SECS`] of writes. Asserts that the cluster becomes healthy by
+/// itself, with equal copies of the metadata volume.
+fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &[&str]) {
+    write_files(w, 3);
+    let snapshot = DiskSnapshot::take(w, &pair.standby, disks);
+    write_files(w, SNAPSHOT_AGE_SECS);
+    snapshot.restore(w);
+    pair.wait_until_settled(w);
+    assert_copies_are_equal(w, pair);
+    let journal = agent_journal(w, &pair.standby);
+    assert!(journal.contains("was rolled back"), "the rollback is not reported:\n{journal}");
+    w.wait_until_healthy(TIMEOUT_SECS);
+}
+
+/// Compares the masters' backing disks with DRBD's online verification, and asserts that no block differs.
+#[track_caller]
+fn assert_copies_are_equal(w: &LabWorld, pair: &MasterPair) {
+    w.sh(&pair.active, "dmesg -C && drbdadm verify mfs");
+    w.wait_until(&pair.active, &format!("dmesg | grep -q 'Online verify *done' && {DRBD_CONNECTED_AND_IN_SYNC}"), TIMEOUT_SECS);
+    assert_eq!(drbd_counter_kib(w, &pair.active, "oos"), 0, "the copies of the metadata volume differ by this many KiB");
+}
+
+/// Waits until a standby that has just booted is in sync, and asserts that it was not taken for a rolled-back one.
+#[track_caller]
+fn assert_no_full_resync(w: &LabWorld, pair: &MasterPair) {
+    pair.wait_until_settled(w);
+    let written = drbd_counter_kib(w, &pair.standby, "dw");
+    assert!(written < FULL_RESYNC_THRESHOLD_KIB, "the resync wrote {written} KiB");
+    let journal = agent_journal(w, &pair.standby);
+    assert!(!journal.contains("rolled back"), "{journal}");
+}
+
+/// Returns a counter of `/proc/drbd`, such as `dw` (written to the disk) or `oos` (out of sync).
+#[track_caller]
+fn drbd_counter_kib(w: &LabWorld, master: &str, name: &str) -> u64 {
+    let status = w.sh(master, "cat /proc/drbd");
+    let value = status.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix(':')?.parse().ok());
+    value.unwrap_or_else(|| panic!("{master} has no counter {name}:\n{status}"))
+}
+
+/// Returns what a master's HA agent has logged since the boot.
+#[track_caller]
+fn agent_journal(w: &LabWorld, master: &str) -> String {
+    w.sh(master, "journalctl -b -q --no-pager -o cat -t mfs-ha")
+}
+
+/// Makes the shared witness forget its vote with the shell command `forget`. Asserts that the standby does not take over, and that the
+/// witness votes for the active master again within a minute.
+fn assert_witness_recovers(w: &LabWorld, partition: &Partition, forget: &str) {
+    // The standby is refused in this time, and so learns of the vote.
+    partition.assert_only_active_master_serves(w, 10);
+    // The active master repeats its claim every 30 seconds. Right after that, the standby has the most time to claim the vote first.
+    let wait_for_claim = format!(
+        "before=$(stat -c %y {VOTE_FILE}); for _ in $(seq 30); do [ \"$(stat -c %y {VOTE_FILE})\" = \"$before\" ] || break; sleep 1; done"
+    );
+    assert_eq!(w.try_sh(SHARED_WITNESS, &wait_for_claim, 120).0, 0);
+    run_with_witness_stopped(w, forget);
+    let forgotten_at = Instant::now();
+    partition.assert_only_active_master_serves(w, 30);
+    let names_active_master = format!("head -n 1 {VOTE_FILE} | grep '^{} '", partition.pair.active);
+    w.wait_until(SHARED_WITNESS, &names_active_master, 60_u64.saturating_sub(forgotten_at.elapsed().as_secs()));
+}
+
+/// Runs a shell command on the shared witness while no request can change its files.
+#[track_caller]
+fn run_with_witness_stopped(w: &LabWorld, command: &str) {
+    let stop = "systemctl stop mfs-witness.socket && systemctl stop 'mfs-witness@*.service'";
+    w.sh(SHARED_WITNESS, &format!("{stop} && {command} && systemctl start mfs-witness.socket"));
+}
+
+/// Replaces the inventory's list of witnesses and runs `provision`. Asserts that both masters then use only the new list.
+#[track_caller]
+fn change_witnesses(w: &LabWorld, pair: &MasterPair, from: &str, to: &str) {
+    pair.wait_until_settled(w);
+    w.edit_inventory(from, to);
+    w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+    for master in [&pair.active, &pair.standby] {
+        w.sh(master, "mfs-ha report | grep -qx witnesses_change=no");
+    }
+}
+
+/// Writes files for `seconds`, and at least one. Each contains its own name, which the writer records once `fsync` has returned.
+#[track_caller]
+fn write_files(w: &LabWorld, seconds: u64) {
+    let script = format!(
+        "mountpoint -q /mnt/mfs && mkdir -p /mnt/mfs/files && cd /mnt/mfs/files || exit
+        end=$(($(date +%s) + {seconds}))
+        while :; do
+            name=$(date +%s%N)
+            echo $name >$name && sync $name && echo $name >>/root/acknowledged || exit
+            [ $(date +%s) -lt $end ] || break
+            sleep 0.5
+        done"
+    );
+    let (code, text) = w.try_sh(WRITER, &script, seconds + 60);
+    assert!(code == 0, "{WRITER} cannot write: exit {code}: {text}");
+}
+
+/// Asserts that another client can read every file whose write was acknowledged.
+#[track_caller]
+fn assert_acknowledged_files_exist(w: &LabWorld) {
+    let names = w.sh(WRITER, "cat /root/acknowledged");
+    let script = "echo 3 >/proc/sys/vm/drop_caches && cd /mnt/mfs/files || exit
+        while read -r name; do
+            read -r content <$name && [ \"$content\" = $name ] || echo $name
+        done";
+    let (code, lost) = w.try_sh_with_input(READER, script, names.as_bytes(), TIMEOUT_SECS);
+    assert_eq!((code, lost.as_str()), (0, ""), "acknowledged files are lost or damaged");
+}
