@@ -81,6 +81,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         thread::sleep(Duration::from_secs(20));
         w.wait_until_healthy(TIMEOUT_SECS);
         w.sh(&pair.standby, "cp -p /root/mfs-ha.conf.old /etc/mfs-ha.conf && systemctl restart mfs-ha");
+        // This succeeds once the HA agent accepts commands again.
+        w.wait_until(&pair.standby, "mfs-ha clear-fault", 60);
         let partition = Partition::begin(w, &pair);
         partition.assert_only_active_master_serves(w, 35);
         let report = w.sh(&pair.standby, "mfs-ha report");
@@ -123,8 +125,8 @@ struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    /// Cuts the masters apart, and waits until the active one holds the votes. It reaches [`WRITER`] and [`SHARED_WITNESS`], and the standby
-    /// reaches only [`READER`].
+    /// Cuts the masters apart, and waits until the active one holds the votes. It reaches [`WRITER`] and [`SHARED_WITNESS`], and the
+    /// standby reaches only [`READER`].
     fn begin(w: &LabWorld, pair: &'a MasterPair) -> Self {
         let partition = Self { pair, master_pid: w.sh(&pair.active, "pgrep -xo mfsmaster") };
         // From now on, any promotion in the kernel log is a failure.
