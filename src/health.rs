@@ -271,6 +271,16 @@ mod tests {
         assert!(RULES.iter().all(|(rule, _)| RULES.iter().filter(|(other, _)| other == rule).count() == 1), "a name stands twice");
     }
 
+    #[test]
+    fn one_or_two_witnesses_are_healthy_and_the_second_failure_is_described() {
+        for count in [1, 2] {
+            let findings = evaluate_health(&ClusterReport { witnesses: count, ..healthy_report() });
+            assert!(is_healthy(&findings));
+            assert_eq!(findings[0].id, Some("witnesses-few"));
+            assert!(findings[0].message.contains("are down together, the other master may stop"), "{}", findings[0].message);
+        }
+    }
+
     /// The name of a fault, the findings that it must produce, and a cluster that has it.
     type FaultCase = (&'static str, Vec<&'static str>, ClusterReport);
 
@@ -385,7 +395,9 @@ mod tests {
             fault_case("a volume nearly full", &["warning node1 volume-space"], |r| set_volume_space(r, SpaceState::Low)),
             fault_case("a full volume", &["critical node1 volume-space"], |r| set_volume_space(r, SpaceState::Full)),
             fault_case("a volume without room for the next metadata", &["critical node1 volume-space"], leave_no_space_for_next_save),
-            fault_case("two witnesses", &["warning cluster witnesses"], |r| r.witnesses = 2),
+            fault_case("no witness", &["warning cluster witnesses"], |r| r.witnesses = 0),
+            fault_case("one witness", &["notice cluster witnesses"], |r| r.witnesses = 1),
+            fault_case("two witnesses", &["notice cluster witnesses"], |r| r.witnesses = 2),
         ]
     }
 

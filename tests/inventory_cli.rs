@@ -136,6 +136,21 @@ fn init_takes_nodes_from_flags() {
     assert!(stderr.contains("still missing") && stderr.contains("no chunkserver"), "{stderr}");
 }
 
+#[test]
+fn three_machines_are_a_cluster_without_warnings() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("hosts"), "10.0.0.11 a\n10.0.0.12 b\n10.0.0.13 c\n").unwrap();
+    let flags = "--masters a=10.0.0.11,b=10.0.0.12 --chunkservers a=10.0.0.11,b=10.0.0.12,c=10.0.0.13";
+    for (file, source) in [("flags.yaml", flags), ("imported.yaml", "--from hosts")] {
+        let (status, _, stderr) =
+            run_mfsctl(directory.path(), &format!("-i {file} inventory init --vip 10.0.0.10 --disk /dev/sdb {source}"));
+        assert_eq!(status, 0, "{stderr}");
+        let (status, out, stderr) = run_mfsctl(directory.path(), &format!("-i {file} inventory check"));
+        assert!(status == 0 && stderr.is_empty(), "{stderr}");
+        assert!(out.starts_with("ok: 3 nodes (2 masters, 2 metaloggers, 3 chunkservers"), "{out}");
+    }
+}
+
 /// `mfsctl inventory schema > inventory/schema.json` regenerates the schema.
 #[test]
 fn the_committed_schema_is_current() {

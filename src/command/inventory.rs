@@ -18,6 +18,10 @@ use crate::report;
 use crate::report::format::format_count;
 use crate::report::mask::SecretMasker;
 
+/// The note of `inventory init` when it makes the masters chunkservers, because only one other machine would store chunks.
+const MASTERS_STORE_CHUNKS_NOTE: &str =
+    "guessed: the masters are chunkservers too, so that every file has a second copy; see --chunkservers";
+
 /// Check, show or write inventories
 ///
 /// Examples:
@@ -64,7 +68,8 @@ pub enum InventoryCommand {
     /// If you name machines, it logs in to each one, shows disks and addresses, and
     /// asks for their roles. Without a terminal, the first two become masters and the
     /// others chunkservers, and the smallest empty disk of each master gets the
-    /// metadata; flags can change that. Nothing on the machines is changed.
+    /// metadata; flags can change that. Of three machines, all become chunkservers.
+    /// Nothing on the machines is changed.
     ///
     /// Without machines, the flags describe the cluster. Without flags, it writes an
     /// example with eight nodes that you can edit. --from takes the machines from a

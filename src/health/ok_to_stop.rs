@@ -341,6 +341,35 @@ mod tests {
     }
 
     #[test]
+    fn with_one_or_two_witnesses_any_one_machine_may_stop() {
+        for count in [1, 2] {
+            let mut cluster = testing::reference_cluster();
+            cluster.ha.witnesses.truncate(count);
+            let failed = |report: &ClusterReport, nodes: &[&str]| {
+                failed_check_names(&assess_stop(&cluster, report, &StopRequest::machines(&name_set(nodes)))).contains(&"witnesses")
+            };
+            let healthy = || report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+            assert!(!failed(&healthy(), &["node3"]) && !failed(&healthy(), &["node2"]));
+            assert!(failed(&healthy(), &["node2", "node3"]));
+            assert_eq!(failed(&healthy(), &["node3", "node4"]), count == 2);
+            let second_failures: [fn(&mut ClusterReport); 3] = [
+                |report| report.make_unreachable("node2"),
+                |report| report.set_drbd_state("node1", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"),
+                |report| report.facts_mut("node1").ha_agent.holds_votes = true,
+            ];
+            for inject in second_failures {
+                let mut report = healthy();
+                inject(&mut report);
+                assert!(failed(&report, &["node3"]));
+            }
+            let mut report = healthy();
+            report.make_unreachable("node3");
+            assert!(failed(&report, &["node2"]));
+            assert_eq!(failed(&report, &["node4"]), count == 2);
+        }
+    }
+
+    #[test]
     fn a_witness_whose_vote_service_does_not_run_is_no_vote() {
         let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
         report.set_unit("node4", WITNESS_SOCKET, "failed");

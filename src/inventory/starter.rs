@@ -42,6 +42,11 @@ impl StarterNode {
     pub fn new(name: impl Into<String>, address: Ipv4Addr) -> Self {
         Self { name: name.into(), address: Some(address), roles: BTreeSet::new(), extra_keys: Vec::new() }
     }
+
+    /// Gives a master the role chunkserver in addition to its default roles.
+    pub fn make_master_a_chunkserver(&mut self) {
+        self.roles.extend([NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver]);
+    }
 }
 
 /// Generates a random secret of 32 letters and digits (190 bits) with a cryptographic generator that the system seeds.

@@ -101,13 +101,21 @@ pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) ->
     };
     let prefix = vip_prefix_length(&masters, vip)?;
     ensure_passed_or_accepted(&probe_vip(context, &masters, vip)?.to_check_result(vip, "inventory init"), &accepted)?;
+    let (storing_masters, chunkservers): (Vec<AssignedHost>, Vec<AssignedHost>) =
+        chunkservers.into_iter().partition(|chunkserver| masters.iter().any(|master| std::ptr::eq(master.host, chunkserver.host)));
     let mut guessed = BTreeMap::new();
     let mut members = |assigned: &[AssignedHost], is_chunkserver: bool| {
         assigned.iter().map(|assigned_host| build_member(assigned_host, vip, is_chunkserver, &mut guessed)).collect::<Result<Vec<_>>>()
     };
     let (mut master_members, chunkservers, clients) = (members(&masters, false)?, members(&chunkservers, true)?, members(&clients, false)?);
     for (member, master) in master_members.iter_mut().zip(&masters) {
-        member.extra_keys.extend(choose_metadata_disk(master.host, args, interactive)?);
+        let metadata_disk = choose_metadata_disk(master.host, args, interactive)?;
+        if args.disk.is_none() {
+            member.extra_keys.push(format!("storage: {{disk: {metadata_disk}}}"));
+        }
+        if storing_masters.iter().any(|chunkserver| std::ptr::eq(master.host, chunkserver.host)) {
+            add_chunkserver_role(member, master.host, &metadata_disk);
+        }
     }
     for (reason, assigned) in guessed.iter().filter_map(|(reason, assigned)| Some((reason.guess_explanation()?, assigned))) {
         report::print_message(&format!("guessed: {}, {reason}", assigned.join(", ")));
@@ -234,7 +242,7 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
 /// Assigns the machines to roles, and returns the masters, the chunkservers and the clients.
 ///
 /// The flags take precedence, then the operator's replies to prompts. By default the first two machines are masters and the others are
-/// chunkservers.
+/// chunkservers. If that leaves only one chunkserver, the masters are chunkservers too.
 fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], interactive: bool) -> Result<[Vec<AssignedHost<'h>>; 3]> {
     let find = |MachineArg { name, address }: &MachineArg| {
         let known: Vec<&str> = hosts.iter().map(DiscoveredHost::name).collect();
@@ -247,11 +255,16 @@ fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], inter
         })
     };
     let mut unassigned: Vec<&DiscoveredHost> = hosts.iter().collect();
-    let mut take = |flag: &[MachineArg], prompt: &str, defaults: usize| -> Result<Vec<AssignedHost<'h>>> {
+    let mut take = |flag: &[MachineArg], prompt: &str, defaults: usize, companions: &[AssignedHost<'h>]| -> Result<Vec<AssignedHost<'h>>> {
         let named: Vec<MachineArg> = match flag {
             [] if unassigned.is_empty() => Vec::new(),
             [] => {
-                let defaults: Vec<&str> = unassigned.iter().take(defaults).map(|host| host.name()).collect();
+                let mut defaults: Vec<&str> = unassigned.iter().take(defaults).map(|host| host.name()).collect();
+                // The companions are proposed only if a single machine would have the role otherwise.
+                if defaults.len() == 1 && !companions.is_empty() {
+                    defaults.extend(companions.iter().map(|companion| companion.host.name()));
+                    report::print_message(super::MASTERS_STORE_CHUNKS_NOTE);
+                }
                 let text = prompt_with_default(interactive, prompt, &defaults.join(","))?.unwrap_or_default();
                 let words = text.split(',').map(str::trim).filter(|w| !w.is_empty() && *w != "none");
                 words.map(|word| flags::parse_machine_arg(word).map_err(Error::input)).collect::<Result<_>>()?
@@ -267,7 +280,7 @@ fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], inter
         unassigned.retain(|host| !found.iter().any(|named_host| std::ptr::eq(named_host.host, *host)));
         Ok(found)
     };
-    let mut masters = take(&args.masters, "The two masters", 2)?;
+    let mut masters = take(&args.masters, "The two masters", 2, &[])?;
     if args.masters.is_empty() && !interactive {
         report::print_message("guessed: the first two machines are the masters; see --masters");
     }
@@ -279,9 +292,9 @@ fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], inter
         }
     }
     // If the flags name the clients, the remaining machines are the default chunkservers.
-    let clients = if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0)? };
-    let chunkservers = take(&args.chunkservers, "Chunkservers", usize::MAX)?;
-    let clients = if clients.is_empty() { take(&[], "Clients", 0)? } else { clients };
+    let clients = if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0, &[])? };
+    let chunkservers = take(&args.chunkservers, "Chunkservers", usize::MAX, &masters)?;
+    let clients = if clients.is_empty() { take(&[], "Clients", 0, &[])? } else { clients };
     if masters.len() != 2 {
         return Err(Error::input(format!("{} of two masters", masters.len())).hint("name two machines: --masters a,b"));
     }
@@ -304,21 +317,39 @@ fn build_member(
     if !ssh_settings.is_empty() {
         member.extra_keys.push(format!("ssh: {{{}}}", ssh_settings.join(", ")));
     }
-    let empty_disks = if is_chunkserver { host.empty_disks() } else { Vec::new() };
-    if !empty_disks.is_empty() {
-        let disk =
-            |(index, found): (usize, &&InspectedDisk)| format!("{{path: /mnt/mfs{}, device: {}}}", index + 1, found.disk.stable_path());
-        let disks: Vec<String> = empty_disks.iter().enumerate().map(disk).collect();
-        member.extra_keys.push(format!("disks: [{}]", disks.join(", ")));
+    if is_chunkserver {
+        member.extra_keys.extend(format_chunk_disks(&host.empty_disks()));
     }
     Ok(member)
 }
 
-/// Chooses a master's metadata disk, by default its smallest empty one, and returns the `storage:` line for the inventory. Returns `None`
-/// if `--disk` names the disk for both masters.
-fn choose_metadata_disk(host: &DiscoveredHost, args: &InventoryInitArgs, interactive: bool) -> Result<Option<String>> {
-    if args.disk.is_some() {
-        return Ok(None);
+/// Returns the `disks:` entry that uses each of these disks for chunks, or `None` if there are none.
+fn format_chunk_disks(disks: &[&InspectedDisk]) -> Option<String> {
+    let format_disk =
+        |(index, found): (usize, &&InspectedDisk)| format!("{{path: /mnt/mfs{}, device: {}}}", index + 1, found.disk.stable_path());
+    let entries: Vec<String> = disks.iter().enumerate().map(format_disk).collect();
+    (!entries.is_empty()).then(|| format!("disks: [{}]", entries.join(", ")))
+}
+
+/// Makes a master a chunkserver too, with its empty disks other than `metadata_disk`.
+///
+/// If `metadata_disk` is no known name of an empty disk, it may be another name of any of them, so none is used.
+fn add_chunkserver_role(member: &mut StarterNode, host: &DiscoveredHost, metadata_disk: &str) {
+    member.make_master_a_chunkserver();
+    let (metadata, others): (Vec<&InspectedDisk>, Vec<&InspectedDisk>) =
+        host.empty_disks().into_iter().partition(|found| found.disk.path == metadata_disk || found.disk.stable_path() == metadata_disk);
+    match format_chunk_disks(&others).filter(|_| !metadata.is_empty()) {
+        Some(disks) => member.extra_keys.push(disks),
+        None => {
+            report::print_message(&format!("guessed: {} has no other empty disk, so its chunks go to the folder /mnt/mfs1", member.name))
+        }
+    }
+}
+
+/// Returns a master's metadata disk: the one that `--disk` names, or else the operator's choice, by default its smallest empty one.
+fn choose_metadata_disk(host: &DiscoveredHost, args: &InventoryInitArgs, interactive: bool) -> Result<String> {
+    if let Some(disk) = &args.disk {
+        return Ok(disk.clone());
     }
     let empty_disks = host.empty_disks();
     let names: Vec<&str> = empty_disks.iter().map(|d| d.disk.stable_path()).collect();
@@ -334,7 +365,7 @@ fn choose_metadata_disk(host: &DiscoveredHost, args: &InventoryInitArgs, interac
     if names.len() > 1 && !interactive {
         report::print_message(&format!("guessed: the metadata of {name} are on {disk}, its smallest empty disk"));
     }
-    Ok(Some(format!("storage: {{disk: {disk}}}")))
+    Ok(disk)
 }
 
 /// Prompts the operator for one line. Returns `default` if the reply is empty or `interactive` is false, and `None` if `default` is empty
@@ -447,14 +478,28 @@ mod tests {
         let roles = |words: &str| assign_roles(&parse_init_args(words), &hosts, false);
         let found = |words: &str| roles(words).unwrap().each_ref().map(|all| joined_names(all));
         assert_eq!(found("x"), ["a b", "c d", ""]);
-        assert_eq!(found("x --masters c,10.1.0.11 --clients d"), ["c a", "b", "d"]);
+        assert_eq!(found("x --masters c,10.1.0.11 --clients d"), ["c a", "b c a", "d"]);
+        assert_eq!(found("x --clients d --chunkservers c"), ["a b", "c", "d"]);
         assert!(roles("x --masters a,z").is_err());
-        assert_eq!(choose_metadata_disk(&hosts[0], &parse_init_args("x"), false).unwrap().unwrap(), "storage: {disk: /dev/sdb}");
+        assert_eq!(choose_metadata_disk(&hosts[0], &parse_init_args("x"), false).unwrap(), "/dev/sdb");
         assert!(choose_metadata_disk(&hosts[3], &parse_init_args("x"), false).is_err());
         let [_, chunkservers, _] = roles("x").unwrap();
         assert_eq!(
             build_member(&chunkservers[0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new()).unwrap().extra_keys,
             ["disks: [{path: /mnt/mfs1, device: /dev/sdb}, {path: /mnt/mfs2, device: /dev/sdc}]"]
         );
+    }
+
+    #[test]
+    fn a_master_never_stores_chunks_on_its_metadata_disk() {
+        let host = discovered_host("10.1.0.11", "a", 11, &[("/dev/sda", 9, "in use: /"), ("/dev/sdc", 8, ""), ("/dev/sdb", 5, "")]);
+        let keys = |metadata_disk: &str| {
+            let mut member = StarterNode::new("a", [10, 1, 0, 11].into());
+            add_chunkserver_role(&mut member, &host, metadata_disk);
+            assert_eq!(member.roles.len(), 3);
+            member.extra_keys
+        };
+        assert_eq!(keys("/dev/sdb"), ["disks: [{path: /mnt/mfs1, device: /dev/sdc}]"]);
+        assert!(keys("/dev/disk/by-path/unknown").is_empty());
     }
 }

@@ -28,7 +28,7 @@ pub struct InventoryInitArgs {
     /// The two masters; only the names if you also name machines
     #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
     pub masters: Vec<MachineArg>,
-    /// Chunkservers
+    /// Chunkservers; the masters may be among them
     #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
     pub chunkservers: Vec<MachineArg>,
     /// Clients

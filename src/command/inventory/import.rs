@@ -91,6 +91,13 @@ fn assign_imported_roles(args: &InventoryInitArgs, machines: &mut Vec<ImportedMa
             machine.roles.insert(if index < masters { NodeRole::Master } else { NodeRole::Chunkserver });
         }
         report::print_message(&format!("guessed: the file tells no roles, so {guess}"));
+        let chunkservers = machines.iter().filter(|machine| machine.roles.contains(&NodeRole::Chunkserver)).count();
+        if args.chunkservers.is_empty() && chunkservers == 1 {
+            for master in machines.iter_mut().filter(|machine| machine.roles.contains(&NodeRole::Master)) {
+                master.roles.insert(NodeRole::Chunkserver);
+            }
+            report::print_message(super::MASTERS_STORE_CHUNKS_NOTE);
+        }
     }
     let omitted: Vec<&str> = machines.iter().filter(|machine| machine.roles.is_empty()).map(|machine| machine.name.as_str()).collect();
     if !omitted.is_empty() {

@@ -85,6 +85,12 @@ fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
         }
         starter.masters = members(&args.masters)?;
         starter.chunkservers = members(&args.chunkservers)?;
+        for master in &mut starter.masters {
+            if let Some(index) = starter.chunkservers.iter().position(|chunkserver| chunkserver == master) {
+                starter.chunkservers.remove(index);
+                master.make_master_a_chunkserver();
+            }
+        }
         starter.clients = members(&args.clients)?;
     } else if !args.chunkservers.is_empty() || !args.clients.is_empty() {
         return Err(Error::input("--chunkservers and --clients need --masters and --vip"));

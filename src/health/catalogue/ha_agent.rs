@@ -59,7 +59,8 @@ super::entries! {
         "A change was in progress, or one of them did not notice it.",
         "Look again. If it stays so, see the kernel log of both.";
     WITNESSES_FEW: Warning "witnesses-few", "there are fewer than three witnesses",
-        "If one of them is lost, the others may not be able to decide which master may serve.",
+        "Without witnesses, the standby never takes over by itself. With one or two, this is only a notice: a master keeps serving if any \
+         one machine fails. If a master and a witness are down together, the other master may stop until one of them is back.",
         "Add nodes to `ha.witnesses` (chunkservers, or metaloggers that are not masters), then run `mfsctl provision`.";
     WITNESSES_CHANGE: Warning "witnesses-change", "a change of the witnesses is not finished",
         "Until both masters use the new witnesses, a master needs a majority of the old and of the new ones. If too many of the old ones \

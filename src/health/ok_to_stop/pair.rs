@@ -4,7 +4,7 @@
 use serde::Serialize;
 
 use super::{CheckResult, StopImpact, StopRequest, join_or_none};
-use crate::fact::drbd_status::DrbdDataState;
+use crate::fact::drbd_status::{DrbdDataState, DrbdResource};
 use crate::health::preflight::CheckName;
 use crate::health::rules::failover::is_vote_service_stopped;
 use crate::health::{ClusterReport, HaAgentView, NodeView};
@@ -35,10 +35,18 @@ pub(super) fn check_master_and_witness_stop(
     let witness_stops = cluster.ha.witnesses.iter().any(|w| request.stops_machine(w));
     let needs_votes = witness_stops || (!stopping.is_empty() && !staying.is_empty());
     let master = (!stopping.is_empty()).then(|| check_active_master_remains(&stopping, &staying).with_name(CheckName::Master));
-    master
-        .into_iter()
-        .chain(needs_votes.then(|| check_quorum_remains(impact.votes, stopping.is_empty()).with_name(CheckName::Witnesses)))
-        .collect()
+    let quorum = needs_votes.then(|| {
+        let is_redundant_pair = stopping.is_empty() && staying.iter().all(|master| needs_no_votes(master));
+        let is_only_absent_witness = request.nodes.iter().filter(|name| cluster.ha.witnesses.contains(name)).count() == 1
+            && impact.votes.remaining + 1 == impact.votes.total;
+        check_quorum_remains(impact.votes, stopping.is_empty(), is_redundant_pair && is_only_absent_witness).with_name(CheckName::Witnesses)
+    });
+    master.into_iter().chain(quorum).collect()
+}
+
+/// Returns whether a master is known to be in sync with its peer and to hold no votes.
+fn needs_no_votes(master: &NodeView) -> bool {
+    master.reachable && master.drbd.as_ref().is_some_and(DrbdResource::is_in_sync) && !master.facts.ha_agent.holds_votes
 }
 
 /// Counts the witnesses that can still vote after the stop.
@@ -93,18 +101,28 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
 /// Checks that a majority of the witnesses remains. It passes if the cluster has no witnesses.
 ///
 /// A master continues without its peer only with a majority of the votes. So even if the peer keeps running, losing it later would stop the
-/// service.
-fn check_quorum_remains(votes: RemainingVotes, peer_stays: bool) -> CheckResult {
+/// service. With one or two witnesses, no majority remains without any one of them. Such a stop passes if `is_single_failure` is set, which
+/// means that the masters stay in sync and no other witness is away.
+fn check_quorum_remains(votes: RemainingVotes, peer_stays: bool, is_single_failure: bool) -> CheckResult {
     let RemainingVotes { remaining, needed, total } = votes;
     let expected = format!("{needed} of {total}");
     if total == 0 {
         let measured = "no witnesses: an active master continues alone, a standby never takes over alone";
-        return CheckResult::new(true, measured, "3 witnesses", "");
+        return CheckResult::new(true, measured, "1 or more witnesses", "");
+    }
+    if remaining < needed && is_single_failure {
+        let measured =
+            format!("{remaining} of {total} are left: the masters are in sync, but if one fails meanwhile, the other may stop too");
+        return CheckResult::new(true, measured, "both masters in sync, and no other witness away", "");
     }
     let measured = match (remaining >= needed, peer_stays) {
         (true, _) => format!("{remaining} of {total} reachable ones are left"),
         (false, true) => format!("{remaining} of {total} are left: a master that loses its peer then would reboot itself"),
         (false, false) => format!("{remaining} of {total} are left: the remaining master would reboot itself"),
     };
-    CheckResult::new(remaining >= needed, measured, expected, "stop fewer at once, or bring other witnesses back first")
+    let fix = match total {
+        1 | 2 => "stop one machine at a time, while both masters are in sync and the other machines run",
+        _ => "stop fewer at once, or bring other witnesses back first",
+    };
+    CheckResult::new(remaining >= needed, measured, expected, fix)
 }

@@ -7,7 +7,7 @@ use agent_status::{FaultKind, UnhealthyReason, VolumeProblem};
 
 use super::super::catalogue::ha_agent;
 use super::super::node_view::join_obstacle_reasons;
-use super::super::{CLUSTER, ClusterReport, Findings, HaAgentView, NodeView, older_data, rejected_config};
+use super::super::{CLUSTER, ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config};
 use crate::fact::drbd_status::{DrbdResource, DrbdResourceRole};
 use crate::fact::ha_report::{MetadataVolumeSpace, PromotionObstacle, REJECTED_SETTINGS_KIND, SpaceState, TimedSuspension};
 use crate::inventory::layout::high_availability::{KEEPALIVED_UNIT, WITNESS_SOCKET};
@@ -303,11 +303,25 @@ pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
             findings.add(&ha_agent::WITNESS_MAJORITY_LOST, &node.name, message, "a majority answers");
         }
     }
-    let expected = "3 or more";
-    let message = format!("there are {} witnesses", report.witnesses);
-    if report.witnesses >= 3 {
-        findings.add_ok(CLUSTER, message, expected);
-    } else {
-        findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, expected);
-    }
+    check_witness_count(report, findings);
+}
+
+/// Reports a cluster without witnesses as a warning. One or two witnesses are enough for the loss of any one machine, so they only get a
+/// notice that says what a second failure would do.
+fn check_witness_count(report: &ClusterReport, findings: &mut Findings) {
+    let (count, witness) = match report.witnesses {
+        0 => {
+            let message = "there are no witnesses: if the active master fails, the standby does not take over by itself";
+            return findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, "1 or more");
+        }
+        1 => ("there is 1 witness", "the witness"),
+        2 => ("there are 2 witnesses", "a witness"),
+        count => return findings.add_ok(CLUSTER, format!("there are {count} witnesses"), "3 or more"),
+    };
+    let message = format!(
+        "{count}: a master keeps serving if any one machine fails; if a master and {witness} are down together, the other master \
+         may stop until one of them is back"
+    );
+    findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, "3 or more, to survive that too");
+    findings.cap_last_severity(Severity::Notice);
 }

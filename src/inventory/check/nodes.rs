@@ -157,8 +157,14 @@ pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostic
         let names: Vec<&str> = masters.iter().map(|m| m.name()).collect();
         diagnostics.error(third.position(), format!("{} masters: {}", names.len(), names.join(", ")), two);
     }
-    if !nodes.iter().any(|n| n.has_role(NodeRole::Chunkserver)) {
-        diagnostics.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver");
+    match nodes.iter().filter(|n| n.has_role(NodeRole::Chunkserver)).count() {
+        0 => diagnostics.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver"),
+        1 => diagnostics.warn(
+            start,
+            "one chunkserver: every file has a single copy, which is lost with that machine",
+            "give the masters the role chunkserver too, or add chunkservers",
+        ),
+        _ => {}
     }
     if !nodes.iter().any(|n| n.has_role(NodeRole::Metalogger)) {
         diagnostics.warn(
@@ -217,7 +223,7 @@ pub fn check_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagn
     }
 }
 
-/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are fewer than three, or if an even number is listed.
+/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are none, or if an even number above two is listed.
 pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
     let written = doc.ha.witnesses.as_deref().unwrap_or_default();
     check_node_references(written, "ha.witnesses", names, diagnostics);
@@ -243,12 +249,8 @@ pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witness
     }
     if witnesses.is_empty() {
         let message = "no witnesses: when the active master fails, the standby never takes over by itself";
-        diagnostics.warn(at, message, "add three chunkservers, or metaloggers that are not masters");
-    } else if witnesses.len() < 3 {
-        let count = if witnesses.len() == 1 { "1 witness" } else { "2 witnesses" };
-        let message = format!("{count} for the takeover, three are needed to survive the loss of one");
-        diagnostics.warn(at, message, "add chunkservers, or metaloggers that are not masters");
-    } else if !written.is_empty() && witnesses.len().is_multiple_of(2) {
+        diagnostics.warn(at, message, "add a chunkserver or a metalogger that is not a master");
+    } else if !written.is_empty() && witnesses.len() > 2 && witnesses.len().is_multiple_of(2) {
         let message = format!("{} witnesses: an even number is not safer than one witness fewer", witnesses.len());
         diagnostics.warn(at, message, "name an odd number in ha.witnesses");
     }
