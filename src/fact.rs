@@ -46,6 +46,7 @@ pub mod unit;
 pub mod unmanaged;
 pub mod volume_side;
 pub mod volume_sizes;
+pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -201,6 +202,8 @@ pub struct HostFacts {
     pub node_program: node_program::NodeProgramFacts,
     /// Masters only: the state of the HA agent.
     pub ha_agent: ha_agent::HaAgentFacts,
+    /// Witnesses only: the stored vote and checkpoints.
+    pub witness: witness::WitnessFacts,
     /// Masters only: when the maintenance mode of each chunkserver expires.
     pub maintenance: maintenance::MaintenanceExpiries,
     /// The last switchover in the journal; masters only.

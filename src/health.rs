@@ -24,6 +24,7 @@ pub mod preflight;
 pub mod rejected_config;
 pub mod repair;
 pub mod restore;
+mod rollback;
 mod rules;
 pub mod slow;
 pub mod split_brain;
@@ -163,6 +164,7 @@ pub fn evaluate_health(report: &ClusterReport) -> Vec<Finding> {
         check(report, &mut rule_findings);
         findings.append(&mut rule_findings.items);
     }
+    rollback::redirect_remedies_to_rollback(&mut findings);
     findings.sort_by_key(|f| std::cmp::Reverse(f.severity));
     findings
 }

@@ -11,6 +11,7 @@ pub mod ha_agent;
 pub mod lifecycle;
 pub mod moosefs;
 pub mod os;
+pub mod rollback;
 pub mod storage;
 #[cfg(test)]
 pub mod testing;

@@ -11,7 +11,7 @@ use remote::{CommandRequest, RemoteError, Transport, shell};
 use crate::fact::holder::{self, HoldersByMount};
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent, identity, journal, maintenance, moosefs, mount,
-    network, node_program, package, system, unit,
+    network, node_program, package, system, unit, witness,
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -25,7 +25,7 @@ const BINARY_PROBES: &[&str] = &["files"];
 /// The probes that only planning needs.
 const PLANNING_PROBES: &[&str] = &["block", firewall::NAME];
 /// The probes that a live view omits.
-const EXPENSIVE_PROBES: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME];
+const EXPENSIVE_PROBES: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME, witness::NAME];
 
 /// The probes whose output the debug log may show. The others read configuration files, mount options or repository addresses.
 const LOGGED_PROBES: &[&str] = &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
@@ -51,6 +51,9 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     if node.has_role(NodeRole::Master) {
         probes.extend(drbd::drbd_probe(cluster, node));
         probes.extend([network::network_probe(), ha_agent::ha_agent_probe(), maintenance::maintenance_probe(), journal::journal_probe()]);
+    }
+    if layout::high_availability::is_witness(cluster, node) {
+        probes.push(witness::witness_probe(&layout::high_availability::witness_vote_file(cluster)));
     }
     if [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver].into_iter().any(|role| node.has_role(role))
         || layout::high_availability::is_witness(cluster, node)
@@ -96,6 +99,7 @@ pub fn parse_host_facts(cluster: &Cluster, node: &Node, outputs: &ProbeOutputs) 
         mounts: mount::parse_mounts(output_of("mounts")?)?,
         firewall: firewall::parse_firewall(output_of(firewall::NAME)?)?,
         node_program: node_program::parse_node_program_facts(output_text(outputs, "program")),
+        witness: witness::parse_witness_facts(output_text(outputs, witness::NAME))?,
         pending,
         leftovers,
         ..HostFacts::default()
@@ -162,7 +166,9 @@ fn describe_hung_probe(probe_name: &str) -> String {
         "units" => "systemd does not answer `systemctl`".to_owned(),
         "packages" => "the package database (`rpm -q`, `dpkg-query`) does not answer".to_owned(),
         "drbd" => "DRBD, or the disk below it, does not answer".to_owned(),
-        "files" | "pending" | "system" | "moosefs" | "mounts" | "identity" => "a disk or a mount does not answer".to_owned(),
+        "files" | "pending" | "system" | "moosefs" | "mounts" | "identity" | witness::NAME => {
+            "a disk or a mount does not answer".to_owned()
+        }
         firewall::NAME => "the firewall (`firewall-cmd`, `ufw`, `nft`) does not answer".to_owned(),
         other => format!("no answer about {other}"),
     }

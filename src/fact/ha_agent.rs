@@ -33,6 +33,8 @@ pub struct HaAgentFacts {
     pub has_newest_data: bool,
     /// Whether the peer's disk continued without this one, and the two have not resynced since.
     pub peer_has_newer_data: bool,
+    /// Whether the agent has found that the DRBD disk was rolled back to an older state.
+    pub is_disk_rolled_back: bool,
     /// How many witnesses answered recently, and how many there are. They are queried at least every five minutes while both masters are in
     /// sync.
     pub witnesses: Option<(u64, u64)>,
@@ -195,6 +197,7 @@ for note in older:older newest:newest holding:newest; do
   { [ -r "/run/mfs-ha/${note%:*}" ] && read -r value <"/run/mfs-ha/${note%:*}"; } || { [ -r "$file" ] && read -r value <"$file"; } ||
     ! listed "$file" || cat "$file" >/dev/null || echo "${note#*:} yes"
 done 2>/dev/null
+! listed /var/lib/mfs-ha/rolled-back || echo 'rolled-back yes'
 for fact in down stored release; do
   if [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
@@ -233,6 +236,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             }
             "holding" => facts.holds_votes = true,
             "newest" => facts.has_newest_data = true,
+            "rolled-back" => facts.is_disk_rolled_back = true,
             "older" => facts.peer_has_newer_data = true,
             "witnesses" => {
                 let numbers: Vec<u64> = value.split_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -414,5 +418,14 @@ mod tests {
     fn probe_runs_on_this_machine() {
         let facts = parse_ha_agent_facts(&run_shell(&ha_agent_probe().script)).unwrap();
         assert_eq!(facts.requested_role, None, "no takeover runs on a machine that tests");
+    }
+
+    #[test]
+    fn the_rollback_marker_counts_whatever_it_holds() {
+        for (file, expected) in [("var/other", false), ("var/rolled-back", true), ("var/rolled-back/x", true)] {
+            let dir = FakeNodeDir::with_files(&[(file, "")]);
+            let script = ha_agent_probe().script.replace("/var/lib/mfs-ha", &dir.path_of("var"));
+            assert_eq!(parse_ha_agent_facts(&run_shell(&script)).unwrap().is_disk_rolled_back, expected, "{file}");
+        }
     }
 }

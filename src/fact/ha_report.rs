@@ -79,6 +79,20 @@ pub struct HaReport {
     pub readiness: Option<StandbyReadiness>,
     /// The answer of each witness; `None` if another query was in progress.
     pub votes: Option<BTreeMap<Ipv4Addr, WitnessVoteState>>,
+    /// What was rolled back to an older state. `None` if nothing was, or if the agent does not report it.
+    pub rolled_back: Option<RollbackExtent>,
+    /// Whether another node knows a later set of witnesses than this master's settings have.
+    pub witness_list_outdated: bool,
+}
+
+/// The part of a master that was rolled back to an older state, as by restoring a snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RollbackExtent {
+    /// The DRBD disk, which the HA agent keeps down.
+    Disk,
+    /// Only the system disk.
+    System,
 }
 
 /// Why a master's HA agent has not answered a query.
@@ -249,6 +263,25 @@ pub enum WitnessVoteState {
     Held(String),
     /// The witness did not answer.
     Silent,
+    /// The witness answered, but has lost its state and gives no vote. Only `mfs-ha votes` tells this from silence.
+    Abstains,
+}
+
+impl WitnessVoteState {
+    /// Parses a holder as `mfs-ha votes` prints it.
+    pub fn from_holder(holder: &str) -> Self {
+        match VoteHolder::parse(holder) {
+            VoteHolder::Nobody => Self::Free,
+            VoteHolder::Unknown => Self::Silent,
+            VoteHolder::Master("?") => Self::Abstains,
+            VoteHolder::Master(holder) => Self::Held(holder.to_owned()),
+        }
+    }
+
+    /// Returns whether the witness counts towards a quorum.
+    pub fn can_vote(&self) -> bool {
+        matches!(self, Self::Free | Self::Held(_))
+    }
 }
 
 impl HaReport {
@@ -265,10 +298,9 @@ impl HaReport {
         lists.iter().all(|list| list.iter().filter(|witness| votes.get(witness).is_some_and(&predicate)).count() * 2 > list.len())
     }
 
-    /// Returns whether so many witnesses were silent that the others form no majority.
-    pub fn lacks_majority(&self) -> bool {
-        let silent = |vote: &WitnessVoteState| *vote == WitnessVoteState::Silent;
-        self.votes.as_ref().is_some_and(|votes| votes.values().any(silent)) && !self.has_majority_where(|vote| !silent(vote))
+    /// Returns whether any witness is reported as silent.
+    pub fn has_silent_witness(&self) -> bool {
+        self.votes.iter().flatten().any(|(_, vote)| *vote == WitnessVoteState::Silent)
     }
 }
 
@@ -276,12 +308,7 @@ impl HaReport {
 pub fn parse_votes(output: &str) -> Result<BTreeMap<Ipv4Addr, WitnessVoteState>, FactError> {
     let parse_line = |line: &str| -> Option<(Ipv4Addr, WitnessVoteState)> {
         let (address, holder) = line.split_once(": ")?;
-        let vote = match VoteHolder::parse(holder) {
-            VoteHolder::Nobody => WitnessVoteState::Free,
-            VoteHolder::Unknown => WitnessVoteState::Silent,
-            VoteHolder::Master(holder) => WitnessVoteState::Held(holder.to_owned()),
-        };
-        Some((address.parse().ok()?, vote))
+        Some((address.parse().ok()?, WitnessVoteState::from_holder(holder)))
     };
     let line = |line: &str| parse_line(line).ok_or_else(|| FactError::new("mfs-ha votes", "a witness and who holds its vote", line));
     output.lines().map(line).collect()
@@ -360,6 +387,11 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
         new_chunks_unknown_reason: keys.get("new_chunks").and_then(|v| v.strip_prefix("unknown: ")).map(str::to_owned),
         readiness: keys.get("ready_age").and_then(|age| age.parse().ok()).map(|age| StandbyReadiness { age, obstacles }),
         votes: were_queried.then_some(votes),
+        rolled_back: match keys.get("rolled_back").copied() {
+            None | Some("no") => None,
+            Some(extent) => Some(parse_enum_variant(extent).ok_or_else(|| FactError::new(NAME, "what was rolled back", extent))?),
+        },
+        witness_list_outdated: keys.get("witness_list_outdated") == Some(&"yes"),
     })
 }
 
@@ -451,5 +483,16 @@ mod tests {
         let without: String = ACTIVE.lines().filter(|l| !l.starts_with("busy=")).map(|l| format!("{l}\n")).collect();
         assert!(parse_ha_report(&without).unwrap_err().to_string().contains("the key busy"));
         assert!(parse_ha_report("usage\n").is_err());
+    }
+
+    #[test]
+    fn parses_a_rollback_and_an_outdated_witness_list() {
+        let parse =
+            |lines: &str| parse_ha_report(&format!("{ACTIVE}{lines}")).map(|report| (report.rolled_back, report.witness_list_outdated));
+        assert_eq!(parse(""), Ok((None, false)));
+        assert_eq!(parse("rolled_back=no\nwitness_list_outdated=no\n"), Ok((None, false)));
+        assert_eq!(parse("rolled_back=disk\n"), Ok((Some(RollbackExtent::Disk), false)));
+        assert_eq!(parse("rolled_back=system\nwitness_list_outdated=yes\n"), Ok((Some(RollbackExtent::System), true)));
+        assert!(parse("rolled_back=perhaps\n").is_err());
     }
 }

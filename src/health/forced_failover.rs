@@ -1,10 +1,10 @@
 //! Assesses a forced failover when the active master is gone: whether the other master can serve, and what would be lost. The entry point
 //! is [`assess_forced_failover`].
 
-use agent_status::VoteHolder;
 use serde::Serialize;
 
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
+use crate::fact::ha_report::WitnessVoteState;
 use crate::step::ha_agent::switchover::ForceLevel;
 
 /// A summary of the witnesses' answers about who holds their votes.
@@ -12,8 +12,10 @@ use crate::step::ha_agent::switchover::ForceLevel;
 pub struct WitnessVoteCounts {
     /// The number of witnesses in the inventory.
     pub total: usize,
-    /// The number of witnesses that answered.
+    /// The number of witnesses that answered and can vote.
     pub answered: usize,
+    /// The number of witnesses that have lost their state, and so cannot vote.
+    pub abstaining: usize,
     /// The number of witnesses that name another master as the holder of their vote.
     #[serde(rename = "peers")]
     pub held_by_peer: usize,
@@ -36,15 +38,16 @@ pub struct ForcedFailoverAssessment {
 }
 
 impl WitnessVoteCounts {
-    /// Parses the `WITNESS: HOLDER` lines that `mfs-ha votes` prints on `node`. The values `nobody` and `no answer` are not holders.
+    /// Parses the `WITNESS: HOLDER` lines that `mfs-ha votes` prints on `node`. The values `nobody`, `no answer` and `?` are not holders.
     pub fn parse(text: &str, node: &str) -> Self {
         let mut votes = Self::default();
         for (_, holder) in text.lines().filter_map(|l| l.split_once(": ")) {
             votes.total += 1;
-            let holder = VoteHolder::parse(holder);
-            votes.answered += usize::from(holder != VoteHolder::Unknown);
+            let vote = WitnessVoteState::from_holder(holder);
+            votes.answered += usize::from(vote.can_vote());
+            votes.abstaining += usize::from(vote == WitnessVoteState::Abstains);
             // Any other name counts as the peer, because the peer may have had another name.
-            votes.held_by_peer += usize::from(matches!(holder, VoteHolder::Master(name) if name != node));
+            votes.held_by_peer += usize::from(matches!(vote, WitnessVoteState::Held(name) if name != node));
         }
         votes
     }
@@ -84,6 +87,9 @@ pub fn assess_forced_failover(
         0 => "there are no witnesses".to_owned(),
         total => format!("{} of {total} witnesses answer, {} of them say that {peer} holds the votes", votes.answered, votes.held_by_peer),
     });
+    if votes.abstaining > 0 {
+        known.push(format!("witnesses that have lost their state and do not count: {}", votes.abstaining));
+    }
     // Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the witnesses can confirm that this peer did not
     // continue alone earlier.
     let peer_lost_disk = matches!(drbd.peer_disk, DrbdDataState::Diskless | DrbdDataState::Failed | DrbdDataState::Detaching);
@@ -213,5 +219,13 @@ mod tests {
             );
         }
         assert!(assess_on_node2("cs:WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown C r-----", &free).is_err());
+    }
+
+    #[test]
+    fn an_abstaining_witness_is_no_holder_and_no_part_of_a_majority() {
+        let votes = votes_held_by("nobody ? ?");
+        assert_eq!((votes.total, votes.answered, votes.held_by_peer, votes.abstaining), (3, 1, 0, 2));
+        assert_eq!(assess_on_node2(LOST, &votes).unwrap().force_level, ForceLevel::WithoutWitnesses);
+        assert_eq!(assess_on_node2(LOST, &votes_held_by("nobody nobody ?")).unwrap().force_level, ForceLevel::Claim);
     }
 }

@@ -5,7 +5,7 @@ use agent_status::{UnhealthyReason, legacy};
 
 use super::catalogue::{FindingDefinition, ha_agent, pair};
 use super::rules::failover as rules;
-use super::{CLUSTER, Finding, Findings, Severity, drbd};
+use super::{CLUSTER, Finding, Findings, Severity, drbd, rollback};
 use crate::fact::drbd_status::DrbdConnectionState;
 use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
 use crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON;
@@ -30,6 +30,9 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         findings.add_with_fix(&ha_agent::TAKEOVER_UNASKED, node, message, "both masters answer", fix);
     }
     for report in &reports {
+        if let Some(extent) = report.rolled_back {
+            rollback::add_rollback_finding(&mut findings, &report.node, extent);
+        }
         check_agent_units(report, &mut findings);
         check_node_fitness(report, &mut findings);
         if let Some(ready) = report.readiness.as_ref().filter(|r| report.role != "Primary" && !r.obstacles.is_empty()) {
@@ -42,6 +45,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
     check_pair_roles(&reports, all_answered, &mut findings);
     check_pauses(&reports, &mut findings);
     check_requested_roles(&reports, &mut findings);
+    rollback::redirect_remedies_to_rollback(&mut findings.items);
     findings.items.sort_by_key(|f| std::cmp::Reverse(f.severity));
     findings.items
 }
@@ -147,18 +151,21 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
     }
 }
 
-/// Reports witnesses that do not answer, an unfinished change of the witnesses, and votes that the node holds without need or only believes
-/// that it holds.
+/// Reports witnesses that do not answer or abstain, an unfinished or missed change of the witnesses, and votes that the node holds without
+/// need or only believes that it holds.
 fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
     if report.witness_change_pending {
         let message = "a majority of the old witnesses is needed too";
         findings.add(&ha_agent::WITNESSES_CHANGE, &report.node, message, "both masters use the same witnesses");
     }
+    if report.witness_list_outdated {
+        findings.add(&ha_agent::WITNESS_LIST_OUTDATED, &report.node, "its list of the witnesses is outdated", "the current list");
+    }
     let Some(votes) = &report.votes else {
         findings.add(&ha_agent::VOTES_ASKED, &report.node, "another query to the witnesses is running", "an answer");
         return;
     };
-    let majority_answered = report.has_majority_where(|v| *v != WitnessVoteState::Silent);
+    let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
     let has_majority = report.has_majority_where(|v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node));
     let silent: Vec<String> = votes.iter().filter(|(_, v)| **v == WitnessVoteState::Silent).map(|(a, _)| a.to_string()).collect();
     if !silent.is_empty() {
@@ -168,6 +175,17 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         } else {
             let message = format!("{message}; without a majority it cannot continue alone");
             findings.add(&ha_agent::WITNESS_MAJORITY_LOST, &report.node, message, "a majority answers");
+        }
+    }
+    let abstaining: Vec<String> = votes.iter().filter(|(_, v)| **v == WitnessVoteState::Abstains).map(|(a, _)| a.to_string()).collect();
+    if !abstaining.is_empty() {
+        let message =
+            format!("{} of {} witnesses have lost their state and give no vote: {}", abstaining.len(), votes.len(), abstaining.join(", "));
+        findings.add(&ha_agent::WITNESS_ABSTAINS, &report.node, message, "all can vote");
+        if !majority_answered && silent.is_empty() {
+            let message = "too few witnesses can vote: without a majority it cannot continue alone";
+            let fix = ha_agent::WITNESS_ABSTAINS.fix_for_node(&report.node);
+            findings.add_with_fix(&ha_agent::WITNESS_MAJORITY_LOST, &report.node, message, "a majority can vote", fix);
         }
     }
     // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all has been reported above.
@@ -327,6 +345,10 @@ mod tests {
             ("1 of 3 witnesses do not answer: 10.0.0.2", |_, b| set_witness_change(b, "2")),
             ("warning m2: after a crash it could not find out which new chunks exist: chunkserver 10.0.0.12 cannot tell", |_, b| {
                 b.new_chunks_unknown_reason = Some("chunkserver 10.0.0.12 cannot tell: see its journal".into())
+            }),
+            ("warning m2: its list of the witnesses is outdated", |_, b| b.witness_list_outdated = true),
+            ("warning m1: 1 of 1 witnesses have lost their state and give no vote: 10.0.0.1", |a, _| {
+                a.votes = Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Abstains)].into())
             }),
             ("warning m2: a majority of the old witnesses is needed too", |_, b| b.witness_change_pending = true),
             ("warning m1: it sees m2 as Primary, but that node reports Secondary", |a, _| a.peer_role = "Primary".into()),

@@ -116,12 +116,15 @@ pub fn standby_firewall_obstacle(report: &ClusterReport, active: &NodeView, stan
 
 /// Returns the ports of the master role that a node's firewall blocks. It is empty if mfsctl does not manage firewalls.
 ///
-/// The web monitor's port is left out, because no file access depends on it. So are the ports of other roles, which may differ between the
-/// masters.
+/// The web monitor's port and the witness port are left out, because no file access depends on them. So are the ports of other roles, which
+/// may differ between the masters.
 fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
     let master = Node { roles: BTreeSet::from([NodeRole::Master]), ..node.clone() };
     let closed = firewall::find_closed_openings(cluster, &master, &facts.firewall).filter(|_| cluster.firewall).map(|(_, closed)| closed);
-    let needed = closed.into_iter().flatten().filter(|opening| opening.port != Some(cluster.moosefs.cgi_port));
+    let needed = closed
+        .into_iter()
+        .flatten()
+        .filter(|opening| ![Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port)].contains(&opening.port));
     needed.map(|opening| FirewallOpening { source: None, ..opening }.to_string()).collect()
 }
 

@@ -95,9 +95,11 @@ impl ReplicationDiagnosis {
                 "no split brain: the sides are not connected; when they connect, DRBD knows which one is newer",
                 "fix the network between the masters; if a side is StandAlone, run `mfsctl provision --limit masters --only drbd`",
             ),
-            Self::Unknown => {
-                ("it is not known whether this is a split brain", "run `mfsctl provision --limit masters --only drbd`, then this again")
-            }
+            Self::Unknown => (
+                "it is not known whether this is a split brain",
+                "if `mfsctl status` shows master-rolled-back, follow its advice; otherwise run `mfsctl provision --limit masters --only \
+                 drbd`, then this again",
+            ),
         }
     }
 }

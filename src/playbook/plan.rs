@@ -342,4 +342,20 @@ mod tests {
         let wrong: Vec<&str> = plan.stages.iter().filter(waits).filter(acts).map(|stage| stage.id.as_str()).collect();
         assert!(wrong.is_empty(), "{wrong:?}");
     }
+
+    #[test]
+    fn three_machines_are_provisioned_as_chunkservers_with_one_witness() {
+        let inventory = "name: small\nvip: 172.16.0.47\nmasters: {disk: /dev/ubdb}\ndrbd: {secret: drbd-secret}\nmoosefs: {auth: auth-code}\n\
+                         ha: {witness_secret: witness-secret}\nchunkservers: {disks: [/mnt/mfs1]}\nnodes:\n  \
+                         a: {address: 172.16.0.41, roles: [master, metalogger, chunkserver]}\n  \
+                         b: {address: 172.16.0.42, roles: [master, metalogger, chunkserver]}\n  \
+                         c: {address: 172.16.0.43, roles: [chunkserver]}\n";
+        let world = StepFixture::for_cluster(crate::inventory::parse_inventory_text("small.yaml", inventory).unwrap().cluster);
+        assert_eq!(world.cluster.ha.witnesses, ["c"]);
+        for host in world.plan_playbook("provision", &PlanScope::default()).hosts {
+            assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
+            assert!(host.has_work_in_step("chunkserver-running"), "{}", host.node);
+            assert_eq!(host.has_work_in_step("witness"), host.node == "c");
+        }
+    }
 }

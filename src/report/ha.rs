@@ -105,7 +105,7 @@ fn pause_cell(pause: Option<&TimedSuspension>) -> TableCell {
     text_cell(format!("{} left{by}: {}", pause.format_remaining(), pause.reason), CellTone::Warn)
 }
 
-/// Lists each witness with the state of its vote as one master sees it: free, held by a master, or silent.
+/// Lists each witness with the state of its vote as one master sees it: free, held by a master, silent, or abstaining.
 fn format_witness_votes(cluster: &Cluster, report: &HaReport) -> String {
     let Some(votes) = &report.votes else { return "another query is running".to_owned() };
     if votes.is_empty() {
@@ -119,6 +119,7 @@ fn format_witness_votes(cluster: &Cluster, report: &HaReport) -> String {
             WitnessVoteState::Free => "free".to_owned(),
             WitnessVoteState::Held(holder) => format!("held by {holder}"),
             WitnessVoteState::Silent => "SILENT".to_owned(),
+            WitnessVoteState::Abstains => "ABSTAINS".to_owned(),
         };
         format!("{}: {vote}", name(address))
     });

@@ -14,6 +14,7 @@ use crate::fact::mount::MountEntry;
 use crate::fact::network::{InterfaceAddress, ListeningSocket};
 use crate::fact::system::{OsRelease, SystemFacts};
 use crate::fact::unit::UnitFacts;
+use crate::fact::witness::{FREE_VOTE, StoredVote};
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::model::{Cluster, Node};
 use crate::inventory::{layout, parse_inventory_text};
@@ -284,6 +285,9 @@ impl StepFixture {
         for action in planned_actions(outcome) {
             if action.title.ends_with(HA_PROGRAM) {
                 self.facts_mut(node).node_program.version = Some(node_program::VERSION.to_owned());
+            }
+            if action.command().is_some_and(|command| command.argv.last().is_some_and(|word| word == FREE_VOTE)) {
+                self.facts_mut(node).witness.vote = StoredVote::Free;
             }
             if let Some(write) = action.file() {
                 let meta = FileAttributes { mode: write.mode, owner: write.owner.clone(), group: write.group.clone() };

@@ -6,11 +6,14 @@ use std::time::Duration;
 use remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 
 use crate::engine::fleet::{Fleet, strip_node_prefix};
+use crate::error::Error;
 use crate::fact::FactError;
 use crate::fact::ha_report::{self, AgentQueryError, HaReport, WitnessVoteState};
 use crate::health::ha_agent::NamedAgentReport;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
+use crate::step::rollback;
+use crate::step::{ClusterState, facts_of};
 
 /// Timeout for a master's report. The master queries the witnesses for at most four seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,13 +25,14 @@ pub fn query_ha_reports(cluster: &Cluster, fleet: &mut Fleet) -> Vec<NamedAgentR
     run_ha_query(&cluster.masters(), fleet, "report", REPORT_TIMEOUT, ha_report::parse_ha_report)
 }
 
-/// Fetches the HA reports for health checks. A master that reached no majority of its witnesses queries them again, with the timeout that
+/// Fetches the HA reports for health checks. A master that reports a silent witness queries them again, with the timeout that
 /// applies in a real failover.
 ///
-/// On a busy machine the witnesses' responses may come too late for the first report.
+/// On a busy machine the witnesses' responses may come too late for the first report. That report also shows a witness that abstains as
+/// silent.
 pub fn query_ha_reports_rechecking_quorum(cluster: &Cluster, fleet: &mut Fleet) -> Vec<NamedAgentReport> {
     let mut reports = query_ha_reports(cluster, fleet);
-    let in_doubt = reports.iter().filter(|(_, report)| report.as_ref().is_ok_and(HaReport::lacks_majority));
+    let in_doubt = reports.iter().filter(|(_, report)| report.as_ref().is_ok_and(HaReport::has_silent_witness));
     let in_doubt: Vec<&Node> = in_doubt.filter_map(|(name, _)| cluster.node(name)).collect();
     if in_doubt.is_empty() {
         return reports;
@@ -42,6 +46,12 @@ pub fn query_ha_reports_rechecking_quorum(cluster: &Cluster, fleet: &mut Fleet) 
         }
     }
     reports
+}
+
+/// Refuses a command if the HA agent of `master` has found that its DRBD disk was rolled back.
+pub fn ensure_not_rolled_back(state: &ClusterState, master: &Node) -> Result<(), Error> {
+    let result = facts_of(state, &master.name).map_or(Ok(()), |facts| rollback::refuse_if_rolled_back(&master.name, facts));
+    result.map_err(|refusal| Error::refused(refusal.found).hint(refusal.fix))
 }
 
 /// Runs `mfs-ha SUBCOMMAND` on `masters` in parallel, in one round trip each, and parses the output. Returns each master's name and result,
@@ -100,6 +110,16 @@ mod tests {
         };
         assert!(!is_lost(FakeReply::ok("172.16.1.43: nobody\n")));
         assert!(is_lost(FakeReply::ok("172.16.1.43: no answer\n")));
+        assert!(is_lost(FakeReply::ok("172.16.1.43: ?\n")), "it abstains");
         assert!(is_lost(FakeReply::exit(75, "")), "nobody could ask again");
+    }
+
+    #[test]
+    fn a_command_is_refused_only_for_the_rolled_back_master() {
+        let mut world = crate::step::testing::StepFixture::new();
+        world.facts_mut("node2").ha_agent.is_disk_rolled_back = true;
+        let check = |name| ensure_not_rolled_back(&world.state, world.cluster.node(name).unwrap());
+        assert!(check("node1").is_ok());
+        assert_eq!(check("node2").unwrap_err().hints, [rollback::rollback_remedy("node2")]);
     }
 }

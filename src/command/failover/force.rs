@@ -18,6 +18,7 @@ use crate::playbook::{PlaybookStage, StageSelector};
 use crate::report;
 use crate::step::ha_agent::switchover::ForceLevel;
 use crate::step::{self, ClusterState, StepOutcome};
+use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::{masters_hint, require_master};
 use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
@@ -38,6 +39,7 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     let node = choose_target_master(&cluster, args, requested, &snapshot.state)?;
     let peer = cluster.peer(node);
     let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
+    ensure_not_rolled_back(&snapshot.state, node)?;
     check_peer_is_not_primary(&cluster, peer, &snapshot)?;
     let facts = step::facts_of(&snapshot.state, &node.name);
     let drbd = facts.and_then(|f| f.drbd.resource(&cluster));

@@ -15,7 +15,9 @@ use crate::workflow::operation;
 /// preference. Refuses if no master is reachable.
 pub fn select_target_master<'a>(cluster: &'a Cluster, snapshot: &RestoreSnapshot) -> Result<&'a Node> {
     let masters = cluster.masters();
-    let reachable: Vec<&&Node> = masters.iter().filter(|n| snapshot.restore_facts.contains_key(&n.name)).collect();
+    let mut reachable: Vec<&&Node> = masters.iter().filter(|n| snapshot.restore_facts.contains_key(&n.name)).collect();
+    // A master whose disk was rolled back cannot perform a restore, so it comes last.
+    reachable.sort_by_key(|n| step::facts_of(&snapshot.state, &n.name).is_some_and(|facts| facts.ha_agent.is_disk_rolled_back));
     let up_to_date = |n: &&&&Node| {
         let resource = step::facts_of(&snapshot.state, &n.name).and_then(|f| f.drbd.resource(cluster));
         resource.is_some_and(|r| r.disk == crate::fact::drbd_status::DrbdDataState::UpToDate)

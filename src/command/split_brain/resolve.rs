@@ -18,6 +18,7 @@ use crate::report::{self, format, split_brain};
 use crate::step::ha_agent::split_brain::side_backup_kind;
 use crate::step::{ClusterState, RunOptions, SideBackup, SideRebuild};
 use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts};
+use crate::workflow::ha_agent::ensure_not_rolled_back;
 use crate::workflow::nodes::require_master;
 use crate::workflow::operation::{self, Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
@@ -85,6 +86,7 @@ pub fn run_split_brain_resolve(context: &CommandContext, args: &SplitBrainResolv
     let playbook = playbook::load_embedded_playbook("split-brain")?;
     let mut operation = Operation::new(context, &cluster)?;
     let state = operation.lock_and_observe("split-brain resolve", args.dry_run, &cluster.names_with_role(NodeRole::Master))?;
+    cluster.masters().into_iter().try_for_each(|master| ensure_not_rolled_back(&state, master))?;
     let sides = probe_both_sides(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
     let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
     // `sides` has the same order as the masters.

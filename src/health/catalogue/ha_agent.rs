@@ -24,6 +24,12 @@ super::entries! {
         "The file may say that this master's data is outdated, so the master is not promoted. If it is active, it keeps serving, but it \
          cannot serve again after it has stepped down.",
         "Repair the disk with that file. If only the file is damaged, delete it while the masters are in sync.";
+    MASTER_ROLLED_BACK: Critical "master-rolled-back", "a master was rolled back to an older state",
+        "It was restored from a snapshot or an image, and cannot take over. If its DRBD disk is older, the takeover keeps DRBD down there. \
+         If only its system disk is older, this is a warning that ends by itself when both masters are in sync.",
+        "Do not bring DRBD up there. The takeover resyncs NODE in full, starting within about a minute once the other master serves. If it \
+         does not, this copy is not provably older, or both were rolled back. Then choose on NODE: `mfs-ha rollback discard \
+         I-ACCEPT-THE-LOSS` gives this copy up, and `mfs-ha rollback keep I-ACCEPT-THE-LOSS` uses it.";
     STOPPED_ON_PURPOSE: Warning "stopped-on-purpose", "a master was stopped on purpose",
         "It neither serves nor takes over, also after a boot.",
         "`mfsctl start` when the work is done.";
@@ -66,6 +72,12 @@ super::entries! {
         "Until both masters use the new witnesses, a master needs a majority of the old and of the new ones. If too many of the old ones \
          are gone, no master can take over.",
         "`mfsctl provision` finishes it when both masters are reachable and in sync.";
+    WITNESS_LIST_OUTDATED: Warning "witness-list-outdated", "a master has an outdated list of the witnesses",
+        "It was rolled back, or missed a change of the witnesses. Until it has the current list, it cannot continue without its peer.",
+        "Run `mfsctl provision` when both masters are in sync.";
+    WITNESS_ABSTAINS: Warning "witness-abstains", "a witness has lost its state and gives no vote",
+        "It was reinstalled or restored, and may have forgotten a vote. It does not count towards a majority.",
+        "Wait. It ends by itself within a minute while the masters are in sync.";
     WITNESS_SILENT: Warning "witness-silent", "witnesses do not answer",
         "If more witnesses are lost, no majority is left.",
         "`mfsctl provision --only witnesses` starts them. If some still do not answer (`mfsctl ha status` names them), check the network \

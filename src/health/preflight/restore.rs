@@ -5,10 +5,15 @@ use super::{CheckContext, CheckResult};
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
+use crate::step::rollback;
 
-/// Checks that the restore target's DRBD disk is UpToDate, and that its peer is not a Primary that mfsctl cannot reach.
+/// Checks that the restore target's DRBD disk is UpToDate and was not rolled back, and that its peer is not a Primary that mfsctl cannot
+/// reach.
 pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult {
     let expected = "its disk UpToDate; Primary, or able to get the votes";
+    if let Some(Err(refusal)) = context.facts(context.to).map(|facts| rollback::refuse_if_rolled_back(&context.to.name, facts)) {
+        return CheckResult::new(false, refusal.found, expected, refusal.fix);
+    }
     let Some(drbd) = context.facts(context.to).and_then(|f| f.drbd.resource(context.cluster)) else {
         let fix = format!("run `mfsctl provision --limit {} --only storage,drbd`", context.to.name);
         return CheckResult::unknown(&format!("the volume on {}", context.to.name), expected, fix);

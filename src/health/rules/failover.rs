@@ -7,13 +7,14 @@ use agent_status::{FaultKind, UnhealthyReason, VolumeProblem};
 
 use super::super::catalogue::ha_agent;
 use super::super::node_view::join_obstacle_reasons;
-use super::super::{CLUSTER, ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config};
+use super::super::{CLUSTER, ClusterReport, Findings, HaAgentView, NodeView, Severity, older_data, rejected_config, rollback};
 use crate::fact::drbd_status::{DrbdResource, DrbdResourceRole};
-use crate::fact::ha_report::{MetadataVolumeSpace, PromotionObstacle, REJECTED_SETTINGS_KIND, SpaceState, TimedSuspension};
+use crate::fact::ha_report::{MetadataVolumeSpace, PromotionObstacle, REJECTED_SETTINGS_KIND, RollbackExtent, SpaceState, TimedSuspension};
 use crate::inventory::layout::high_availability::{KEEPALIVED_UNIT, WITNESS_SOCKET};
 use crate::inventory::model::NodeRole;
 use crate::step::ha_agent::split_brain;
 use crate::step::lifecycle::restore;
+use crate::step::rollback::rollback_remedy;
 
 /// Returns the masters that could be surveyed.
 pub(super) fn reachable_masters(report: &ClusterReport) -> impl Iterator<Item = &NodeView> {
@@ -52,6 +53,11 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
         let name = &stopped.name;
         return Some(format!("{name} was stopped on purpose, so it does not take over: if it can serve, run `mfsctl start {name}`"));
     }
+    if reachable.iter().all(|n| n.facts.ha_agent.is_disk_rolled_back) {
+        let name = &reachable[0].name;
+        let prefix = unreachable.first().map_or_else(String::new, |peer| format!("bring {} back; ", peer.name));
+        return Some(format!("{prefix}the disk of {name} was rolled back; {}", rollback_remedy(name)));
+    }
     // Both hold the same data: either may serve.
     let is_idle_secondary = |n: &&NodeView| {
         n.drbd.as_ref().is_some_and(|d| d.is_in_sync() && [&d.role, &d.peer_role].iter().all(|role| **role == DrbdResourceRole::Secondary))
@@ -85,6 +91,9 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
 /// over.
 pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
+        if node.facts.ha_agent.is_disk_rolled_back {
+            rollback::add_rollback_finding(findings, &node.name, RollbackExtent::Disk);
+        }
         let Some(agent) = &node.agent else { continue };
         let expected = "no fault";
         if let Some(error) = &node.facts.ha_agent.state_error {

@@ -293,7 +293,8 @@ pub fn check_ports(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses:
             let (port, at) = listen_port(Some(&node.layer.chunkserver), "CSSERV_LISTEN_PORT", 9422, node.position());
             take(port, "chunkserver", at, diagnostics);
         }
-        if witnesses.contains(node.name()) {
+        // The HA agent of a master answers its peer on the witness port.
+        if witnesses.contains(node.name()) || node.has_role(NodeRole::Master) {
             take(doc.ha.values.witness_port, "witness", doc.ha.port_at, diagnostics);
         }
     }

@@ -21,6 +21,8 @@ pub const HA_VRRP: &str = "/usr/libexec/keepalived/mfs-ha-vrrp";
 pub const HA_CONF: &str = "/etc/mfs-ha.conf";
 /// The file in which the HA agent publishes the node's health; 0 means healthy.
 pub const HA_HEALTH: &str = "/run/mfs-ha/health";
+/// Exists while the HA agent keeps DRBD down, because the disk was rolled back to an older state.
+pub const ROLLED_BACK_MARKER: &str = "/var/lib/mfs-ha/rolled-back";
 /// The directories with metadata that a master has quarantined: the discarded side of a split brain, and whatever was cut off or moved away
 /// before a start.
 pub const HA_QUARANTINE_DIRS: [&str; 2] = ["/var/lib/mfs-ha/split-brain", "/var/lib/mfs-ha/set-aside"];
@@ -100,6 +102,11 @@ pub fn drbd_lvchange_unit(cluster: &Cluster) -> String {
 pub const DRBD_CONFIGURED: &str = "drbd-configured.target";
 /// The old unit that brings up all resources; used only where there is no `drbd@.target`.
 pub const DRBD_UNIT: &str = "drbd.service";
+
+/// Returns the path of the file in which a witness keeps its vote.
+pub fn witness_vote_file(cluster: &Cluster) -> String {
+    format!("{WITNESS_DIR}/{}", cluster.drbd.resource)
+}
 
 /// Returns whether the node is one of the cluster's witnesses.
 pub fn is_witness(cluster: &Cluster, node: &Node) -> bool {

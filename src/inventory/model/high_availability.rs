@@ -76,7 +76,8 @@ impl RawHaConfig {
     /// Reads the `ha` section and fills in the defaults, except for the witnesses.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
         let witnesses = f.key("witnesses", "nodes that vote; default: chunkservers, and metaloggers that are not masters").text_list();
-        let witness_port = f.key("witness_port", "port of the vote service; default 9479").port().unwrap_or(9479);
+        let witness_port =
+            f.key("witness_port", "port of the vote service, also used between the masters; default 9479").port().unwrap_or(9479);
         let witness_secret = "secret between masters and witnesses; required when there are witnesses";
         let witness_secret = f
             .key("witness_secret", witness_secret)

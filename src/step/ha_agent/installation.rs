@@ -10,8 +10,10 @@ mod settings;
 mod units;
 mod voters;
 pub mod witness;
+mod witness_epoch;
 mod witness_port;
 mod witness_secret;
+mod witness_state;
 
 use serde_json::json;
 
@@ -172,6 +174,7 @@ mod tests {
     use crate::fact::network::InterfaceAddress;
     use crate::fact::system::OsRelease;
     use crate::fact::unit::UnitFacts;
+    use crate::fact::witness::StoredVote;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
     use crate::inventory::model::KeepalivedConfig;
     use crate::inventory::secret::Secret;
@@ -488,7 +491,7 @@ mod tests {
         let mut world = StepFixture::new();
         for node in WITNESSES {
             world.plan_and_apply(node, step_planner("witness"));
-            world.set_directory(node, ha_layout::WITNESS_DIR, 0o700);
+            world.facts_mut(node).witness.vote = StoredVote::Other;
         }
         install_agent_on_both(&mut world, DISCONNECTED);
         world.facts_mut("node1").ha_agent.holds_votes = true;
@@ -816,7 +819,7 @@ mod tests {
         let mut world = StepFixture::new();
         let forgets =
             |world: &StepFixture| render_outcome(&world.plan("node3", step_planner("witness"))).contains("delete the vote it gave");
-        world.set_directory("node3", ha_layout::WITNESS_DIR, 0o700);
+        world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert!(!forgets(&world), "no master has settings");
         let witnesses = std::mem::replace(&mut world.cluster.ha.witnesses, vec!["node4".to_owned()]);
         install_agent_on_both(&mut world, IN_SYNC);

@@ -7,6 +7,7 @@ use super::wait_until_any_master_serves;
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::{HostFacts, node_program};
 use crate::inventory::layout::high_availability as ha_layout;
+use crate::step::rollback;
 use crate::step::storage::drbd::{drbd_state_command, wait_until_in_sync};
 use crate::step::{HostAction, RunOptions, SideBackup, StepDefinition, StepOutcome, StepView};
 
@@ -186,7 +187,7 @@ fn plan_discard_changes(view: &StepView) -> StepOutcome {
         require_backup(HostAction::run("take the resource down", ["drbdadm", "down", resource])),
         HostAction::run("create new DRBD metadata: this side is then empty for DRBD", ["drbdadm", "--", "--force", "create-md", resource])
             .require("it is down", drbd_state_command(view.cluster, RESOURCE_DOWN_CHECK)),
-        HostAction::run("connect, to copy everything from the other side", ["drbdadm", "adjust", resource]),
+        rollback::unless_rolled_back(HostAction::run("connect, to copy everything from the other side", ["drbdadm", "adjust", resource])),
     ])
 }
 

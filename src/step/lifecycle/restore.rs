@@ -13,6 +13,7 @@ use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::step::moosefs::daemon::script_command;
 use crate::step::moosefs::metalogger;
+use crate::step::rollback;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepView, ha_agent};
 
 pub const STEPS: &[StepDefinition] = &[
@@ -237,7 +238,7 @@ fn plan_demote_master(view: &StepView) -> StepOutcome {
 fn open_volume_actions(view: &StepView, _: &MetadataRestore) -> Vec<HostAction> {
     let timeout = view.cluster.ha.promote_wait + view.cluster.ha.stop_wait + Duration::from_secs(180);
     let title = format!("become Primary and mount {}, without serving", view.cluster.mount_point);
-    vec![HostAction::run(title, [ha_layout::HA_SCRIPT, "open-volume"]).with_timeout(timeout)]
+    vec![rollback::unless_rolled_back(HostAction::run(title, [ha_layout::HA_SCRIPT, "open-volume"])).with_timeout(timeout)]
 }
 
 /// Returns the action that copies the master's data directory into the restore's working directory.

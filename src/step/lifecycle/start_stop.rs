@@ -17,6 +17,7 @@ use crate::step::ha_agent::{self, installation};
 use crate::step::moosefs::daemon::{self, script_command};
 use crate::step::moosefs::unmount::unmount_action;
 use crate::step::moosefs::{chunkserver, client};
+use crate::step::rollback;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
 const STOP_UNIT: &str = include_str!("../../../playbooks/files/mfs-stop-unit.sh");
@@ -154,7 +155,7 @@ fn is_waiting_master(view: &StepView) -> bool {
 }
 
 /// Plans `master-serves`: waits until a master serves at the virtual IP. Refuses if the HA agents are configured for addresses that the
-/// masters no longer have.
+/// masters no longer have, or if the disks of all reachable masters were rolled back.
 fn plan_wait_for_master(view: &StepView) -> StepOutcome {
     if let Some(node) = find_serving_master(view) {
         let move_into_unit =
@@ -173,6 +174,11 @@ fn plan_wait_for_master(view: &StepView) -> StepOutcome {
             format!("the masters have other addresses now, and the takeover still uses the earlier ones: {}", lost.join(", ")),
             "run `mfsctl provision`: it gives them the new addresses, and starts everything",
         );
+    }
+    if view.master_facts().all(|facts| facts.ha_agent.is_disk_rolled_back)
+        && let Err(refusal) = rollback::refuse_if_rolled_back(&view.node.name, view.facts)
+    {
+        return StepOutcome::Refused(refusal);
     }
     StepOutcome::Actions(vec![ha_agent::wait_until_any_master_serves(view.cluster)])
 }

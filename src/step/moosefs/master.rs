@@ -117,7 +117,7 @@ fn check_settings_allow_start(view: &StepView) -> Result<(), StepRefusal> {
     moosefs.master.iter().find_map(refusal_for).map_or(Ok(()), Err)
 }
 
-/// Refuses if another program listens on one of mfsmaster's ports, so that mfsmaster could not start.
+/// Refuses if another program listens on one of mfsmaster's ports, or on the port on which the HA agent answers its peer.
 ///
 /// The survey identifies a port's owner only where DRBD does not run yet. A master that already has the HA agent is never refused, because
 /// a run may have to repair its replication.
@@ -141,7 +141,15 @@ fn check_ports_free(view: &StepView) -> Result<(), StepRefusal> {
             fix: format!("stop that program there, or set another {key} under moosefs.master in the inventory"),
         })
     });
-    conflict.map_or(Ok(()), Err)
+    let witness_port = cluster.ha.witness_port;
+    let agent_conflict = view.facts.network.listeners.iter().filter(|listener| listener.port == witness_port).find_map(|listener| {
+        let process = listener.process.as_deref()?;
+        (listener.address.is_unspecified() || listener.address == view.node.address).then(|| StepRefusal {
+            found: format!("port {witness_port} of {name} is used by {process}, and the takeover needs it"),
+            fix: "stop that program there, or set another ha.witness_port in the inventory".to_owned(),
+        })
+    });
+    conflict.or(agent_conflict).map_or(Ok(()), Err)
 }
 
 /// Plans `master-config`: writes `mfsmaster.cfg` and `mfstopology.cfg`, after checking that mfsmaster could start with them.
@@ -265,5 +273,13 @@ mod tests {
         assert!(refusal(&world).found.contains("in /var/lib/mfs"));
         world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd/mfs\n", 0o640);
         assert!(matches!(world.plan("node2", plan_master_config), StepOutcome::Actions(_)));
+    }
+
+    #[test]
+    fn another_program_on_the_witness_port_is_refused() {
+        let mut world = StepFixture::new();
+        world.add_listener("node1", world.cluster.ha.witness_port);
+        world.facts_mut("node1").network.listeners[0].process = Some("exporter".to_owned());
+        assert!(check_ports_free(&world.view("node1")).unwrap_err().fix.contains("ha.witness_port"));
     }
 }

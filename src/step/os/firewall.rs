@@ -63,8 +63,9 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
             .extend(addresses_with_role(NodeRole::Metalogger).map(|from| FirewallOpening { port: Some(metalogger_port), source: from }));
         for peer in addresses_with_role(NodeRole::Master) {
             // The web monitor has no password, so it is opened only to the peer. Any further access is the operator's decision.
-            openings
-                .extend([Some(cluster.drbd.port), Some(cluster.moosefs.cgi_port), None].map(|port| FirewallOpening { port, source: peer }));
+            // The HA agent answers its peer on the witness port.
+            let ports = [Some(cluster.drbd.port), Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port), None];
+            openings.extend(ports.map(|port| FirewallOpening { port, source: peer }));
         }
     }
     if node.has_role(NodeRole::Chunkserver) {
@@ -492,7 +493,8 @@ mod tests {
         let openings_of = |node: &str| format_openings(&required_openings(&world.cluster, world.cluster.node(node).unwrap()));
         assert_eq!(
             openings_of("node1"),
-            "vrrp from 172.16.0.42, 7788/tcp from 172.16.0.42, 9419/tcp from 172.16.0.42, 9420/tcp, 9421/tcp, 9425/tcp from 172.16.0.42"
+            "vrrp from 172.16.0.42, 7788/tcp from 172.16.0.42, 7799/tcp from 172.16.0.42, 9419/tcp from 172.16.0.42, 9420/tcp, 9421/tcp, \
+             9425/tcp from 172.16.0.42"
         );
         assert_eq!(openings_of("node3"), "9422/tcp");
         let port = world.cluster.ha.witness_port;
@@ -520,7 +522,7 @@ mod tests {
         assert_eq!(argv[0][..], ["firewall-cmd", "--zone=public", "--add-port=9420/tcp", "--add-port=9421/tcp"]);
         assert_eq!(argv[2][..4], ["firewall-cmd", "--permanent", "--zone=public", "--add-port=9420/tcp"]);
         let rules: Vec<String> = argv[1].iter().filter_map(|w| w.strip_prefix("--add-rich-rule=")).map(str::to_owned).collect();
-        assert_eq!(rules.len(), 4);
+        assert_eq!(rules.len(), 5);
         assert!(rules.contains(&r#"rule family="ipv4" source address="172.16.0.42" port port="7788" protocol="tcp" accept"#.to_owned()));
         let after = zone_listing("9000-9420/tcp 9421/tcp", &rules);
         world.facts_mut("node1").firewall.runtime_rules.clone_from(&after);

@@ -10,7 +10,7 @@ use remote::shell::shell_quote;
 use serde_json::json;
 
 use super::voters::voting_witnesses;
-use super::{keepalived, witness_port, witness_secret};
+use super::{keepalived, witness_epoch, witness_port, witness_secret};
 use crate::fact::HostFacts;
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::ha_agent::master_client_port;
@@ -61,7 +61,7 @@ impl ConfiguredWitnesses {
 /// Refuses a change of witnesses while DRBD is not in sync or this master holds the votes.
 fn required_old_witness_sets(view: &StepView, new_set: &WitnessAddresses) -> Result<BTreeSet<WitnessAddresses>, StepRefusal> {
     let Some(mut configured) = ConfiguredWitnesses::from_facts(view.facts) else { return Ok(BTreeSet::new()) };
-    if configured.witnesses != *new_set && !is_same_set_at_old_addresses(view, &configured.witnesses) {
+    if has_different_witnesses(view, view.facts) {
         if let Some(reason) = witness_change_blocker(view.cluster, view.facts) {
             return Err(StepRefusal {
                 found: format!("the witnesses cannot be changed while {reason}: the other master could get the votes of the new ones"),
@@ -76,6 +76,13 @@ fn required_old_witness_sets(view: &StepView, new_set: &WitnessAddresses) -> Res
         configured.old_sets.clear();
     }
     Ok(configured.old_sets)
+}
+
+/// Returns whether a master has settings that name other witnesses than the inventory does. New addresses alone are no difference.
+fn has_different_witnesses(view: &StepView, master: &HostFacts) -> bool {
+    let wanted: WitnessAddresses = voting_witnesses(view).map(|node| node.address.to_string()).collect();
+    ConfiguredWitnesses::from_facts(master)
+        .is_some_and(|configured| configured.witnesses != wanted && !is_same_set_at_old_addresses(view, &configured.witnesses))
 }
 
 /// Parses a space-separated list of witness addresses. `none` is the empty set.
@@ -233,6 +240,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "interface": current_or("INTERFACE=", shell_quote(cluster.vip.interface.as_deref().unwrap_or_default())),
         "master_port": master_client_port(cluster),
         "witnesses": shell_quote(&witnesses.join(" ")), "earlier": shell_quote(&old_sets.join("; ")),
+        "witness_epoch": witness_epoch::epoch_for_master(view, |master| has_different_witnesses(view, master)),
         "witness_port": witness_port::port_for_master(view, !old_sets.is_empty()),
         "witness_secret": shell_quote(secret.expose()),
         "drbd_port": cluster.drbd.port, "elected": keepalived::election_address(cluster),

@@ -10,6 +10,7 @@ use crate::fact::{HostFacts, adoption};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::Cluster;
 use crate::step::moosefs::daemon;
+use crate::step::rollback;
 use crate::step::storage::drbd;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView, is_primary};
 
@@ -64,6 +65,10 @@ pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let stopped_by_adoption = view.options.adopting && adoption::has_unmanaged_keepalived(view.facts);
     let stop_stray = if stopped_by_adoption { None } else { stop_stray_keepalived(view)? };
     let mut actions: Vec<HostAction> = stop_stray_master(view).into_iter().collect();
+    if !is_drbd_enabled_at_boot(cluster, facts) {
+        // Enabling DRBD's units also starts them.
+        rollback::refuse_if_rolled_back(&view.node.name, facts)?;
+    }
     actions.extend(enable_at_boot_action(cluster, facts));
     let needs_restart = |unit: &&str| !facts.units.get(unit).is_active() || view.pending_markers.contains(ha_layout::HA_RESTART_MARKER);
     let to_restart: Vec<&str> = [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT].into_iter().filter(needs_restart).collect();
@@ -119,7 +124,7 @@ fn enable_at_boot_action(cluster: &Cluster, facts: &HostFacts) -> Option<HostAct
     let drbd = [ha_layout::drbd_target_unit(cluster), ha_layout::drbd_lvchange_unit(cluster)];
     let argv = ["sh", "-c", ENABLE_UNITS_SCRIPT, "mfsctl"].into_iter().chain(drbd.iter().map(String::as_str)).chain(units.iter().copied());
     let title = ["DRBD"].into_iter().chain(units.iter().copied()).collect::<Vec<_>>().join(", ");
-    Some(HostAction::run(format!("start {title} at boot"), argv).with_timeout(Duration::from_secs(180)))
+    Some(rollback::unless_rolled_back(HostAction::run(format!("start {title} at boot"), argv)).with_timeout(Duration::from_secs(180)))
 }
 
 /// Returns whether DRBD starts at boot as intended: through the resource's target, with `drbd.service` disabled, or through `drbd.service`

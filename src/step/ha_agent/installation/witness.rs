@@ -4,9 +4,8 @@ use remote::shell::shell_quote;
 use serde_json::json;
 
 use super::voters::voting_witnesses;
-use super::{WITNESS_WRAPPER_SCRIPT, annotate_downgrades, node_program, settings, witness_port, witness_secret};
+use super::{WITNESS_WRAPPER_SCRIPT, annotate_downgrades, node_program, settings, witness_port, witness_secret, witness_state};
 use crate::fact::HostFacts;
-use crate::fact::file::FileFact;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
 use crate::inventory::secret::Secret;
@@ -60,18 +59,13 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     if departure::stays_removed(view) {
         return Ok(plan_removed_witness(view));
     }
-    let mut actions: Vec<HostAction> = node_program::ensure_node_program(view)?.into_iter().collect();
+    let mut actions = witness_state::initialize_witness_state(view);
+    actions.extend(node_program::ensure_node_program(view)?);
     actions.extend(file::ensure_files(view, render_witness_files(view)?)?);
     annotate_downgrades(&mut actions);
     let has_old_secrets = !witness_secret::old_secrets_for_witness(view).is_empty();
     if let Some(action) = actions.iter_mut().find(|action| has_old_secrets && action.writes_file(ha_layout::WITNESS_CONF)) {
         action.title.push_str(", with the old secret too, until both masters use the new one");
-    }
-    // A vote from the node's earlier time as a witness may name a master that is long dead, and a majority of such votes stops the active
-    // master. Masters that start to use this witness meanwhile also need a majority of the old witnesses.
-    let has_stored_vote = matches!(view.facts.files.get(ha_layout::WITNESS_DIR), Some(FileFact::Directory(_)));
-    if has_stored_vote && settings::is_witness_unused(view) {
-        actions.insert(0, HostAction::run("delete the vote it gave when it was a witness before", ["rm", "-rf", ha_layout::WITNESS_DIR]));
     }
     let unit = view.facts.units.get(ha_layout::WITNESS_SOCKET);
     let needs_restart = !unit.is_active()

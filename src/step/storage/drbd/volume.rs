@@ -9,6 +9,7 @@ use crate::fact::drbd::{BackingContent, IS_DRBD9_FUNCTION};
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Cluster, MasterStorage, Node};
+use crate::step::rollback;
 use crate::step::storage::disk::{self, FormatCheck, checked_format_command};
 use crate::step::storage::lvm::NEW_DRBD_VOLUME_TAG;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView, is_primary};
@@ -184,8 +185,8 @@ exit 1"#;
 
 /// Plans the step `drbd-up`, which brings the resource up, or applies a changed configuration, with `drbdadm adjust`.
 ///
-/// Refuses if the volumes differ in size, if this node is a diskless Primary, or if the kernel dropped the connection for a reason that
-/// reconnecting does not fix.
+/// Refuses if the volumes differ in size, if the disk was rolled back, if this node is a diskless Primary, or if the kernel dropped the
+/// connection for a reason that reconnecting does not fix.
 pub fn plan_up(view: &StepView) -> StepOutcome {
     if let Some(refusal) = unequal_sizes_refusal(view) {
         return StepOutcome::Refused(refusal);
@@ -194,6 +195,11 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
     let name = &view.cluster.drbd.resource;
     let resource = view.facts.drbd.resource(view.cluster);
     let mut actions = Vec::new();
+    // The HA agent may already have connected the resource for the full resync, which needs nothing from this step.
+    let is_settled = !needs_adjust && resource.is_some_and(|r| r.connection.is_connected() && r.disk != DrbdDataState::Diskless);
+    if !is_settled && let Err(refusal) = rollback::refuse_if_rolled_back(&view.node.name, view.facts) {
+        return StepOutcome::Refused(refusal);
+    }
     if let Some(resource) = resource {
         let is_disconnected = !resource.connection.is_connected();
         if resource.disk == DrbdDataState::Diskless && resource.role == DrbdResourceRole::Primary {
@@ -203,7 +209,7 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
                  then replace the disk (`mfsctl docs replace master disk`)",
             );
         }
-        if !is_disconnected && !needs_adjust && resource.disk != DrbdDataState::Diskless {
+        if is_settled {
             return StepOutcome::Unchanged(format!("{}, {}/{}", resource.connection, resource.disk, resource.peer_disk));
         }
         if resource.connection == DrbdConnectionState::StandAlone
@@ -218,9 +224,8 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
         }
     }
     actions.extend(view.node.storage.as_ref().filter(|_| view.facts.drbd.backing == BackingContent::Absent).map(activate_volume_action));
-    actions.push(
-        HostAction::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]).clears_marker(ha_layout::DRBD_ADJUST_MARKER),
-    );
+    let bring_up = HostAction::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]);
+    actions.push(rollback::unless_rolled_back(bring_up).clears_marker(ha_layout::DRBD_ADJUST_MARKER));
     StepOutcome::Actions(actions)
 }
 
