@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ::moosefs::protocol::ReleaseVersion;
-use agent_status::{MessageCodes, UnhealthyReason};
+use agent_status::{LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason};
 
 use super::capability::parse_package_version;
 use super::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, StandbyReadiness, TimedSuspension};
@@ -165,6 +165,12 @@ fi
 for fact in wish health why space tight minority state-error; do
   if [ -r "/run/mfs-ha/$fact" ] && read -r value <"/run/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
+# A lease is void once another version is installed, because an older one does not renew it.
+if [ -r /run/mfs-ha/lease ] && read -r until wrapper program </run/mfs-ha/lease; then
+  read -r now _ </proc/uptime
+  if [ "${now%.*}" -gt "$until" ] 2>/dev/null && [ "$(stat -L -c %Y /usr/local/sbin/mfs-ha 2>/dev/null)" = "$wrapper" ] &&
+    [ "$(stat -L -c %Y /usr/local/lib/mfs-ha/program 2>/dev/null)" = "$program" ]; then echo lease-expired; fi
+fi
 for fact in why ready tried; do
   if [ -r "/run/mfs-ha/$fact.codes" ]; then while read -r value; do echo "code $value"; done <"/run/mfs-ha/$fact.codes"; fi
 done
@@ -224,6 +230,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             "wish" => facts.requested_role = Some(value.to_owned()),
             "health" => facts.healthy = Some(value == "0"),
             "why" => value.clone_into(&mut facts.unhealthy_reason),
+            "lease-expired" => (facts.healthy, facts.unhealthy_reason) = (Some(false), LEASE_EXPIRED_MESSAGE.to_owned()),
             "switchover" => facts.switchover_target = value.split_whitespace().next().map(str::to_owned),
             "space" => facts.space = MetadataVolumeSpace::parse(value),
             "tight" => {
@@ -381,6 +388,25 @@ mod tests {
         assert_eq!(observe().unhealthy_reason(), Some(UnhealthyReason::StoppedByOperator));
         dir.write("run/health", "0\n");
         assert_eq!(observe().unhealthy_reason(), None);
+    }
+
+    #[test]
+    fn health_ends_with_a_lease_of_the_installed_version() {
+        let dir = FakeNodeDir::with_files(&[("run/health", "0\n"), ("installed", "")]);
+        let script = ha_agent_probe().script.replace("/run/mfs-ha", &dir.path_of("run"));
+        let script = ["/usr/local/sbin/mfs-ha", "/usr/local/lib/mfs-ha/program"]
+            .iter()
+            .fold(script, |script, path| script.replace(path, &dir.path_of("installed")));
+        let installed = run_shell(&format!("stat -c %Y {}", dir.path_of("installed"))).trim().to_owned();
+        let observe = |lease: String| {
+            dir.write("run/lease", &lease);
+            let facts = parse_ha_agent_facts(&run_shell(&script)).unwrap();
+            (facts.healthy, facts.unhealthy_reason)
+        };
+        assert_eq!(observe(format!("1 {installed} {installed}\n")), (Some(false), LEASE_EXPIRED_MESSAGE.to_owned()));
+        for lease in [format!("99999999999 {installed} {installed}\n"), format!("1 7 {installed}\n"), format!("1 {installed} 7\n")] {
+            assert_eq!(observe(lease), (Some(true), String::new()));
+        }
     }
 
     #[test]

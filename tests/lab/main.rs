@@ -22,6 +22,7 @@ mod drbd9;
 mod drill;
 mod files;
 mod four;
+mod frozen;
 mod grow;
 mod harness;
 mod interrupted;
@@ -94,6 +95,7 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
     ScenarioGroup { name: "alerts", inventory: include_str!("alerts.yaml"), scenarios: &[alerts::SCENARIOS] },
     ScenarioGroup { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
+    ScenarioGroup { name: "frozen", inventory: include_str!("small.yaml"), scenarios: &[frozen::SCENARIOS] },
     ScenarioGroup { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
     ScenarioGroup { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, remedies::SCENARIOS] },
     ScenarioGroup { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT_SCENARIOS] },

@@ -20,3 +20,6 @@ mod message_codes;
 pub use answers::{TrialOutcome, VoteHolder};
 pub use codes::{ConfigProblem, FaultKind, StatusCode, UnhealthyReason, VolumeProblem};
 pub use message_codes::{MessageCodes, code_line};
+
+/// Why a master is unhealthy whose HA agent has not renewed its lease.
+pub const LEASE_EXPIRED_MESSAGE: &str = "mfs-ha.service is frozen or stopped: its health lease has expired";

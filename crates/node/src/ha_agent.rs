@@ -33,6 +33,8 @@ use crate::monitors::AgentMonitors;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::steps::StepError;
+use crate::supervision::AgentSupervision;
+use crate::supervision::lease::HealthLease;
 use crate::tick::TickContext;
 use crate::witness_client::TokenRegistry;
 use crate::{files, readers};
@@ -99,6 +101,7 @@ struct HaAgent {
     requests: requests::PendingRequests,
     report_details: reporting::ReportDetails,
     monitors: AgentMonitors,
+    supervision: AgentSupervision,
 }
 
 impl HaAgent {
@@ -149,6 +152,11 @@ impl HaAgent {
             self.check_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
             self.restart_master_if_changes_missing();
+            // During an operator's hold nobody would take over from a node that reboots.
+            let should_arm_watchdog = self.observed.is_primary() && uptime_ms() >= self.core.runtime.hold_until;
+            self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
+        } else if self.mode == AgentMode::RoleCommand && self.core.has_job() {
+            HealthLease::extend_existing(&self.settings);
         }
     }
 
@@ -175,6 +183,7 @@ impl HaAgent {
             self.reconcile();
         }
         self.record_election_timeout();
+        self.supervision.renew_lease(&self.settings);
     }
 
     /// Moves this node to its requested role unless failover is paused. Unlike a tick, this also starts mfsmaster if nothing else is

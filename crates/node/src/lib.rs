@@ -9,10 +9,13 @@ mod commands;
 mod connections;
 mod copies;
 mod corruption;
+mod disk_worker;
 mod files;
 mod ha_agent;
+mod journal;
 mod machine;
 mod maintenance;
+mod memory_protection;
 pub mod metadata;
 mod monitors;
 mod neighbours;
@@ -25,6 +28,7 @@ mod start;
 mod state_files;
 mod steps;
 mod subprocess;
+mod supervision;
 mod tick;
 mod volume_view;
 mod witness_client;
@@ -52,16 +56,13 @@ fn resolve_config_path(default_path: &str, variable: &str) -> String {
 static LOG_VIA_LOGGER: AtomicBool = AtomicBool::new(false);
 
 /// Writes a message to the journal, which adds the time, and also to standard error if that is a terminal.
-///
-/// Write errors are ignored, because standard error stays closed once somebody has stopped the journal.
 fn log_message(message: &str) {
     let via_logger = LOG_VIA_LOGGER.load(Ordering::Relaxed);
     if via_logger {
         let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("logger").args(["-t", "mfs-ha", "--", message]));
     }
-    let mut stderr = std::io::stderr();
-    if !via_logger || stderr.is_terminal() {
-        let _ = writeln!(stderr, "{message}");
+    if !via_logger || std::io::stderr().is_terminal() {
+        journal::write_line(message);
     }
 }
 
@@ -99,6 +100,8 @@ pub fn main() -> ExitCode {
     let argv: Vec<String> = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     match argv.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("version", _)) => print_with_status((VERSION.to_owned(), 0)),
+        // mfs-ha.service asks this. Older versions, which do not ping systemd's watchdog, exit with 64.
+        Some(("pings-watchdog", _)) => ExitCode::SUCCESS,
         Some(("alert", rest)) => alerts::run_alert_command(rest),
         Some(("chunks", rest)) => chunks::run_chunks_command(rest),
         Some(("maintenance", rest)) => maintenance::run_maintenance_command(rest),
@@ -123,7 +126,7 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
         }
     };
     alert::init_inbox_directories(&settings);
-    let started_by_systemd = matches!(command, "worker" | "before-master" | "exec-master" | "bring-up");
+    let started_by_systemd = matches!(command, "worker" | "agent" | "before-master" | "exec-master" | "bring-up");
     LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
     let _ = std::fs::create_dir_all(&settings.run_dir);
     if !settings.var_dir.is_dir() {

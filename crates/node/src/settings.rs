@@ -49,6 +49,10 @@ pub struct HaSettings {
     /// The standby claims the votes this many hundredths of a second later than the active node.
     pub fence_handicap_centis: u64,
     pub self_fence: bool,
+    /// The seconds for which the node's health stays valid without a renewal by the agent.
+    pub lease_time: u64,
+    /// The watchdog device that is armed while this node is Primary.
+    pub watchdog_device: Option<PathBuf>,
     /// The address that keepalived adds when it elects this node.
     pub election_address: String,
     pub address: String,
@@ -72,6 +76,8 @@ pub struct HaSettings {
     pub persistent_alert_inbox: PathBuf,
     /// The path of this program, with which mfsmaster's unit checks its metadata.
     pub program: PathBuf,
+    /// The path of the script `mfs-ha`, which calls this program.
+    pub wrapper: PathBuf,
     /// The directory for state that lasts until the next boot.
     pub run_dir: PathBuf,
     /// The directory for state that survives a reboot.
@@ -111,6 +117,7 @@ impl HaSettings {
             alert_inbox: value_or("ALERTS", "/run/mfs-alert/in").into(),
             persistent_alert_inbox: value_or("LAST_WORDS", "/var/lib/mfs-alert/in").into(),
             program: value_or("PROGRAM", "/usr/local/lib/mfs-ha/program").into(),
+            wrapper: value_or("WRAPPER", "/usr/local/sbin/mfs-ha").into(),
             master_unit: value_or("MASTER_UNIT", "moosefs-master"),
             vip: required("VIP")?,
             vip_prefix: value_or("VIP_PREFIX", "32"),
@@ -124,6 +131,8 @@ impl HaSettings {
             settle_time: number("SETTLE", "8")?,
             fence_handicap_centis: number("FENCE_HANDICAP_CENTIS", "50")?,
             self_fence: value_or("SELF_FENCE", "yes") == "yes",
+            lease_time: number("LEASE", "30")?,
+            watchdog_device: value_of("WATCHDOG").map(PathBuf::from),
             election_address: value_or("ELECTED", ""),
             address: value_or("ADDRESS", ""),
             peer_address: value_or("PEER_ADDRESS", ""),

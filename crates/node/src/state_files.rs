@@ -15,6 +15,7 @@ use persistent_writer::{PersistentStateWriter, StateDirectories};
 pub use run_directory::{prepare_run_directory, process_start_stamp, read_requested_role_name, wake_agent};
 
 use crate::alert::{AlertSeverity, raise_alert};
+use crate::disk_worker::DiskWorker;
 use crate::log_message;
 use crate::settings::HaSettings;
 
@@ -22,6 +23,9 @@ use crate::settings::HaSettings;
 const PERSISTENT_STATE_FILES: [&str; 5] = ["older", "newest", "unsure", "forced", "holding"];
 /// The files under `run` that can forbid a promotion.
 const RUNTIME_STATE_FILES: [&str; 7] = ["released", "taken", "data", "hold", "restarting", "fault", "yield"];
+
+/// The thread that reads the persistent state files for the event loop.
+static STATE_READER: DiskWorker = DiskWorker::new();
 
 /// Cached access to the HA agent's state files. Methods that take a file name refer to the run directory, unless their comment says
 /// otherwise.
@@ -43,7 +47,7 @@ impl StateFiles {
         });
         Self {
             run: StateFileCache::new(&settings.run_dir),
-            var: StateFileCache::new(&settings.var_dir),
+            var: StateFileCache::on_disk(&settings.var_dir, &STATE_READER),
             writer,
             runtime_before: RuntimeState::default(),
         }

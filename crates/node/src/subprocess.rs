@@ -13,6 +13,10 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process_group};
 
+use crate::memory_protection::unprotect_child;
+
+/// The environment variable with systemd's socket for notifications. Only the process that systemd has started may use it.
+pub const NOTIFY_SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 /// How long a program may take to exit after SIGTERM, before it gets SIGKILL.
 const TERMINATION_GRACE: Duration = Duration::from_secs(1);
 /// How often a silent program is checked for its exit. Usually the exit closes its output and is noticed at once, but a child of the
@@ -77,7 +81,7 @@ pub fn run_cancellable(timeout: Duration, command: &mut Command, cancelled: impl
 pub fn run_while(command: &mut Command, mut should_continue: impl FnMut() -> bool) -> io::Result<ProgramOutcome> {
     let (mut reader, writer) = io::pipe()?;
     fcntl_setfl(&reader, OFlags::NONBLOCK)?;
-    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
+    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0).env_remove(NOTIFY_SOCKET_VARIABLE);
     // Consume the command, because the ends of the pipe that it holds would hide the program's exit.
     let command = std::mem::replace(command, Command::new(command.get_program()));
     let Some(mut child) = spawn_while(command, &mut should_continue)? else {
@@ -117,7 +121,7 @@ pub fn run_while(command: &mut Command, mut should_continue: impl FnMut() -> boo
 fn spawn_while(mut command: Command, should_continue: &mut impl FnMut() -> bool) -> io::Result<Option<Child>> {
     let (sender, spawned) = channel();
     let spawn = move || {
-        let child = command.spawn().map(|child| UnclaimedChild(Some(child)));
+        let child = command.spawn().inspect(unprotect_child).map(|child| UnclaimedChild(Some(child)));
         drop(command);
         let _ = sender.send(child);
     };

@@ -30,7 +30,7 @@ pub const CLUSTER_REMOVAL_REASON: &str = "the cluster is being removed (mfsctl r
 /// Virtual addresses that the active master has added since its boot.
 pub const HA_ADDRESSES: &str = "/run/mfs-ha/addresses";
 pub const HA_UNIT: &str = "mfs-ha.service";
-/// The unit that reports the health on nodes where shell scripts perform the failover. With the node program it runs nothing.
+/// The unit that reports the health on nodes where shell scripts perform the failover. With the node program it guards the health lease.
 pub const HA_AGENT_UNIT: &str = "mfs-ha-agent.service";
 pub const HA_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha.service";
 pub const HA_AGENT_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha-agent.service";

@@ -31,6 +31,9 @@ pub struct HaConfig {
     /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve_mib: Option<u64>,
+    /// Whether the HA agent arms `/dev/watchdog` while its node is Primary.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watchdog: bool,
 }
 
 /// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses have been determined.
@@ -104,11 +107,14 @@ impl RawHaConfig {
                 500,
             ),
             reserve_mib: None,
+            watchdog: false,
         };
         let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; default 5 % \
                      of it, 8MiB to 4GiB";
         values.reserve_mib =
             f.key("reserve", about).read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]), read_reserve_mib);
+        let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent stays frozen; default false";
+        values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
         Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
     }
 }

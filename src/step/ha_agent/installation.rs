@@ -283,6 +283,16 @@ mod tests {
         assert!(text.contains("| STOP_WAIT=1\n") && text.contains("| FENCE_WAIT=2\n"), "{text}");
     }
 
+    #[test]
+    fn the_watchdog_device_is_configured_only_on_request() {
+        let mut world = StepFixture::new();
+        let names_device =
+            |world: &StepFixture| render_outcome(&world.plan("node1", step_planner("ha-files"))).contains("| WATCHDOG=/dev/");
+        assert!(!names_device(&world));
+        world.cluster.ha.watchdog = true;
+        assert!(names_device(&world));
+    }
+
     /// With a separate network, the kernel would query the witnesses from the virtual IP, which they do not know.
     #[test]
     fn vip_gets_the_prefix_of_the_nodes_own_address() {

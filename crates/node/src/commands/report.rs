@@ -4,7 +4,7 @@ use std::fmt::{Display, Write};
 use std::process::Command;
 use std::time::Duration;
 
-use agent_status::VoteHolder;
+use agent_status::{LEASE_EXPIRED_MESSAGE, VoteHolder};
 
 use super::local_state::LocalServiceState;
 use crate::machine::{LocalMachine, uptime_ms};
@@ -13,6 +13,7 @@ use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::state_files::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
 use crate::subprocess::run_with_timeout;
+use crate::supervision::lease::HealthLease;
 
 /// The timeout is long because systemd answers late on a machine under load, and while it reloads its units.
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -66,8 +67,13 @@ pub fn render_status(settings: &HaSettings) -> String {
     report.add("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
     report.add("listening", format_yes_no(local_state.listening));
     report.add("vip", format_yes_no(local_state.has_vip));
-    report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
-    report.add("why", first_line_of("why"));
+    if HealthLease::read(settings).is_some_and(|lease| lease.has_expired() && lease.is_of_installed_version(settings)) {
+        report.add("health", "1");
+        report.add("why", LEASE_EXPIRED_MESSAGE);
+    } else {
+        report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
+        report.add("why", first_line_of("why"));
+    }
     report.add("fault", reason("fault"));
     report.add("hold", files.active_pause(now).map(|(_, why)| why).unwrap_or_default());
     report.add("yield", reason("yield"));

@@ -26,6 +26,8 @@ impl HaAgent {
         // The requests to the witnesses go first, because clients are waiting for them.
         for action in &actions {
             self.send_witness_request(*action);
+            // If no thread can be started, each request takes up to a second.
+            self.supervision.ping_systemd();
         }
         // A fault's reason is written before keepalived learns of the fault, and the marker `busy` before a step begins.
         let fault_message = actions.iter().rev().find_map(|action| match action {

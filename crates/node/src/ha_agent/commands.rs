@@ -14,6 +14,7 @@ use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
 use crate::state_files::{StateFiles, process_start_stamp, wake_agent};
+use crate::supervision::lease_guard;
 use crate::{files, log_failure, log_message, print_with_status, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
@@ -25,10 +26,7 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
     let submit = |request| submit_request(settings, request);
     Some(match (arg(0), arg(1)) {
         ("worker", _) => startup::run_daemon(settings),
-        // The systemd units of earlier versions still start this command.
-        ("agent", _) => loop {
-            thread::park();
-        },
+        ("agent", _) => lease_guard::run_lease_guard(settings),
         ("fence", _) => submit(ControlRequest::Fence).0.into(),
         // mfsmaster's writes wait for this command, and a witness that is down takes seconds. So the agent releases the votes, and nothing
         // waits for it here.

@@ -37,11 +37,13 @@ impl HaAgent {
     /// Observes the machine and loads the state files into the core, before `event` is passed to it. Cached data are used for routine
     /// events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
+        self.supervision.ping_systemd();
         // With DRBD 9, an uncached observation starts a process.
         let may_use_cache =
             matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }) && !self.steps.has_running_step();
         self.drbd_state =
             if may_use_cache { self.machine.cached_drbd_state(&self.settings) } else { self.machine.read_drbd_state(&self.settings) };
+        self.supervision.ping_systemd();
         if !may_use_cache {
             self.machine.invalidate_tables();
         }

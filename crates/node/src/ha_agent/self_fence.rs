@@ -5,7 +5,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use failover_core::{CoreEvent, Notification, RebootCause};
 
@@ -44,9 +44,15 @@ impl HaAgent {
             // This point is reached only on a kernel without SysRq.
             for _ in 0..5 {
                 self.requests.send_heartbeats();
+                self.supervision.ping_systemd();
                 thread::sleep(Duration::from_secs(1));
             }
-            let _ = subprocess::run_with_timeout(Duration::from_secs(30), Command::new("reboot").args(["-f", "-f"]));
+            // systemd must not interrupt this. The lease and the watchdog device may expire.
+            let deadline = Instant::now() + Duration::from_secs(30);
+            let _ = subprocess::run_while(Command::new("reboot").args(["-f", "-f"]), || {
+                self.supervision.ping_systemd();
+                Instant::now() < deadline
+            });
         } else {
             log_message("SELF-FENCE: switched off by the settings");
         }

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use failover_core::{CoreEvent, FailoverCore, Millis, PersistentState, RuntimeState};
 use rustix::fs::{FlockOperation, flock};
@@ -15,7 +16,8 @@ use crate::machine::{self, LocalMachine, uptime_ms};
 use crate::monitors::drbd_resource;
 use crate::settings::{HaSettings, core_timeouts};
 use crate::state_files::{self, StateFiles};
-use crate::{log_message, steps, witness_client};
+use crate::supervision::AgentSupervision;
+use crate::{disk_worker, files, journal, log_message, memory_protection, steps, witness_client};
 
 /// How long a quorum is assumed after the loss of the peer, while the first query is in progress.
 const QUORUM_GRACE_MS: Millis = 15_000;
@@ -55,14 +57,23 @@ fn install_exit_on_panic_hook() {
 /// Runs the HA agent for ever, after waiting for any other process that runs the core on this node.
 pub fn run_daemon(settings: &HaSettings) -> ! {
     install_exit_on_panic_hook();
+    memory_protection::protect_this_process();
+    journal::start_background_writer();
+    let mut supervision = AgentSupervision::for_daemon(settings);
     let _lock = try_lock_core(settings).unwrap_or_else(|dir| {
         log_message("waits for another mfs-ha that decides on this node");
-        let _ = rustix::io::retry_on_intr(|| flock(&dir, FlockOperation::LockExclusive));
+        while !files::try_lock_within(&dir, Duration::from_secs(1)) {
+            supervision.on_waiting_for_core_lock(settings);
+        }
         Some(dir)
     });
+    supervision.ping_systemd();
     machine::tune_kernel(settings);
     drbd_resource::mark_if_never_up(settings);
     let mut agent = HaAgent::new(settings, AgentMode::Daemon);
+    agent.supervision = supervision;
+    // The state has been read once, so the agent can continue without the disk.
+    disk_worker::enable();
     agent.ensure_control_endpoints();
     let sender = agent.sender.clone();
     agent.machine.subscribe_to_changes(settings, move || drop(sender.send(AgentMessage::DrbdEvent)));
@@ -144,6 +155,7 @@ impl HaAgent {
             requests: Default::default(),
             report_details: Default::default(),
             monitors: Default::default(),
+            supervision: AgentSupervision::default(),
         };
         agent.refresh_observation(CoreEvent::Wakeup);
         agent.restore_quorum_grace();

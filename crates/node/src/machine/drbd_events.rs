@@ -50,7 +50,7 @@ impl DrbdEventStream {
     fn run_events2(&self, resource: &str, wake: &impl Fn()) {
         let mut command = Command::new("drbdsetup");
         command.args(["events2", resource]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let Ok(mut child) = command.spawn() else { return };
+        let Ok(mut child) = command.spawn().inspect(crate::memory_protection::unprotect_child) else { return };
         let lines = child.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).lines());
         for line in lines.map_while(Result::ok) {
             // This line ends the initial state. From here on, every change is reported.

@@ -17,6 +17,7 @@ use std::time::Duration;
 use failover_core::FailoverStep;
 use jiff::civil::DateTime;
 
+use crate::disk_worker::DiskWorker;
 use crate::settings::HaSettings;
 use crate::steps::run_standalone_step;
 use crate::subprocess::run_with_timeout;
@@ -32,6 +33,8 @@ const UNIT_CHECK_INTERVAL_SECS: u64 = 30;
 const DISK_CHECK_INTERVAL_SECS: u64 = 10;
 /// The marker in the run directory that shows that DRBD has had no disk since the boot.
 const NO_DISK_YET_MARKER: &str = "no-disk-yet";
+
+static DPKG_LOG_READER: DiskWorker = DiskWorker::new();
 
 /// Creates [`NO_DISK_YET_MARKER`] if the resource has not been up since the boot. Called at the start of the HA agent, before it records
 /// that the resource is up.
@@ -112,7 +115,13 @@ impl DrbdResourceMonitor {
                 let _ = fs::write(was_up, "");
             }
         } else if was_up.exists() && !cause_recorded {
-            self.taken_down_by_upgrade = was_drbd_utils_just_upgraded(&tick.settings.dpkg_log) == Some(true);
+            let dpkg_log = tick.settings.dpkg_log.clone();
+            let Some(was_upgraded) = DPKG_LOG_READER.run(move || was_drbd_utils_just_upgraded(&dpkg_log)) else {
+                // The disk does not answer, so the next tick decides.
+                self.state = None;
+                return;
+            };
+            self.taken_down_by_upgrade = was_upgraded == Some(true);
             if self.taken_down_by_upgrade {
                 log_message(&format!(
                     "resource {} was taken down by an upgrade of drbd-utils: bringing it up again",

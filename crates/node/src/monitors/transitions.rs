@@ -9,6 +9,7 @@ use failover_core::{DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole
 pub use self::master::{MasterFailureReporter, record_master_exit};
 pub use self::replication::ReplicationReporter;
 use crate::alert::{AlertSeverity, raise_alert};
+use crate::disk_worker::DiskWorker;
 use crate::log_message;
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::uptime_ms;
@@ -216,7 +217,9 @@ pub fn overriding_state_error(files: &StateFiles, volume: &DrbdResourceState) ->
 
 /// Returns a message that says since when, by whom and why this node is stopped on purpose, from the file `down`.
 pub fn describe_planned_stop(settings: &HaSettings) -> String {
-    let text = std::fs::read_to_string(settings.var_dir.join("down")).unwrap_or_default();
+    static MARKER_READER: DiskWorker = DiskWorker::new();
+    let marker = settings.var_dir.join("down");
+    let text = MARKER_READER.run(move || std::fs::read_to_string(marker).ok()).flatten().unwrap_or_default();
     let mut lines = text.lines();
     let (since, reason) = lines.next().and_then(|line| line.split_once(' ')).unwrap_or_default();
     let author = lines.next().filter(|author| !author.is_empty()).unwrap_or("nobody known");

@@ -23,6 +23,7 @@ use nix::sched::{CloneFlags, unshare};
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::output::{evaluate_trial_output, has_initialised};
+use crate::disk_worker::DiskWorker;
 use crate::machine::{self, config, uptime_ms};
 use crate::settings::HaSettings;
 use crate::state_files::codes::{TRIAL_CODES, write_codes};
@@ -38,6 +39,8 @@ const TRIAL_TIMEOUT_MS: u64 = 120_000;
 const OVERRIDDEN_KEYS: [&str; 5] = ["DATA_PATH", "SYSLOG_IDENT", "NICE_LEVEL", "LOCK_MEMORY", "DISABLE_OOM_KILLER"];
 /// The time between two checks whether the configuration has changed.
 const CHANGE_CHECK_INTERVAL_SECONDS: u64 = 5;
+
+static CONFIGURATION_READER: DiskWorker = DiskWorker::new();
 
 /// Starts a trial of mfsmaster's configuration after each change, and once a day.
 #[derive(Default)]
@@ -60,7 +63,7 @@ impl ConfigTrialScheduler {
     ///
     /// A trial is due once a day, two minutes after one that could not run, and a few seconds after a change. That delay leaves time for
     /// changes to further files.
-    fn poll_due(&mut self, settings: &HaSettings, now: u64, busy: bool) -> bool {
+    fn poll_due(&mut self, settings: &Arc<HaSettings>, now: u64, busy: bool) -> bool {
         let due = self.next_trial_at.get_or_insert(now + TRIAL_INTERVAL_SECONDS);
         if now >= *due {
             self.next_trial_at = self.next_trial_at.filter(|_| busy);
@@ -68,7 +71,8 @@ impl ConfigTrialScheduler {
         }
         if now >= self.next_check_at {
             self.next_check_at = now + CHANGE_CHECK_INTERVAL_SECONDS;
-            if newest_change_since_last_trial(settings).is_some() {
+            let shared_settings = Arc::clone(settings);
+            if CONFIGURATION_READER.run(move || newest_change_since_last_trial(&shared_settings)).flatten().is_some() {
                 *due = (*due).min(now + CHANGE_CHECK_INTERVAL_SECONDS);
             } else if settings.run_dir.join("untried").exists() {
                 *due = (*due).min(now + 120);
@@ -294,7 +298,7 @@ fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<
         master.args(["-s", "KILL", "120", "nice", "-n", "19", "./mfs-trial", "-c"]).arg(trial_dir.join("cfg")).args(["-f", "start"]);
         master.current_dir(trial_dir).stdin(Stdio::null()).stdout(output_file.try_clone()?).stderr(output_file).spawn()
     };
-    spawn().map_err(|reason| format!("it could not be started: {reason}"))
+    spawn().inspect(crate::memory_protection::unprotect_child).map_err(|reason| format!("it could not be started: {reason}"))
 }
 
 /// Returns what the trial's mfsmaster has printed so far.
@@ -324,7 +328,7 @@ mod tests {
         fs::create_dir(&etc).unwrap();
         let text =
             format!("NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={0} MASTER_CFG={1}/m.cfg PASSWD={1}/passwd", dir.path().display(), etc.display());
-        let (settings, mut trial) = (HaSettings::parse(&text).unwrap(), ConfigTrialScheduler::default());
+        let (settings, mut trial) = (Arc::new(HaSettings::parse(&text).unwrap()), ConfigTrialScheduler::default());
         let touch_in_future =
             |file: &Path, seconds| File::create(file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(seconds)).unwrap();
         let mut first_due = |from: u64| (from..from + 2 * TRIAL_INTERVAL_SECONDS).find(|now| trial.poll_due(&settings, *now, false));

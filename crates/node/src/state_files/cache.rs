@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use nix::sys::inotify::{AddWatchFlags as Change, InitFlags, Inotify};
 
+use crate::disk_worker::DiskWorker;
 use crate::files;
 
 /// The first line of a file, or `None` if the file does not exist.
@@ -17,13 +18,15 @@ type FirstLine = Option<String>;
 /// could not be written.
 pub struct StateFileCache {
     dir: PathBuf,
+    /// The thread that reads the directory if it is on a disk, which may hang.
+    reader: Option<&'static DiskWorker>,
     state: Mutex<StateFileCacheInner>,
 }
 
 /// The mutable part of a [`StateFileCache`].
 #[derive(Default)]
 struct StateFileCacheInner {
-    inotify: Option<Inotify>,
+    inotify: Option<Arc<Inotify>>,
     /// Whether the inotify watch works. Without it, every access reads the file.
     watched: bool,
     cached: BTreeMap<String, FirstLine>,
@@ -34,11 +37,29 @@ struct StateFileCacheInner {
     /// For each write that failed, as on a full file system: the intended value, and the file's content at that time. The intended value
     /// stays in effect until another process changes the file.
     unwritten: BTreeMap<String, (String, FirstLine)>,
+    timed_out_reads: u64,
 }
 
 impl StateFileCache {
     pub fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), state: Mutex::default() }
+        Self { dir: dir.to_owned(), reader: None, state: Mutex::default() }
+    }
+
+    /// Creates a cache whose directory is read by `reader`. A file that the disk does not deliver in time counts as unreadable.
+    pub fn on_disk(dir: &Path, reader: &'static DiskWorker) -> Self {
+        Self { reader: Some(reader), ..Self::new(dir) }
+    }
+
+    /// Runs `access` on the directory. Returns `None` if its disk does not answer.
+    fn access_directory<T: Send + 'static>(&self, access: impl FnOnce(&Path) -> T + Send + 'static) -> Option<T> {
+        let Some(reader) = self.reader else { return Some(access(&self.dir)) };
+        let dir = self.dir.clone();
+        reader.run(move || access(&dir))
+    }
+
+    /// Returns how many reads have failed so far because the disk did not answer.
+    pub fn timed_out_reads(&self) -> u64 {
+        self.lock_state().timed_out_reads
     }
 
     /// Locks the cache's state, even if the mutex is poisoned.
@@ -47,15 +68,24 @@ impl StateFileCache {
     }
 
     /// Starts or renews the inotify watch and empties the cache. Renewing is needed because somebody may have replaced the directory, or
-    /// mounted another over it.
+    /// mounted another over it. While the disk does not answer, the watch and the cache stay as they are.
     pub fn watch(&self) {
         let mut state = self.lock_state();
         if state.inotify.is_none() {
-            state.inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok();
+            state.inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok().map(Arc::new);
         }
         let changes = Change::IN_MODIFY | Change::IN_CREATE | Change::IN_DELETE | Change::IN_MOVE;
-        state.watched = state.inotify.as_ref().is_some_and(|inotify| inotify.add_watch(&self.dir, changes).is_ok());
-        state.cached.clear();
+        let inotify = state.inotify.clone();
+        let names: Vec<String> = state.cached.keys().filter(|_| self.reader.is_some()).cloned().collect();
+        let watched = self.access_directory(move |dir| {
+            // This loads the files into the kernel's cache, so that reading them again needs no disk.
+            names.iter().for_each(|name| drop(files::read_optional(&dir.join(name))));
+            inotify.is_some_and(|inotify| inotify.add_watch(dir, changes).is_ok())
+        });
+        if let Some(watched) = watched {
+            state.watched = watched;
+            state.cached.clear();
+        }
     }
 
     /// Evicts the files that inotify reports as changed, so that all writes until now become visible.
@@ -74,7 +104,12 @@ impl StateFileCache {
 
     /// Reads a file and caches it. After an error, returns its last good content and records the error for [`Self::read_error`].
     fn read_from_disk(&self, state: &mut StateFileCacheInner, name: &str) -> FirstLine {
-        let (content, cacheable) = match files::read_optional(&self.dir.join(name)) {
+        let file_name = name.to_owned();
+        let read = self.access_directory(move |dir| files::read_optional(&dir.join(file_name))).unwrap_or_else(|| {
+            state.timed_out_reads += 1;
+            Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer"))
+        });
+        let (content, cacheable) = match read {
             Ok(text) => {
                 let content = text.map(|text| text.lines().next().unwrap_or_default().to_owned());
                 state.errors.remove(name);

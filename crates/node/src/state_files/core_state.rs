@@ -65,8 +65,11 @@ impl StateFiles {
         self.runtime_before = runtime.clone();
         core.state_unreadable = self.unreadable_state_error().is_some();
         if !is_writing {
-            let on_disk = PersistedValues::read(self);
-            self.writer.update_from_disk(on_disk);
+            let (timeouts_before, on_disk) = (self.var.timed_out_reads(), PersistedValues::read(self));
+            // After a timeout the values may be older than the last write.
+            if self.var.timed_out_reads() == timeouts_before {
+                self.writer.update_from_disk(on_disk);
+            }
         }
         let PersistedValues { votes, forced, newest, older, unsure } = &self.writer.desired;
         let persistent = &mut core.persistent;

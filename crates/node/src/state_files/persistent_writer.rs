@@ -8,7 +8,11 @@ use std::path::{Path, PathBuf};
 use std::thread::{Builder, JoinHandle};
 
 use super::{PERSISTENT_STATE_FILES, StateFiles};
+use crate::disk_worker::DiskWorker;
 use crate::files;
+
+/// The thread that writes when no new one can be started.
+static SPARE_WRITER: DiskWorker = DiskWorker::new();
 
 /// The failover core's persistent state in the form in which the files store it.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -48,6 +52,8 @@ pub struct PersistentStateWriter {
     on_disk: PersistedValues,
     write_due: bool,
     thread: Option<JoinHandle<()>>,
+    /// Whether [`SPARE_WRITER`] has got a write whose result has not been read back.
+    used_spare_writer: bool,
 }
 
 impl PersistentStateWriter {
@@ -57,18 +63,18 @@ impl PersistentStateWriter {
 
     /// Returns whether the background write is still running.
     pub fn is_writing(&self) -> bool {
-        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) || (self.used_spare_writer && SPARE_WRITER.is_busy())
     }
 
     /// Returns whether no write is due, and the result of the last one has been read back.
     pub fn is_idle(&self) -> bool {
-        self.thread.is_none() && !self.write_due
+        self.thread.is_none() && !self.used_spare_writer && !self.write_due
     }
 
     /// Takes in the state that was read from the files while no write was running, and starts a write that is due. A change that this
     /// writer did not make comes from another process, and becomes the desired state.
     pub fn update_from_disk(&mut self, on_disk: PersistedValues) {
-        let wrote_itself = self.thread.take().is_some();
+        let wrote_itself = self.thread.take().is_some() | std::mem::take(&mut self.used_spare_writer);
         if !wrote_itself && on_disk != self.on_disk {
             self.desired = on_disk.clone();
         }
@@ -85,19 +91,24 @@ impl PersistentStateWriter {
 
     /// Marks a write as due if the disk has refused an earlier one.
     pub fn schedule_retry(&mut self) {
+        // This starts the spare thread while that is still possible.
+        SPARE_WRITER.run(|| ());
         let has_volatile_copy = PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name));
         self.write_due |= has_volatile_copy || self.desired != self.on_disk;
     }
 
-    /// Starts a background write if one is due and none is outstanding. Writes in the calling thread if no thread can be started.
+    /// Starts a background write if one is due and none is outstanding. Uses the spare thread if no new one can be started.
     fn start_write_if_due(&mut self) {
-        if self.thread.is_some() || !std::mem::take(&mut self.write_due) {
+        if self.thread.is_some() || self.used_spare_writer || !std::mem::take(&mut self.write_due) {
             return;
         }
         let (directories, on_disk, desired) = (self.directories.clone(), self.on_disk.clone(), self.desired.clone());
-        self.thread = Builder::new().spawn(move || directories.write_changes(&on_disk, &desired)).ok();
+        let write = move || directories.write_changes(&on_disk, &desired);
+        self.thread = Builder::new().spawn(write.clone()).ok();
         if self.thread.is_none() {
-            self.directories.write_changes(&self.on_disk, &self.desired);
+            self.used_spare_writer = true;
+            // A write that has not completed in time, or has not begun, is repeated.
+            self.write_due = SPARE_WRITER.run(write).is_none();
         }
     }
 }

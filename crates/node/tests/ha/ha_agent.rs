@@ -6,6 +6,7 @@ mod restarts;
 mod retry;
 mod roles;
 mod stale_data;
+mod supervision;
 mod unreadable;
 
 use agent_status::{FaultKind, UnhealthyReason};

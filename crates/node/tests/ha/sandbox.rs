@@ -129,7 +129,7 @@ impl MasterSandbox {
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
                  PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
                  PROMOTE_WAIT=2 STOP_WAIT=20 FENCE_WAIT=20 FENCE_HANDICAP_CENTIS=0 SETTLE=1\n\
-                 RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
+                 WRAPPER={dir}/mfs-ha RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
                 program_path().display()
             ),
         );
