@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::LabScenario;
 use crate::doctor::{active_master, standby_master};
+use crate::harness::LabWorld;
+use crate::remedies::DRBD_CONNECTED_AND_IN_SYNC;
 
 const AGENT_PID: &str = "$(systemctl show -p MainPID --value mfs-ha)";
 /// A drop-in that keeps systemd from restarting a frozen agent.
@@ -14,7 +16,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_is_provisioned_for_frozen_agents", |w| {
         w.boot_lab();
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
-        w.wait_until_healthy(180);
+        wait_until_pair_is_healthy(w);
     }),
     // The bound is the watchdog's 15 seconds, the restart of the agent, and a start of mfsmaster.
     ("service_returns_when_mfsmaster_dies_under_a_frozen_agent", |w| {
@@ -23,7 +25,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let outage = w.wait_until(&active, "mfs-ha wait-serving 2", 60);
         println!("the service was back after {:.1} s", outage.as_secs_f64());
         w.wait_until("cl", "echo written >/mnt/mfs/after-the-freeze", 60);
-        w.wait_until_healthy(180);
+        wait_until_pair_is_healthy(w);
     }),
     ("the_agent_is_protected_and_its_children_are_not", |w| {
         let active = active_master(w);
@@ -40,7 +42,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         thread::sleep(Duration::from_secs(38));
         assert_ne!(w.sh(&active, &format!("echo {AGENT_PID}")), agent);
         assert_eq!(w.sh(&active, "cat /run/mfs-ha/wish-born"), elected, "keepalived has changed its state");
-        w.mfsctl(&["status"], 120).assert_exit(0);
+        wait_until_pair_is_healthy(w);
     }),
     ("an_agent_that_stays_frozen_leaves_the_election", |w| {
         let active = active_master(w);
@@ -48,10 +50,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&active, &format!("{drop_in} && systemctl daemon-reload && systemctl restart mfs-ha && sleep 4 && kill -STOP {AGENT_PID}"));
         let expiry = w.wait_until(&active, "grep -x fault /run/mfs-ha/wish", 45);
         assert!(expiry > Duration::from_secs(24), "the lease has lasted only {expiry:?}");
-        let status = w.mfsctl(&["status"], 120).assert_output(&["its health lease has expired"]);
-        assert_ne!(status.code, Some(0));
+        w.mfsctl(&["status", "--format", "json"], 120).assert_output(&["NOT healthy: mfs-ha.service is frozen or stopped"]);
         w.sh(&active, &format!("rm {NO_WATCHDOG_DROP_IN} && systemctl daemon-reload && systemctl restart mfs-ha"));
-        w.wait_until_healthy(240);
+        wait_until_pair_is_healthy(w);
     }),
     // An interrupted downgrade leaves the new unit with an older program.
     ("an_agent_that_sends_no_pings_is_not_restarted_for_ever", |w| {
@@ -61,6 +62,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         thread::sleep(Duration::from_secs(22));
         assert_eq!(w.sh(&standby, &format!("echo {AGENT_PID}")), agent);
         w.sh(&standby, "mv /usr/local/sbin/mfs-ha.new /usr/local/sbin/mfs-ha && systemctl restart mfs-ha");
-        w.wait_until_healthy(120);
+        wait_until_pair_is_healthy(w);
     }),
 ];
+
+/// Waits until both masters are healthy and in sync, and one of them serves.
+#[track_caller]
+fn wait_until_pair_is_healthy(w: &LabWorld) {
+    for node in ["m1", "m2"] {
+        w.wait_until(node, &format!("mfs-ha status | grep -x health=0 && {DRBD_CONNECTED_AND_IN_SYNC} && mfs-ha wait-serving 5"), 180);
+    }
+}
