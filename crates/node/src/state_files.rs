@@ -22,6 +22,7 @@ pub use rollback::WITNESS_LIST_OUTDATED_MARKER;
 pub use run_directory::{prepare_run_directory, process_start_stamp, read_requested_role_name, wake_agent};
 
 use crate::alert::{AlertSeverity, raise_alert};
+use crate::disk_worker::DiskWorker;
 use crate::log_message;
 use crate::settings::HaSettings;
 
@@ -29,6 +30,9 @@ use crate::settings::HaSettings;
 const PERSISTENT_STATE_FILES: [&str; 6] = [ROLLED_BACK_MARKER, "older", "newest", "unsure", "forced", "holding"];
 /// The files under `run` that can forbid a promotion.
 const RUNTIME_STATE_FILES: [&str; 8] = [rollback::ROLLBACK_CHECK_FILE, "released", "taken", "data", "hold", "restarting", "fault", "yield"];
+
+/// The thread that reads the persistent state files for the event loop.
+static STATE_READER: DiskWorker = DiskWorker::new();
 
 /// Cached access to the HA agent's state files. Methods that take a file name refer to the run directory, unless their comment says
 /// otherwise.
@@ -51,7 +55,7 @@ impl StateFiles {
         });
         Self {
             run: StateFileCache::new(&settings.run_dir),
-            var: StateFileCache::new(&settings.var_dir),
+            var: StateFileCache::on_disk(&settings.var_dir, &STATE_READER),
             writer,
             checkpoints: CheckpointStore::new(settings),
             runtime_before: RuntimeState::default(),

@@ -37,6 +37,7 @@ impl HaAgent {
     /// Observes the machine and loads the state files into the core, before `event` is passed to it. Cached data are used for routine
     /// events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
+        self.supervision.ping_systemd();
         // With DRBD 9, an uncached observation starts a process.
         let is_about_checkpoint = matches!(
             event,
@@ -47,6 +48,7 @@ impl HaAgent {
         let may_use_cache = is_routine && !self.steps.has_running_step();
         self.drbd_state =
             if may_use_cache { self.machine.cached_drbd_state(&self.settings) } else { self.machine.read_drbd_state(&self.settings) };
+        self.supervision.ping_systemd();
         // A repair makes the disk Primary for a moment, which is no change of role to react to.
         if self.steps.is_repairing_rollback() {
             self.drbd_state = Default::default();

@@ -68,8 +68,11 @@ impl StateFiles {
         core.state_unreadable = self.unreadable_state_error().is_some();
         core.checkpoint_unreadable = self.checkpoints.is_checkpoint_unreadable();
         if !is_writing {
-            let on_disk = PersistedValues::read(self);
-            self.writer.update_from_disk(on_disk);
+            let (timeouts_before, on_disk) = (self.var.timed_out_reads(), PersistedValues::read(self));
+            // After a timeout the values may be older than the last write.
+            if self.var.timed_out_reads() == timeouts_before {
+                self.writer.update_from_disk(on_disk);
+            }
         }
         self.advance_checkpoint_write();
         let PersistedValues { votes, forced, newest, older, unsure, rolled_back } = &self.writer.desired;

@@ -8,6 +8,7 @@ mod retry;
 mod roles;
 mod rollback;
 mod stale_data;
+mod supervision;
 mod unreadable;
 mod witness_state;
 
