@@ -20,8 +20,6 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("master-packages-differ", "needs packages of two versions; group upgrade runs it"),
     ("witnesses-few", "the inventory needs more nodes first"),
     ("witnesses-change", "needs a master that is away while the witnesses change"),
-    ("witness-list-outdated", "needs a master that is restored from before a change of the witnesses"),
-    ("master-rolled-back", "a person chooses the copy"),
     ("witness-silent", "needs three witnesses; witness-majority-lost has the same command"),
     ("volume-low", "volume-full has the same command"),
     ("master-line", "needs packages of two versions; group four-upgrade runs it"),

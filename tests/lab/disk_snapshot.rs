@@ -47,11 +47,20 @@ impl DiskSnapshot {
 
     /// Cuts the machine's power, replaces its disks with the copies, and boots it.
     pub fn restore(self, w: &LabWorld) {
-        w.lab().cut_power(&self.node).unwrap();
-        for image in &self.images {
+        Self::restore_together(w, &[self]);
+    }
+
+    /// Restores several machines, none of which boots before all are off.
+    pub fn restore_together(w: &LabWorld, snapshots: &[Self]) {
+        for snapshot in snapshots {
+            w.lab().cut_power(&snapshot.node).unwrap();
+        }
+        for image in snapshots.iter().flat_map(|snapshot| &snapshot.images) {
             fs::rename(copy_path(image), image).unwrap();
         }
-        w.lab().boot(&self.node).unwrap();
+        for snapshot in snapshots {
+            w.lab().boot(&snapshot.node).unwrap();
+        }
     }
 }
 

@@ -51,6 +51,7 @@ mod startstop;
 mod states;
 mod switchover;
 mod tenants;
+mod three_machines;
 mod tried;
 mod upgrade;
 mod volume;
@@ -86,6 +87,7 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
     ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
     ScenarioGroup { name: "rollback", inventory: include_str!("rollback.yaml"), scenarios: &[rollback::SCENARIOS] },
+    ScenarioGroup { name: "three-machines", inventory: include_str!("three-machines.yaml"), scenarios: &[three_machines::SCENARIOS] },
     ScenarioGroup {
         name: "restore",
         inventory: include_str!("small.yaml"),

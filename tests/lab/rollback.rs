@@ -10,7 +10,7 @@ use crate::LabScenario;
 use crate::disk_snapshot::{DATA_DISK, DiskSnapshot, SYSTEM_DISK};
 use crate::doctor::active_master;
 use crate::harness::LabWorld;
-use crate::remedies::DRBD_CONNECTED_AND_IN_SYNC;
+use crate::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy};
 
 /// The client that writes. It is also the witness that only the active master reaches in a partition.
 const WRITER: &str = "c1";
@@ -88,9 +88,34 @@ pub const SCENARIOS: &[LabScenario] = &[
         let report = w.sh(&pair.standby, "mfs-ha report");
         assert!(report.lines().any(|line| line == "witness_list_outdated=yes"), "{report}");
         partition.heal(w);
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+        apply_remedy(w, "witness-list-outdated");
         w.wait_until_healthy(TIMEOUT_SECS);
         assert_acknowledged_files_exist(w);
+    }),
+    ("operator_keeps_one_disk_after_both_drbd_disks_were_restored", |w| {
+        let pair = MasterPair::observe(w);
+        write_files(w, 3);
+        let snapshots = [&pair.active, &pair.standby].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
+        w.sh(WRITER, "cp /root/acknowledged /root/acknowledged-before");
+        write_files(w, SNAPSHOT_AGE_SECS);
+        DiskSnapshot::restore_together(w, &snapshots);
+        for master in [&pair.active, &pair.standby] {
+            w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
+        }
+        thread::sleep(Duration::from_secs(15));
+        for master in [&pair.active, &pair.standby] {
+            w.sh(master, "test -e /var/lib/mfs-ha/rolled-back && ! grep -s ' ro:' /proc/drbd && ! pgrep -x mfsmaster");
+        }
+        w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
+        w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
+        apply_remedy(w, "master-rolled-back");
+        pair.wait_until_settled(w);
+        assert_copies_are_equal(w, &pair);
+        // The operator has accepted the loss of the later files.
+        w.sh(WRITER, "mv /root/acknowledged-before /root/acknowledged");
+        write_files(w, 0);
+        assert_acknowledged_files_exist(w);
+        w.wait_until_healthy(TIMEOUT_SECS);
     }),
 ];
 

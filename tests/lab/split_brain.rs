@@ -138,7 +138,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let dump =
             "cd /var/lib/mfs-ha/split-brain/mfs-*/ && (mfsmetadump metadata.mfs || /usr/sbin/mfsmetadump metadata.mfs) | grep -c two";
         assert!(w.sh("m2", dump).trim().parse::<u32>().unwrap() >= 3);
-        assert_eq!(w.sh("cs", "cat /var/lib/mfs-witness/mfs").trim(), "- -", "the votes are given back");
+        assert_eq!(w.sh("cs", "head -n 1 /var/lib/mfs-witness/mfs").trim(), "- -", "the votes are given back");
         for node in ["m1", "m2"] {
             w.sh(node, "mfs-ha status | grep -qx hold= && mfs-ha status | grep -qx holding=no && ! dmsetup ls | grep view");
         }

@@ -22,11 +22,13 @@ type Job = Box<dyn FnOnce() + Send>;
 pub struct DiskWorker {
     jobs: Mutex<Option<Sender<Job>>>,
     busy: AtomicBool,
+    /// Locked while a caller waits for its job, so that another caller does not take a working disk for a hanging one.
+    turn: Mutex<()>,
 }
 
 impl DiskWorker {
     pub const fn new() -> Self {
-        Self { jobs: Mutex::new(None), busy: AtomicBool::new(false) }
+        Self { jobs: Mutex::new(None), busy: AtomicBool::new(false), turn: Mutex::new(()) }
     }
 
     /// Returns whether a job is still running.
@@ -35,7 +37,7 @@ impl DiskWorker {
     }
 
     /// Runs `job` and returns its result. Returns `None` if the job takes too long, in which case it keeps running, and also without
-    /// running it if an earlier job has not ended or there is no thread.
+    /// running it if an earlier job has taken too long and not ended, or there is no thread.
     pub fn run<T: Send + 'static>(&'static self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         if IS_ENABLED.load(Ordering::Relaxed) { self.run_in_thread(job) } else { Some(job()) }
     }
@@ -43,6 +45,7 @@ impl DiskWorker {
     /// Implements [`Self::run`] for a process whose workers are enabled.
     fn run_in_thread<T: Send + 'static>(&'static self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
         let jobs = self.job_sender()?;
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         if self.busy.swap(true, Ordering::AcqRel) {
             return None;
         }
@@ -82,5 +85,13 @@ mod tests {
             std::thread::yield_now();
         }
         assert_eq!(WORKER.run_in_thread(|| 2), Some(2));
+    }
+
+    #[test]
+    fn concurrent_callers_take_turns() {
+        static WORKER: DiskWorker = DiskWorker::new();
+        let call = || WORKER.run_in_thread(|| std::thread::sleep(Duration::from_millis(50)));
+        let callers = [(); 3].map(|()| std::thread::spawn(call));
+        assert_eq!(callers.map(|caller| caller.join().unwrap()), [Some(()); 3]);
     }
 }

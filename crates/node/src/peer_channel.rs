@@ -114,3 +114,60 @@ fn answer_and_store(
     };
     exchange().map_or(Ok(()), |report| store_report(path, report))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    /// Lets the listener of `m1` answer one connection, on which `client` gets the nonce. Returns the client's result and the stored file.
+    fn exchange<T: Send>(stored: Option<&str>, client: impl FnOnce(&TcpStream, &mut LineChannel, &str) -> T + Send) -> (Option<T>, String) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(PEER_REPORT_FILE);
+        stored.inspect(|text| std::fs::write(&path, text).unwrap());
+        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=127.0.0.9 WITNESS_SECRET=secret").unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let result = thread::scope(|scope| {
+            scope.spawn(|| answer_and_store(&settings, listener.accept().unwrap().0, &path, || None));
+            let mut channel = LineChannel::new(stream.try_clone().unwrap(), Instant::now() + Duration::from_secs(20)).unwrap();
+            channel.receive().map(|nonce| client(&stream, &mut channel, &nonce))
+        });
+        (result, std::fs::read_to_string(&path).unwrap_or_default())
+    }
+
+    fn request(resource: &str, node: &str) -> String {
+        let checkpoint = Checkpoint { sequence: 5, ..Checkpoint::default() };
+        format!("{VERB} {resource} {node} {}", format_report(MasterReport { witness_epoch: 1, checkpoint }, WIRE_SEPARATOR))
+    }
+
+    #[test]
+    fn only_an_authentic_report_of_the_peer_is_answered_and_stored() {
+        let send = |secret: &str, fields: &str| exchange(None, |_, channel, nonce| channel.request(secret, nonce, fields).is_some());
+        assert_eq!(send("secret", &request("mfs", "m2")), (Some(true), "1 5 0 0 0\n".to_owned()));
+        assert_eq!(send("wrong", &request("mfs", "m2")), (Some(false), String::new()));
+        let extra_field = format!("{} more", request("mfs", "m2"));
+        for fields in [&request("other", "m2"), &request("mfs", "m1"), &extra_field, "checkpoint mfs m2 x", "checkpoint mfs m2", ""] {
+            assert_eq!(send("secret", fields), (Some(false), String::new()), "{fields}");
+        }
+    }
+
+    #[test]
+    fn garbage_and_silence_get_no_answer_and_end_the_connection() {
+        for bytes in [&b"\xff\xfe\0\n"[..], &[b'x'; 10_000], b"\n", b"checkpoint mfs", b""] {
+            let begin = Instant::now();
+            let result = exchange(None, |mut stream, channel, _| {
+                let _ = stream.write_all(bytes);
+                channel.receive()
+            });
+            assert_eq!(result, (Some(None), String::new()));
+            assert!(begin.elapsed() < 5 * SERVER_TIMEOUT);
+        }
+    }
+
+    #[test]
+    fn a_damaged_stored_report_is_neither_answered_as_empty_nor_replaced() {
+        assert_eq!(exchange(Some("damaged\n"), |_, _, _| ()), (None, "damaged\n".to_owned()));
+    }
+}

@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, Notification, RequestedRole};
+use failover_core::{CoreEvent, DrbdLinkState, Millis, Notification, RequestedRole};
 
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;
@@ -71,10 +71,6 @@ impl HaAgent {
         if self.mode == AgentMode::Daemon {
             self.poll_master_liveness();
         }
-        self.track_newest_without_votes();
-        // An operator's confirmation holds only for the moment. After a reboot, or much later, a standby needs the witnesses again, because
-        // they may vote for the peer by now.
-        self.core.persistent.votes_forced &= self.observed.is_primary() || self.files.active_timer("alone", uptime_ms() / 1000).is_some();
     }
 
     /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation unless a hold is active.
@@ -123,15 +119,5 @@ impl HaAgent {
             self.observed.master_running = now < *state.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
         }
         state.master_was_running = self.observed.master_running;
-    }
-
-    /// Records that this Primary continued with an outdated peer while no witness knows it, until both are in sync again. mfsctl needs to
-    /// know this, so that it does not create a new volume here to which the older data would be copied.
-    fn track_newest_without_votes(&mut self) {
-        let (observed, persistent) = (self.observed, &mut self.core.persistent);
-        let peer_outdated =
-            observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
-        persistent.newest_without_votes = !observed.is_in_sync()
-            && (persistent.newest_without_votes || (peer_outdated && persistent.held_votes.is_none() && !persistent.data_outdated));
     }
 }

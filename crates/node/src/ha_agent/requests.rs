@@ -13,8 +13,6 @@ use crate::log_message;
 use crate::machine::uptime_ms;
 use crate::monitors::vote_counts::VoteCount;
 
-/// How long an operator's confirmation lets a standby become Primary without the witnesses.
-const FORCED_VOTES_VALIDITY_SECS: u64 = 600;
 /// How long a refusal stays valid. DRBD calls its fence-peer handler four times for one promotion. One refusal answers all four, or
 /// `drbdadm` would time out before it ends.
 const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
@@ -265,7 +263,7 @@ impl HaAgent {
     fn force_without_witnesses(&mut self) -> Result<CompletionCondition, RefusalReason> {
         self.run_command(OperatorCommand::ForceWithoutWitnesses, |agent| {
             agent.files.remove("refusal");
-            agent.files.write_value("alone", &format!("{} confirmed by hand", uptime_ms() / 1000 + FORCED_VOTES_VALIDITY_SECS));
+            agent.files.write_value("alone", &format!("{} confirmed by hand", agent.core.runtime.forced_votes_until / 1000));
         })?;
         log_message("votes taken without the witnesses, by hand");
         Ok(CompletionCondition::StateSaved(success_response("this node continues alone")))

@@ -2,6 +2,9 @@
 //!
 //! XFS writes its log as a ring, and stamps every sector with the number of the current pass, the cycle. So the head is where the cycle
 //! changes. The layout is that of the kernel's `xfs_format.h` and `xfs_log_format.h`, and the search that of `xlog_find_head`.
+//!
+//! After a crash, the last records may be incomplete, and the next mount discards them. They do not count here either, because the position
+//! would otherwise move backwards as in a rollback.
 
 use std::fs::File;
 use std::io;
@@ -17,6 +20,11 @@ const DIRECT_READ_BYTES: usize = 4096;
 const SUPERBLOCK_MAGIC: &[u8] = b"XFSB";
 /// The first word of the header of a log record. The cycle is then in the second word.
 const LOG_RECORD_MAGIC: u64 = 0xFEED_BABE;
+/// The smallest and the largest size of a log buffer, which holds one record. One sector of its header covers the smallest size.
+const MIN_BUFFER_BYTES: u64 = 32 * 1024;
+const MAX_BUFFER_BYTES: u64 = 256 * 1024;
+/// How many log buffers the kernel writes at the same time at most.
+const MAX_BUFFERS_IN_FLIGHT: u64 = 8;
 /// How long log writes that are in flight get to reach the device.
 const IN_FLIGHT_WAIT: Duration = Duration::from_secs(1);
 
@@ -44,13 +52,24 @@ pub fn read_disk_position(device: &Path, is_in_use: bool) -> io::Result<DiskPosi
     Ok(if first.is_behind(second) { first } else { second })
 }
 
-/// Reads the sector with this number.
-fn read_sector(device: &File, number: u64) -> io::Result<Sector> {
-    let sectors_per_block = (DIRECT_READ_BYTES / SECTOR_BYTES) as u64;
-    let offset = (number / sectors_per_block).checked_mul(DIRECT_READ_BYTES as u64).ok_or(io::ErrorKind::InvalidData)?;
-    let mut block = AlignedBlock([0; DIRECT_READ_BYTES]);
-    device.read_exact_at(&mut block.0, offset)?;
-    Ok(block.0.as_chunks().0[(number % sectors_per_block) as usize])
+/// Reads sectors with direct I/O, and keeps the last block for its other sectors.
+struct SectorReader<'a> {
+    device: &'a File,
+    block: AlignedBlock,
+    block_offset: Option<u64>,
+}
+
+impl SectorReader<'_> {
+    /// Reads the sector with this number.
+    fn read(&mut self, number: u64) -> io::Result<Sector> {
+        let sectors_per_block = (DIRECT_READ_BYTES / SECTOR_BYTES) as u64;
+        let offset = (number / sectors_per_block).checked_mul(DIRECT_READ_BYTES as u64).ok_or(io::ErrorKind::InvalidData)?;
+        if self.block_offset.take() != Some(offset) {
+            self.device.read_exact_at(&mut self.block.0, offset)?;
+        }
+        self.block_offset = Some(offset);
+        Ok(self.block.0.as_chunks().0[(number % sectors_per_block) as usize])
+    }
 }
 
 /// Returns the big-endian number of `length` bytes at `offset`.
@@ -73,30 +92,68 @@ fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
     Some((first_block.checked_mul(sectors_per_block)?, log_blocks * sectors_per_block))
 }
 
-/// Returns the file system's identity, and the cycle and the sector at which its log will be written next.
+/// Returns whether a sector of the log begins a record.
+fn is_record_header(sector: &Sector) -> bool {
+    number_at(sector, 0, 4) == LOG_RECORD_MAGIC
+}
+
+/// Returns the cycle in which a sector of the log was written.
+fn cycle_of(sector: &Sector) -> u64 {
+    number_at(sector, if is_record_header(sector) { 4 } else { 0 }, 4)
+}
+
+/// Returns the file system's identity, and the cycle and the sector at which its complete log records end.
 fn find_log_head(device: &File) -> io::Result<DiskPosition> {
-    let superblock = read_sector(device, 0)?;
+    let mut reader = SectorReader { device, block: AlignedBlock([0; DIRECT_READ_BYTES]), block_offset: None };
+    let superblock = reader.read(0)?;
     let Some((log_start, log_sectors)) = locate_log(&superblock) else { return Ok(DiskPosition::default()) };
     let file_system = (number_at(&superblock, 32, 8) ^ number_at(&superblock, 40, 8)).max(1);
-    let read_cycle = |index: u64| {
-        let sector = read_sector(device, log_start.saturating_add(index))?;
-        io::Result::Ok(number_at(&sector, if number_at(&sector, 0, 4) == LOG_RECORD_MAGIC { 4 } else { 0 }, 4))
-    };
-    let cycle = read_cycle(0)?;
+    let mut read_log = |index: u64| reader.read(log_start.saturating_add(index % log_sectors));
+    let cycle_change = find_cycle_change(&mut read_log, log_sectors)?;
+    let head = skip_incomplete_records(&mut read_log, log_sectors, cycle_change)?;
+    Ok(DiskPosition { file_system, offset: (head / log_sectors) << 32 | (head % log_sectors) })
+}
+
+/// Returns the index of a sector that has not been written yet, but whose predecessor has. An index is the cycle times `log_sectors`, plus
+/// the sector's number in the log.
+fn find_cycle_change(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64) -> io::Result<u64> {
+    let cycle = cycle_of(&read_log(0)?);
     let (mut written, mut head) = (0, log_sectors - 1);
-    if read_cycle(head)? == cycle {
+    if cycle_of(&read_log(head)?) == cycle {
         // The pass is complete, and the next one begins at the first sector. A log of zeros has had no pass.
-        return Ok(DiskPosition { file_system, offset: (cycle + 1) << 32 });
+        (written, head) = (head, log_sectors);
     }
     while head - written > 1 {
         let middle = written.midpoint(head);
-        if read_cycle(middle)? == cycle {
+        if cycle_of(&read_log(middle)?) == cycle {
             written = middle;
         } else {
             head = middle;
         }
     }
-    Ok(DiskPosition { file_system, offset: cycle << 32 | head })
+    cycle.checked_mul(log_sectors).and_then(|start| start.checked_add(head)).ok_or(io::ErrorKind::InvalidData.into())
+}
+
+/// Returns the index of the first record before `cycle_change` of which a sector is missing, or `cycle_change` if all are complete.
+fn skip_incomplete_records(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64, cycle_change: u64) -> io::Result<u64> {
+    let (mut head, mut buffer_bytes) = (cycle_change, MAX_BUFFER_BYTES);
+    // The first cycle is 1.
+    for index in (log_sectors..cycle_change).rev() {
+        if cycle_change - index > log_sectors.min((MAX_BUFFERS_IN_FLIGHT + 1) * buffer_bytes / SECTOR_BYTES as u64) {
+            break;
+        }
+        let sector = read_log(index)?;
+        if cycle_of(&sector) != index / log_sectors {
+            head = index;
+        } else if is_record_header(&sector) {
+            buffer_bytes = number_at(&sector, 320, 4).clamp(MIN_BUFFER_BYTES, MAX_BUFFER_BYTES);
+            let record_sectors = buffer_bytes.div_ceil(MIN_BUFFER_BYTES) + number_at(&sector, 12, 4).div_ceil(SECTOR_BYTES as u64);
+            if head - index < record_sectors {
+                head = index;
+            }
+        }
+    }
+    Ok(head)
 }
 
 #[cfg(test)]
@@ -136,15 +193,38 @@ mod tests {
         }
     }
 
-    #[test]
-    fn finds_the_head_at_every_sector_of_the_log() {
-        let dir = tempfile::tempdir().unwrap();
-        let (image, mut disk) = (dir.path().join("image"), vec![0; 4096 * 4]);
+    /// Returns a disk on which a log of 24 sectors follows the first block of 4096 bytes.
+    fn disk_with_empty_log() -> Vec<u8> {
+        let mut disk = vec![0; 4096 * 4];
         disk[..4].copy_from_slice(SUPERBLOCK_MAGIC);
-        // A log of three blocks of 4096 bytes follows the first block.
         for (offset, byte) in [(6, 16), (55, 1), (87, 16), (99, 3), (124, 4)] {
             disk[offset] = byte;
         }
+        disk
+    }
+
+    #[test]
+    fn a_torn_record_and_those_after_it_do_not_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = dir.path().join("image");
+        // Each record has five sectors. Two are in flight, and any subset of their first six sectors has arrived.
+        for (first, arrived) in [29, 44, 49].into_iter().flat_map(|first| (0..64).map(move |arrived| (first, arrived))) {
+            let mut disk = disk_with_empty_log();
+            for index in (24..first + 6).filter(|index: &u64| *index < first || arrived & 1 << (index - first) != 0) {
+                let header = [LOG_RECORD_MAGIC << 32 | (index / 24), 2 << 32 | 2048];
+                let words = if index % 5 == 4 { header } else { [(index / 24) << 32, 0] };
+                disk[4096 + (index % 24) as usize * SECTOR_BYTES..][..16].copy_from_slice(words.map(u64::to_be_bytes).as_flattened());
+            }
+            std::fs::write(&image, &disk).unwrap();
+            let head = if arrived & 31 == 31 { first + 5 } else { first };
+            assert_eq!(read_disk_position(&image, false).unwrap().offset, (head / 24) << 32 | (head % 24), "{first} {arrived:b}");
+        }
+    }
+
+    #[test]
+    fn finds_the_head_at_every_sector_of_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (image, mut disk) = (dir.path().join("image"), disk_with_empty_log());
         for (cycle, sector) in (1..=2).flat_map(|cycle| (0..24).map(move |sector| (cycle, sector))) {
             std::fs::write(&image, &disk).unwrap();
             assert_eq!(read_disk_position(&image, false).unwrap(), DiskPosition { file_system: 1, offset: cycle << 32 | sector as u64 });

@@ -14,7 +14,7 @@ use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepView, facts_of};
 
 /// The last generation of the scripts whose witness had no vote file until its first vote.
-const LAST_GENERATION_WITHOUT_VOTE_FILE: u32 = 45;
+const LAST_GENERATION_WITHOUT_VOTE_FILE: u32 = 46;
 
 /// Creates the file `$1` durably with the line `$2`, in a directory that only root can enter. An existing file is kept, even if it appears
 /// meanwhile, because `ln` never replaces one.
@@ -120,11 +120,11 @@ mod tests {
         let mut world = masters_using(&["node3"]);
         assert!(planned(&world).is_empty(), "it was reinstalled");
         let script = |generation: u32| format!("#!/bin/sh\n# Generation of these scripts: {generation}\n");
-        for later in [script(46), WITNESS_WRAPPER_SCRIPT.to_owned(), String::new()] {
+        for later in [script(47), WITNESS_WRAPPER_SCRIPT.to_owned(), String::new()] {
             world.set_file("node3", ha_layout::WITNESS_SCRIPT, &later, 0o755);
             assert!(planned(&world).is_empty(), "{later}");
         }
-        for earlier in [script(45), "#!/bin/bash\n".to_owned()] {
+        for earlier in [script(46), "#!/bin/bash\n".to_owned()] {
             world.set_file("node3", ha_layout::WITNESS_SCRIPT, &earlier, 0o755);
             let outcome = world.plan("node3", step_planner("witness"));
             assert_in_order(&action_titles(&outcome), &["no master holds its vote", ha_layout::HA_PROGRAM, ha_layout::WITNESS_SCRIPT]);

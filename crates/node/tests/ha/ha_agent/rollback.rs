@@ -84,6 +84,20 @@ fn a_master_that_was_restored_with_both_disks_is_detected_and_repaired() {
 }
 
 #[test]
+fn a_rolled_back_master_with_an_outdated_list_of_witnesses_is_repaired() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 10);
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    let report = format!("2 9 7 {0} {0}\n", (1u64 << 32) + 20);
+    peer.write("var/peer-checkpoint", &report);
+    (1..=3).for_each(|number| fs::write(witnesses.path(&format!("w{number}/mfs.node2.checkpoint")), &report).unwrap());
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+    assert!(node.ha_stdout(&["report"]).contains("witness_list_outdated=yes\n"));
+}
+
+#[test]
 fn a_rolled_back_system_disk_needs_no_resync() {
     let witnesses = WitnessSandbox::new(3);
     let node = booted_master(&witnesses, 30, 10);

@@ -61,3 +61,17 @@ fn witnesses_of_the_first_release_vote_and_confirm_checkpoints() {
     assert_fence_status(&node, 4);
     assert_eq!(witnesses.vote_holders(), ["node2", "node1", "node1"]);
 }
+
+#[test]
+fn a_master_whose_votes_are_contested_stops_serving_and_raises_an_alert() {
+    let (witnesses, node, _service) = active_master_with_votes_after(|node| fs::create_dir(node.path("alerts")).unwrap());
+    witnesses.set_unreachable(2, true);
+    fs::write(witnesses.path("w1/mfs"), "node2 token\n9 votes\n").unwrap();
+    // The first check of the votes follows the loss of the peer after twelve seconds.
+    wait_for_ticks(&node, 10);
+    let has_alert = |n: &MasterSandbox| {
+        n.list_dir("alerts").iter().any(|name| n.read(&format!("alerts/{name}")).contains("critical\nvotes-contested\n"))
+    };
+    node.wait_until("the alert is raised", has_alert);
+    node.wait_until("it is unhealthy", |n| n.read("run/health") == "1\n");
+}
