@@ -143,7 +143,7 @@ fn skip_incomplete_records(read_log: &mut impl FnMut(u64) -> io::Result<Sector>,
             break;
         }
         let sector = read_log(index)?;
-        if cycle_of(&sector) != index / log_sectors {
+        if cycle_of(&sector) < index / log_sectors {
             head = index;
         } else if is_record_header(&sector) {
             buffer_bytes = number_at(&sector, 320, 4).clamp(MIN_BUFFER_BYTES, MAX_BUFFER_BYTES);

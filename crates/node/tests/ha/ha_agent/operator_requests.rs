@@ -58,7 +58,9 @@ fn assert_all_commands_work(node: &MasterSandbox) {
         "stay-down: stopped on purpose since #-#-#T#:#:#Z by ann@desk: new rack",
         "come-back: this node may serve and take over again",
     ];
-    assert_eq!(log.lines().filter(is_about_command).collect::<Vec<_>>(), expected_lines);
+    // The demotion that `stay-down` begins logs the state of the metadata, unless `come-back` overtakes it.
+    let lines = log.lines().filter(|line| !line.starts_with("stay-down: metadata: "));
+    assert_eq!(lines.filter(is_about_command).collect::<Vec<_>>(), expected_lines);
     assert!(!log.contains("planned switchover"), "the change of health is not reported: {log}");
 }
 

@@ -60,6 +60,21 @@ fn vote_holder_reconnects_drbd_if_its_peer_is_listening() {
     assert_called_only_where_expected("drbdadm adjust mfs", &cases);
 }
 
+#[test]
+fn a_restarted_agent_still_knows_that_no_operator_has_disconnected_drbd() {
+    let peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let node = standby_with_kernel_log();
+    node.add_settings(&format!("PEER_ADDRESS=127.0.0.1 DRBD_PORT={}", peer.local_addr().unwrap().port()));
+    node.write("var/holding", "token");
+    node.set_peer_lost("Secondary");
+    let service = start_agent(&node);
+    wait_for_ticks(&node, 2);
+    drop(service);
+    node.set_drbd_state(STANDALONE_SECONDARY);
+    let service = start_agent(&node);
+    assert_called_only_where_expected("drbdadm adjust mfs", &[("it connects", true, node, service)]);
+}
+
 /// On some systems a powered-off switch removes the addresses of both masters, and DRBD 8 then gives up connecting on both.
 #[test]
 fn drbd_is_reconnected_when_the_node_address_returns_however_late() {
