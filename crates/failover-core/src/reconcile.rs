@@ -188,17 +188,12 @@ impl FailoverCore {
             return self.reconcile();
         }
         let observed = self.observed;
-        if step == FailoverStep::PromoteDrbd && !observed.is_primary() {
-            if observed.is_connected() && observed.peer_role == DrbdRole::Primary {
-                // The peer is demoting itself, and gets the time that this may take.
-                if self.now >= self.promotion_started_at + self.timeouts.promote + self.timeouts.stop {
-                    self.fail_promotion(FaultCategory::PeerStayedPrimary, FaultCause::PeerStaysPrimary);
-                }
-                return;
+        if self.is_waiting_for_peer_demotion() {
+            // The peer is demoting itself, and gets the time that this may take.
+            if self.now >= self.promotion_started_at + self.timeouts.promote + self.timeouts.stop {
+                self.fail_promotion(FaultCategory::PeerStayedPrimary, FaultCause::PeerStaysPrimary);
             }
-            if !observed.is_connected() {
-                self.runtime.peer_lost_at.get_or_insert(self.now);
-            }
+            return;
         }
         if matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume | FailoverStep::StartMaster) {
             // A diskless node could serve through the peer's disk, but that disk may have the older data. DRBD also promotes the target of
@@ -215,6 +210,10 @@ impl FailoverCore {
                 let token = self.token_for_claim();
                 return self.claim_votes(QueryPurpose::Promotion, token, 0, self.timeouts.witness);
             }
+        }
+        if step == FailoverStep::StartMaster && observed.master_listening {
+            // The previous process of the HA agent had started it.
+            return self.on_promotion_step_finished(step, true);
         }
         let step = if step == FailoverStep::PromoteDrbd && observed.is_primary() { FailoverStep::AddVip } else { step };
         self.job = Some(RoleJob::Promote(step, true));
