@@ -3,20 +3,22 @@
 
 mod crash;
 mod lab;
+mod progress;
 mod writer;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::mpsc;
+use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
+use self::progress::{FinishedBatch, WriteProgress};
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result};
-use crate::fact::journal::{DrillRecord, RunResult};
+use crate::fact::journal::{ClientWriteStats, ConfirmedWrites, DrillRecord, RunResult};
 use crate::health::ClusterReport;
 use crate::health::node_view::join_obstacle_reasons;
 use crate::health::preflight::CheckResult;
@@ -33,6 +35,8 @@ use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOut
 
 /// Maximum time for the former active master to become a ready standby again. It allows for a reboot and a resync.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Maximum time for the client to complete writes through the active master. It allows for one batch that hangs until it is abandoned.
+const CLIENT_WRITES_TIMEOUT: Duration = writer::SCRIPT_TIMEOUT.saturating_add(Duration::from_secs(40));
 
 /// Test the takeover: move the master to the standby and back while a client writes
 ///
@@ -42,6 +46,9 @@ const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// to wait, and whether any acknowledged record is missing. The result is stored
 /// on the masters and shown by `mfsctl status`.
 ///
+/// Before the first move and after each move, the drill waits up to 4 minutes
+/// for the client to complete new writes through the active master.
+///
 /// With --crash the active master restarts at once, as after a power cut (sysrq),
 /// and the standby must take over by itself. This needs witnesses.
 ///
@@ -50,7 +57,8 @@ const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
 /// To run any other command on the twin, write it behind `--`.
 ///
 /// Exit status: as for `mfsctl failover`; 4 also when the service could not be
-/// moved back, 1 also when a record is missing or cannot be read back.
+/// moved back, 1 also when the client cannot write through one of the masters,
+/// or when a record is missing or cannot be read back.
 ///
 /// Examples:
 ///   mfsctl drill --dry-run
@@ -80,6 +88,9 @@ struct DrillState {
     drill: DrillRecord,
     checks: Vec<CheckResult>,
     hosts: HostResults,
+    /// The batches that the client finishes. `None` if no client writes.
+    client_batches: Option<Receiver<FinishedBatch>>,
+    confirmed_writes: Vec<ConfirmedWrites>,
 }
 
 /// Runs `mfsctl drill`: after the preflight checks and confirmation, moves the service to the standby and back while a client writes
@@ -98,7 +109,7 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "drill", args.change.dry_run)?;
     let direction = SwitchoverDirection::from_active(&cluster, &snapshot.state);
     let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
-    let writer = writer::choose_writer_mount(&cluster, &snapshot.state);
+    let writer = writer::choose_writer_mount(&cluster, &snapshot.state, args.crash.then_some(direction.from.name.as_str()));
     let prompt = format_drill_prompt(&operation, direction, &snapshot, args.crash, writer.as_ref());
     if args.change.dry_run && context.is_json() {
         let client = writer.as_ref().map(|w| json!({ "node": w.node.name, "mount": w.mount }));
@@ -122,17 +133,15 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     let stop = AtomicBool::new(false);
     let mut state = DrillState { drill: DrillRecord { crash: args.crash, ..DrillRecord::default() }, ..DrillState::default() };
     let (outcome, client) = thread::scope(|scope| {
-        let ((started_sender, started_receiver), stop) = (mpsc::channel(), &stop);
-        let client =
-            writer.map(move |mount| scope.spawn(move || writer::write_and_verify_records(connector, mount, &started_sender, stop)));
+        let ((batch_sender, batch_receiver), stop) = (mpsc::channel(), &stop);
+        state.client_batches = writer.is_some().then_some(batch_receiver);
+        let client = writer.map(move |mount| scope.spawn(move || writer::write_and_verify_records(connector, mount, batch_sender, stop)));
         let stop_guard = StopOnDrop(stop);
-        // Wait for the first write. A client that is still logging in when the master goes away would see only the end of the pause.
-        let _ = started_receiver.recv();
         let outcome = state.move_service_and_return(&mut operation, &playbook, direction, &snapshot);
         drop(stop_guard);
         (outcome, client.and_then(|c| c.join().ok()))
     });
-    state.drill.client = client;
+    state.drill.client = client.map(|stats| ClientWriteStats { confirmed: std::mem::take(&mut state.confirmed_writes), ..stats });
     conclude_drill(&mut operation, &state, outcome)
 }
 
@@ -193,7 +202,7 @@ fn format_drill_prompt(
 
 impl DrillState {
     /// Moves the service to the standby, by a switchover or a crash, and then switches back. The second move is skipped if the first one
-    /// does not succeed.
+    /// does not succeed. The client must complete writes before the first move and after each move.
     fn move_service_and_return(
         &mut self,
         operation: &mut Operation,
@@ -201,6 +210,9 @@ impl DrillState {
         direction: SwitchoverDirection,
         snapshot: &ClusterSnapshot,
     ) -> Result<()> {
+        if let Some(failure) = self.confirm_client_writes(operation, &direction.from.name, Instant::now())? {
+            return Err(failure.hint("the service was not moved"));
+        }
         let first = if self.drill.crash {
             crash::crash_active_master(operation, direction, snapshot)
         } else {
@@ -208,9 +220,42 @@ impl DrillState {
         };
         self.record_move(first?, direction)?;
         let return_direction = direction.reversed();
+        let moved_at = Instant::now();
+        // The client's timeout starts only when the former active master is back, because it may also be the client's chunkserver.
+        wait_for_switchback_ready(operation, playbook, return_direction)?;
+        // If the client cannot write through the standby, the service still returns to the master through which it could.
+        let standby_failure = self.confirm_client_writes(operation, &direction.to.name, moved_at)?;
         let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
         let second = execute_switchover(operation, playbook, return_direction, &snapshot)?;
-        self.record_move(second, return_direction)
+        self.record_move(second, return_direction)?;
+        let return_failure = self.confirm_client_writes(operation, &direction.from.name, Instant::now())?;
+        standby_failure.or(return_failure).map_or(Ok(()), |failure| Err(failure.hint(format!("{} serves again", direction.from.name))))
+    }
+
+    /// Waits until the client has completed new writes through `master`, which has been active since `since`. Returns the failure of the
+    /// drill if it has not. Does nothing if no client writes.
+    ///
+    /// # Errors
+    /// Fails if the drill must end at once, because it was interrupted or has lost the operator lock.
+    fn confirm_client_writes(&mut self, operation: &mut Operation, master: &str, since: Instant) -> Result<Option<Error>> {
+        let Some(batches) = &self.client_batches else { return Ok(None) };
+        operation.monitor.print_note(&format!("waiting for the client to write through {master}"));
+        let keep_alive = || {
+            if operation.interrupt.is_requested() {
+                return Err(Error::new(ErrorKind::Interrupted, format!("stopped by the operator; {master} serves")));
+            }
+            operation.keep_alive()
+        };
+        let reason = match progress::wait_for_new_records(batches, since, CLIENT_WRITES_TIMEOUT, keep_alive)? {
+            WriteProgress::Confirmed(records) => {
+                self.confirmed_writes.push(ConfirmedWrites { master: master.to_owned(), records });
+                return Ok(None);
+            }
+            WriteProgress::TimedOut => format!("its writes failed or hung for {} s", CLIENT_WRITES_TIMEOUT.as_secs()),
+            WriteProgress::WriterStopped => "it stopped writing".to_owned(),
+        };
+        let failure = Error::failed(format!("the client could not write through {master}: {reason}"));
+        Ok(Some(failure.hint("check the client and the chunkservers with `mfsctl status`, then run the drill again")))
     }
 
     /// Records the timings, checks and host results of one move of the service. Returns an error if the move did not succeed.
@@ -250,7 +295,7 @@ fn wait_for_switchback_ready(operation: &mut Operation, playbook: &Playbook, dir
 }
 
 /// Fails unless the client has read back every record that was acknowledged.
-fn verify_records(client: &crate::fact::journal::ClientWriteStats) -> Result<()> {
+fn verify_records(client: &ClientWriteStats) -> Result<()> {
     if let Some(reason) = &client.read_back_error {
         let message = format!("{} could not read its records back, so it is unknown whether any is missing: {reason}", client.node);
         return Err(Error::failed(message).hint(format!("check {} there (`mfsctl status`), then run the drill again", client.mount)));
@@ -264,7 +309,7 @@ fn verify_records(client: &crate::fact::journal::ClientWriteStats) -> Result<()>
 
 /// Records the result of the drill in the history and prints it. Returns `outcome`, or an error if acknowledged records are missing.
 fn conclude_drill(operation: &mut Operation, state: &DrillState, outcome: Result<()>) -> Result<()> {
-    let DrillState { drill, checks, hosts } = state;
+    let DrillState { drill, checks, hosts, .. } = state;
     let outcome = match outcome {
         Ok(()) => drill.client.as_ref().map_or(Ok(()), verify_records),
         other => other,
@@ -287,7 +332,6 @@ mod tests {
 
     #[test]
     fn a_drill_succeeds_only_if_every_record_was_read_back() {
-        use crate::fact::journal::ClientWriteStats;
         let complete = ClientWriteStats { records: 5, ..ClientWriteStats::default() };
         assert!(verify_records(&complete).is_ok());
         let failure = |writes: ClientWriteStats| verify_records(&writes).unwrap_err().to_json().to_string();
@@ -296,6 +340,22 @@ mod tests {
             failure(ClientWriteStats { read_back_error: Some("timeout".into()), ..complete })
                 .contains("unknown whether any is missing: timeout")
         );
+    }
+
+    #[test]
+    fn a_client_that_cannot_write_through_a_master_fails_the_drill() {
+        let mut operation = crate::workflow::testing::fake_operation(&remote::fake::FakeConnector::new());
+        let ((sender, batches), since) = (mpsc::channel(), Instant::now());
+        let mut state = DrillState { client_batches: Some(batches), ..DrillState::default() };
+        sender.send(FinishedBatch { began: since, records: 7 }).unwrap();
+        drop(sender);
+        assert!(state.confirm_client_writes(&mut operation, "node1", since).unwrap().is_none());
+        let failure = state.confirm_client_writes(&mut operation, "node2", since).unwrap().unwrap();
+        assert_eq!(
+            (failure.kind, failure.message().as_str()),
+            (ErrorKind::Failed, "the client could not write through node2: it stopped writing")
+        );
+        assert_eq!(state.confirmed_writes, [ConfirmedWrites { master: "node1".to_owned(), records: 7 }]);
     }
 
     #[test]

@@ -174,6 +174,18 @@ pub struct ClientWriteStats {
     /// Why it stopped early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// The writes that the drill waited for before the first move and after each move, in that order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub confirmed: Vec<ConfirmedWrites>,
+}
+
+/// Records that a drill's client began and completed while one master was active.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfirmedWrites {
+    /// The active master.
+    pub master: String,
+    /// The number of records that were counted until the drill continued.
+    pub records: u64,
 }
 
 /// The timings of a switchover in milliseconds.

@@ -23,6 +23,10 @@ pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: b
                 format_ms_as_seconds(client.longest_ms),
                 client.failed
             ));
+            if !client.confirmed.is_empty() {
+                let masters: Vec<&str> = client.confirmed.iter().map(|writes| writes.master.as_str()).collect();
+                out.push_str(&format!("It completed writes through {}\n", masters.join(", then ")));
+            }
             if let Some(note) = &client.note {
                 out.push_str(&format!("It stopped writing: {}\n", sanitize_line(note)));
             }
@@ -34,7 +38,7 @@ pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: b
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::journal::{ClientWriteStats, SwitchoverTimings};
+    use crate::fact::journal::{ClientWriteStats, ConfirmedWrites, SwitchoverTimings};
 
     #[test]
     fn result_shows_both_moves_and_the_client() {
@@ -47,6 +51,8 @@ mod tests {
         };
         let client =
             ClientWriteStats { node: "cl1".into(), mount: "/mnt/mfs".into(), records: 90, longest_ms: 5200, ..ClientWriteStats::default() };
+        let confirmed = ["m1", "m2", "m1"].map(|master| ConfirmedWrites { master: master.into(), records: 20 }).into();
+        let client = ClientWriteStats { confirmed, ..client };
         let moves = vec![timings("m1", "m2", Some(4800)), timings("m2", "m1", Some(3900))];
         let drill = DrillRecord { crash: false, gap_ms: Some(4800), moves, client: Some(client) };
         let output = render_drill_result(&drill, &[], false);
@@ -54,6 +60,7 @@ mod tests {
             "m2 serves instead of m1",
             "m1 serves instead of m2",
             "Longest gap: 4.8 s",
+            "It completed writes through m1, then m2, then m1",
             "cl1 wrote 90 records to /mnt/mfs: longest write 5.2 s, 0 failed, 0 missing",
         ] {
             assert!(output.contains(part), "{part}:\n{output}");

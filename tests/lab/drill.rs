@@ -31,7 +31,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Asserts that the drill moved the service away from `original_active` and back, and that the client had no missing or failed writes.
+/// Asserts that the drill moved the service away from `original_active` and back, and that the client completed writes on each side and
+/// had no missing or failed ones.
 fn assert_drill_succeeded(report: &serde_json::Value, original_active: &str) {
     let drill = &report["drill"];
     assert_eq!((report["result"].as_str(), drill["moves"].as_array().map(Vec::len)), (Some("done"), Some(2)), "{report:#}");
@@ -42,5 +43,9 @@ fn assert_drill_succeeded(report: &serde_json::Value, original_active: &str) {
     );
     let client = &drill["client"];
     assert!(client["records"].as_u64().unwrap() > 5 && client["missing"] == 0 && client["failed"] == 0, "{client:#}");
+    let confirmed = client["confirmed"].as_array().unwrap();
+    let masters: Vec<Option<&str>> = confirmed.iter().map(|writes| writes["master"].as_str()).collect();
+    assert_eq!(masters, [Some(original_active), drill["moves"][0]["to"].as_str(), Some(original_active)], "{client:#}");
+    assert!(confirmed.iter().all(|writes| writes["records"].as_u64().unwrap() >= 3), "{client:#}");
     println!("  gap {} ms, longest write {} ms", drill["gap_ms"], client["longest_ms"]);
 }

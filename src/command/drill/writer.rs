@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use remote::{CommandRequest, Connector};
 
+use super::progress::FinishedBatch;
 use crate::engine::fleet::ssh_target;
 use crate::fact::journal::ClientWriteStats;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -44,7 +45,7 @@ const READ_BACK_SCRIPT: &str = r#"names=$(ls -A "$1") || exit
 /// Shell script that removes the records and their directory.
 const CLEAN_UP: &str = r#"rm -f "$1"/records*; rmdir "$1""#;
 /// Maximum duration of one script. MooseFS clients abandon a request after about 132 s.
-const SCRIPT_TIMEOUT: Duration = Duration::from_secs(200);
+pub const SCRIPT_TIMEOUT: Duration = Duration::from_secs(200);
 
 /// The client and the mount point on which the drill writes its records.
 pub struct WriterMount<'a> {
@@ -53,8 +54,8 @@ pub struct WriterMount<'a> {
 }
 
 /// Chooses a reachable client with a mount from the inventory that is mounted read-write, preferring a mount of the whole file system.
-/// Returns `None` if there is none.
-pub fn choose_writer_mount<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<WriterMount<'a>> {
+/// Returns `None` if there is none. The node that the drill will crash is never chosen, because it cannot write during the failover.
+pub fn choose_writer_mount<'a>(cluster: &'a Cluster, state: &ClusterState, crashing_node: Option<&str>) -> Option<WriterMount<'a>> {
     let writable = |node: &'a Node| {
         let facts = step::facts_of(state, &node.name)?;
         let mounts = node.mounts.iter().filter(|m| m.present);
@@ -62,17 +63,18 @@ pub fn choose_writer_mount<'a>(cluster: &'a Cluster, state: &ClusterState) -> Op
             mounts.filter(|m| facts.client_mount(&m.path).is_some_and(|mounted| mounted.options.iter().any(|o| o == "rw")));
         writable_mounts.max_by_key(|m| m.folder == "/").map(|m| (m.folder == "/", WriterMount { node, mount: m.path.clone() }))
     };
-    cluster.nodes_with_role(NodeRole::Client).filter_map(writable).max_by_key(|(is_root, _)| *is_root).map(|(_, place)| place)
+    let clients = cluster.nodes_with_role(NodeRole::Client).filter(|node| crashing_node != Some(node.name.as_str()));
+    clients.filter_map(writable).max_by_key(|(is_root, _)| *is_root).map(|(_, place)| place)
 }
 
 /// Writes records on the client until `stop` is set, then reads them all back, and returns the statistics, including the number of
 /// acknowledged records that are missing.
 ///
-/// A message is sent on `started` once the first write has been attempted.
+/// Each batch of writes is reported on `batches`, which is closed when the writing ends.
 pub fn write_and_verify_records(
     connector: &dyn Connector,
     mount: WriterMount,
-    started: &Sender<()>,
+    batches: Sender<FinishedBatch>,
     stop: &AtomicBool,
 ) -> ClientWriteStats {
     let mut stats = ClientWriteStats { node: mount.node.name.clone(), mount: mount.mount.clone(), ..ClientWriteStats::default() };
@@ -84,18 +86,19 @@ pub fn write_and_verify_records(
         return stats;
     };
     while !stop.load(Ordering::Relaxed) && stats.note.is_none() {
-        let argv =
-            ["sh", "-c", WRITE_SCRIPT, "mfsctl-drill", &directory, &last_number.to_string(), if last_number == 0 { "0" } else { "3" }];
+        let (began, records_before) = (Instant::now(), stats.records);
+        let argv = ["sh", "-c", WRITE_SCRIPT, "mfsctl-drill", &directory, &last_number.to_string(), "3"];
         match transport.run(&CommandRequest::new(argv).with_timeout(SCRIPT_TIMEOUT)) {
             Ok(output) if output.success() => last_number = tally_batch(&output.stdout_text(), last_number, &mut stats, &mut acknowledged),
             Ok(output) => stats.note = Some(output.stderr_text().trim().to_owned()),
             Err(error) => stats.note = Some(error.to_string()),
         }
-        let _ = started.send(());
+        let _ = batches.send(FinishedBatch { began, records: stats.records - records_before });
     }
+    drop(batches);
     let request = |script: &str| CommandRequest::new(["sh", "-c", script, "mfsctl-drill", &directory]).with_timeout(SCRIPT_TIMEOUT);
     if !acknowledged.is_empty() {
-        // The connection may not have survived the drill: the client can be the master that was restarted.
+        // The connection may not have survived the drill.
         let read_back = transport.run(&request(READ_BACK_SCRIPT)).or_else(|_| {
             transport = connector.connect(&ssh_target(mount.node))?;
             transport.run(&request(READ_BACK_SCRIPT))
@@ -202,7 +205,20 @@ mod tests {
             host.on_times(1, |request| request.argv[2] == READ_BACK_SCRIPT, reply);
         }
         let place = WriterMount { node: cluster.node("node6").unwrap(), mount: "/mnt/mfs".to_owned() };
-        write_and_verify_records(&fake, place, &std::sync::mpsc::channel().0, &AtomicBool::new(false))
+        let (sender, batches) = std::sync::mpsc::channel();
+        let stats = write_and_verify_records(&fake, place, sender, &AtomicBool::new(false));
+        assert_eq!(batches.iter().map(|batch| batch.records).collect::<Vec<_>>(), [2, 0]);
+        stats
+    }
+
+    #[test]
+    fn the_node_that_will_crash_does_not_write() {
+        let mut world = crate::step::testing::StepFixture::new();
+        let path = world.cluster.node("node6").unwrap().mounts[0].path.clone();
+        world.add_mount("node6", "mfs#mfsmaster:9421", &path, "fuse");
+        world.facts_mut("node6").mounts.mounted.last_mut().unwrap().options.push("rw".to_owned());
+        let writer = |crashing_node| choose_writer_mount(&world.cluster, &world.state, crashing_node).map(|mount| mount.node.name.as_str());
+        assert_eq!([writer(None), writer(Some("node1")), writer(Some("node6"))], [Some("node6"), Some("node6"), None]);
     }
 
     #[test]
