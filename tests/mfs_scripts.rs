@@ -451,7 +451,8 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
     let (from, to) = (node.path("volume"), node.path("volume/mfs"));
     fs::create_dir_all(&to).unwrap();
     let names = ["metadata.mfs", "metadata.mfs.back.1", "changelog.0.mfs", "stats.mfs"];
-    let move_them = || node.command("sh").arg("playbooks/files/mfs-adopt-move.sh").args([&from, &to]).arg("/").output().unwrap();
+    let script = join_scripts(&["examine.sh", "mfs-adopt-move.sh"]);
+    let move_them = || node.command("sh").args(["-c", &script, "move"]).args([&from, &to]).arg("/").output().unwrap();
     assert!(!move_them().status.success(), "there are no metadata anywhere");
     // A copy that is already in the new directory is not the one that mfsmaster worked with.
     fs::write(to.join("metadata.mfs"), "an old copy").unwrap();
@@ -460,6 +461,9 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
     std::os::unix::fs::symlink("changelog.1.mfs", from.join("changelog.1.mfs")).unwrap();
     assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "a changelog would stay behind");
     fs::remove_file(from.join("changelog.1.mfs")).unwrap();
+    std::os::unix::fs::symlink("sessions.mfs", from.join("sessions.mfs")).unwrap();
+    assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "the sessions would stay behind");
+    fs::remove_file(from.join("sessions.mfs")).unwrap();
     for _ in 0..2 {
         let output = move_them();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -474,7 +478,17 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
 
 /// Returns the script `name` with `replace.sh` prepended, as nodes receive the scripts that edit files that mfsctl does not own.
 fn script_with_replace_helper(name: &str) -> String {
-    ["replace.sh", name].map(|name| fs::read_to_string(format!("playbooks/files/{name}")).unwrap()).concat()
+    join_scripts(&["replace.sh", name])
+}
+
+/// Returns the concatenation of these files of `playbooks/files`.
+fn join_scripts(names: &[&str]) -> String {
+    names.iter().map(|name| fs::read_to_string(format!("playbooks/files/{name}")).unwrap()).collect()
+}
+
+/// Returns `mfs-adopt.sh` with its helpers, as nodes receive it.
+fn adopt_script() -> String {
+    join_scripts(&["examine.sh", "replace.sh", "mfs-adopt.sh"])
 }
 
 /// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The closure returns whether the script succeeded,
@@ -489,12 +503,50 @@ fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, S
         ("/proc/", "proc"),
         ("/sys/fs/cgroup", "sys"),
     ];
-    let script = script_with_replace_helper("mfs-adopt.sh").replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
+    let script = adopt_script().replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
     let script = places.iter().fold(script, |text, (from, to)| text.replace(from, &format!("{root}/{to}/")));
     move |args| {
         let output = Command::new("sh").args(["-c", &script, "mfsctl"]).args(args).env("STATE", &root).output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     }
+}
+
+/// `stat` fails on a symbolic link to itself, as it does on a file on a failing disk.
+#[test]
+fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
+    let node = NodeScriptSandbox::new();
+    let root = node.root.path().display().to_string();
+    node.write_stub("systemctl", "#!/bin/sh\n");
+    node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
+    fs::remove_file(node.path("bin/grep")).unwrap();
+    fs::write(node.path("unmounted"), "").unwrap();
+    let adopt = adopt_script_runner(&node);
+    let assert_fails_at = |broken: &str, args: &[&str]| {
+        let path = node.path(broken);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        let _ = fs::remove_file(&path);
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        let (succeeded, stderr) = adopt(args);
+        assert!(!succeeded && stderr.contains("cannot be examined (Too many levels of symbolic links)"), "{broken}, {args:?}: {stderr}");
+    };
+    // An undo would delete a file that was recorded as absent.
+    let config = format!("{root}/etc/mfs/mfsmaster.cfg");
+    assert_fails_at("etc/mfs/mfsmaster.cfg", &["keep", "active", &config]);
+    assert!(!node.path("var/mfsctl/adopted/state").exists());
+    fs::remove_file(&config).unwrap();
+    fs::write(&config, "by hand\n").unwrap();
+    assert_eq!(adopt(&["keep", "active", &config]), (true, String::new()));
+    assert_fails_at("volume", &["empty", &format!("{root}/volume")]);
+    assert_fails_at("etc/drbd.d/r0.res", &["single", "mfs"]);
+    assert_fails_at("etc/rc.local", &["boot", "/data"]);
+    assert_fails_at("etc/mfs/mfschunkserver.cfg", &["retry_undo", &format!("{root}/etc/mfs/mfschunkserver.cfg")]);
+    // This test runs in a pipeline, and must end the whole script all the same.
+    assert_fails_at("etc/keepalived/master.sh", &["clear"]);
+    assert!(adopt(&["left"]).0, "the removal would be skipped");
+    // A second `keep` would replace the saved files, and an undo would report success without restoring them.
+    assert_fails_at("var/mfsctl/adopted/state", &["keep", "active"]);
+    assert_fails_at("var/mfsctl/adopted/state", &["undo", "mfs", &root, &root]);
+    assert_eq!(fs::read_to_string(format!("{root}/var/mfsctl/adopted/files{config}")).unwrap(), "by hand\n");
 }
 
 /// With cgroup v1, a process that leaves the unit of its parent stays in that unit's groups of the other controllers.
@@ -770,7 +822,7 @@ fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
     let path = directory.path().join("mfschunkserver.cfg");
     // No process of this machine is signalled.
     let adopt = |subcommand: &str| {
-        let script = script_with_replace_helper("mfs-adopt.sh").replace("$(pidof mfschunkserver)", "");
+        let script = adopt_script().replace("$(pidof mfschunkserver)", "");
         let script = format!("dd() {{ cp \"${{2#of=}}\" \"${{2#of=}}.disk\"; }}\n{script}");
         let output = Command::new("sh").args(["-c", &script, "mfsctl", subcommand]).arg(&path).output().unwrap();
         assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -1,6 +1,7 @@
-#!/bin/sh
 # Written by mfsctl. Gives the metadata of a cluster that was built by hand a directory of their own, once, while no mfsmaster runs: it
 # stands before each start until the adoption is finished. Links first, so that at each moment one of both places is complete.
+#
+# Behind examine.sh.
 #
 # usage: move FROM TO MOUNT_POINT
 set -eu
@@ -11,30 +12,31 @@ fail() {
 	exit 1
 }
 grep -q " $mount_point " /proc/mounts || fail "$mount_point is not mounted"
-[ ! -e "$cfg.adopted" ] || mv -f "$cfg.adopted" "$cfg"
+! path_is -e "$cfg.adopted" || mv -f "$cfg.adopted" "$cfg"
 
 # A file that cannot be examined would stay behind, and mfsmaster would start without its changes.
+has_entries "$from" || path_is -d "$to" || fail "there are no metadata in $from or $to"
 for file in "$from"/metadata* "$from"/changelog*; do
 	case $file in *'*') continue ;; esac
-	[ -e "$file" ] || fail "$file cannot be read: repair the disk, or delete the file"
+	path_is -e "$file" || fail "$file cannot be read: repair the disk, or delete the file"
 done
 
-whole() { [ -e "$1/metadata.mfs" ] || [ -e "$1/metadata.mfs.back" ]; }
+whole() { path_is -e "$1/metadata.mfs" || path_is -e "$1/metadata.mfs.back"; }
 # Whether TO has the very files of FROM already: an earlier run was cut off before it had removed the old names.
 linked() {
 	for name in metadata.mfs metadata.mfs.back; do
 		# shellcheck disable=SC3013 # dash and bash have it
-		[ ! -e "$from/$name" ] || [ "$from/$name" -ef "$to/$name" ] || return 1
+		! path_is -e "$from/$name" || { path_is -e "$to/$name" && [ "$from/$name" -ef "$to/$name" ]; } || return 1
 	done
 }
 
 # What FROM has counts, whatever lies in TO: mfsmaster worked there until now.
 if whole "$from" && ! linked; then
-	[ ! -e "$to" ] || rmdir "$to" 2>/dev/null || mv "$to" "$to.before-mfsctl.$(date +%s)"
+	! path_is -e "$to" || rmdir "$to" 2>/dev/null || mv "$to" "$to.before-mfsctl.$(date +%s)"
 	rm -rf "$to.new"
 	mkdir -m 0750 "$to.new"
 	for file in "$from"/metadata* "$from"/changelog* "$from"/*.mfs; do
-		if [ -f "$file" ] && [ ! -e "$to.new/${file##*/}" ]; then ln "$file" "$to.new/"; fi
+		if path_is -f "$file" && ! path_is -e "$to.new/${file##*/}"; then ln "$file" "$to.new/"; fi
 	done
 	chown mfs:mfs "$to.new"
 	sync
@@ -44,5 +46,5 @@ fi
 whole "$to" || fail "there are no metadata in $from or $to"
 for file in "$to"/*; do
 	# shellcheck disable=SC3013 # dash and bash have it
-	if [ "$from/${file##*/}" -ef "$file" ]; then rm -f "$from/${file##*/}"; fi
+	if path_is -e "$from/${file##*/}" && [ "$from/${file##*/}" -ef "$file" ]; then rm -f "$from/${file##*/}"; fi
 done

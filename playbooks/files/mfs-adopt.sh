@@ -1,5 +1,5 @@
 # Takes a takeover that was built by hand away from a master, so that mfsctl's can come, and puts it back when that is wanted. Each word
-# may be cut off anywhere and be run again. Behind replace.sh.
+# may be cut off anywhere and be run again. Behind examine.sh and replace.sh.
 #
 # usage: mfs-adopt.sh keep active|standby PATH...    keeps these files and the units' states, once; notes the present role
 #        mfs-adopt.sh release VIP PREFIX              ends keepalived; the virtual address stays where it is
@@ -36,7 +36,7 @@ note() { echo "$1" >"$kept/state.new" && sync && mv "$kept/state.new" "$kept/sta
 keep() {
 	role=$1
 	shift
-	if [ -s "$kept/state" ]; then
+	if path_is -s "$kept/state"; then
 		unmute
 		note "$role"
 		return
@@ -46,7 +46,7 @@ keep() {
 	: >"$kept/absent"
 	: >"$kept/present"
 	for path; do
-		if [ -e "$path" ]; then
+		if path_is -e "$path"; then
 			# Of a link what it leads to: that is changed.
 			{
 				mkdir -p "$kept/files${path%/*}" && cp -a "$path" "$kept/files${path%/*}/" &&
@@ -88,8 +88,8 @@ end_keepalived() {
 	for pid in $(pidof mfsmaster); do
 		belongs "$pid" keepalived || continue
 		for group in /sys/fs/cgroup/systemd /sys/fs/cgroup/unified /sys/fs/cgroup; do
-			[ ! -e "$group/cgroup.procs" ] || echo "$pid" >"$group/cgroup.procs"
-		done 2>/dev/null
+			! path_is -e "$group/cgroup.procs" || echo "$pid" 2>/dev/null >"$group/cgroup.procs"
+		done
 		! belongs "$pid" keepalived || fail "mfsmaster (process $pid) belongs to keepalived's unit, and would end with it"
 	done
 	pids=$(pidof keepalived)
@@ -105,7 +105,7 @@ end_keepalived() {
 release() {
 	vip=$1 prefix=$2
 	before=$(here "$vip" | head -n 1)
-	[ -z "$before" ] || [ -s "$kept/address" ] || echo "$before" >"$kept/address"
+	[ -z "$before" ] || path_is -s "$kept/address" || echo "$before" >"$kept/address"
 	end_keepalived
 	# With the prefix that mfsctl's takeover removes it by.
 	[ -z "$before" ] || only_address "${before%% *}" "$vip/$prefix"
@@ -113,8 +113,8 @@ release() {
 
 # pour FROM TO: everything in it, nothing over what is there.
 pour() {
-	[ -z "$(ls -A "$1" 2>/dev/null)" ] || find "$1" -mindepth 1 -maxdepth 1 -exec mv -n -t "$2" {} + || return
-	[ -z "$(ls -A "$1" 2>/dev/null)" ]
+	! has_entries "$1" || find "$1" -mindepth 1 -maxdepth 1 -exec mv -n -t "$2" {} + || return
+	! has_entries "$1"
 }
 empty() {
 	! mountpoint -q "$1" || fail "$1 is mounted"
@@ -125,7 +125,7 @@ empty() {
 single() {
 	for file in /etc/drbd.d/*.res; do
 		[ "$file" != "/etc/drbd.d/$1.res" ] || continue
-		! grep -qE "^[[:space:]]*resource[[:space:]]+\"?$1\"?[[:space:]]*(\{|\$)" "$file" 2>/dev/null ||
+		! file_matches "$file" -E "^[[:space:]]*resource[[:space:]]+\"?$1\"?[[:space:]]*(\{|\$)" ||
 			{ chmod o-rwx "$file" && mv "$file" "$file.before-mfsctl"; }
 	done
 }
@@ -135,7 +135,7 @@ own_program() {
 	for word; do
 		case $word in /*) ;; *) continue ;; esac
 		case $(readlink -f "$word") in /bin/* | /sbin/* | /usr/bin/* | /usr/sbin/*) continue ;; esac
-		[ ! -f "$word" ] || { echo "$word" && return; }
+		! path_is -f "$word" || { echo "$word" && return; }
 	done
 	return 1
 }
@@ -175,12 +175,12 @@ mute() {
 	wrap
 	demoting | while read -r path; do
 		copy=$kept/muted$path
-		[ -e "$copy" ] || { mkdir -p "${copy%/*}" && cp "$path" "$copy.new" && sync && mv "$copy.new" "$copy" && sync; } || exit
+		path_is -e "$copy" || { mkdir -p "${copy%/*}" && cp "$path" "$copy.new" && sync && mv "$copy.new" "$copy" && sync; } || exit
 		{ prepare "$path" && echo '#!/bin/sh' >"$draft" && replace; } || exit
 	done || fail 'what keepalived calls cannot be replaced for a moment'
 }
 unmute() {
-	[ -d "$kept/muted" ] || return 0
+	path_is -d "$kept/muted" || return 0
 	find "$kept/muted" -type f ! -name '*.new' | while read -r copy; do
 		{ prepare "${copy#"$kept/muted"}" && cat "$copy" >"$draft" && replace; } || exit
 	done || fail "what keepalived calls cannot be put back: copies are in $kept/muted"
@@ -199,8 +199,8 @@ serves() {
 
 undo() {
 	resource=$1 mount_point=$2 data=$3 vip=${4:-}
-	[ -s "$kept/state" ] || return 0
-	if [ -x /usr/local/sbin/mfs-ha ] && [ -r /etc/mfs-ha.conf ]; then
+	path_is -s "$kept/state" || return 0
+	if path_is -x /usr/local/sbin/mfs-ha && path_is -e /etc/mfs-ha.conf; then
 		# While it is paused, the end of its keepalived moves nothing.
 		/usr/local/sbin/mfs-ha hold 600 'the adoption is undone' || fail 'the takeover cannot be paused'
 		end_keepalived
@@ -208,17 +208,17 @@ undo() {
 		systemctl -q disable mfs-ha mfs-ha-agent 2>/dev/null
 		systemctl stop mfs-ha mfs-ha-agent 2>/dev/null
 	fi
-	if [ -s "$kept/address" ] && mountpoint -q "$mount_point"; then
+	if path_is -s "$kept/address" && mountpoint -q "$mount_point"; then
 		read -r device address <"$kept/address"
 		only_address "$device" "$address"
 	fi
 	while read -r path; do
 		rm -f "$path.mfsctl-previous"
-		[ ! -f "$path" ] || rm -f "$path"
+		! path_is -f "$path" || rm -f "$path"
 	done <"$kept/absent"
 	# Each by itself: a copy of the whole tree would give / the mode of the directory it lies in.
 	while read -r path; do
-		if [ -d "$kept/files$path" ]; then
+		if path_is -d "$kept/files$path"; then
 			find "$path" -name '*.mfsctl-previous' -exec rm -f {} +
 			grep -rl 'ritten by mfsctl' "$path" | while read -r file; do rm -f "$file"; done
 			cp -a "$kept/files$path/." "$path/"
@@ -228,15 +228,15 @@ undo() {
 		fi || fail "$path cannot be put back: a copy is in $kept/files"
 	done <"$kept/present"
 	# A move that was rolled back has given them a directory of their own.
-	[ ! -f "$master_cfg" ] || [ "$data" = "$mount_point" ] || edit "$master_cfg" -E \
+	! path_is -f "$master_cfg" || [ "$data" = "$mount_point" ] || edit "$master_cfg" -E \
 		"s|^([[:space:]]*DATA_PATH[[:space:]]*=[[:space:]]*)$mount_point/*([[:space:]]*(#.*)?)\$|\1$data\2|" ||
 		fail "$master_cfg cannot be changed: set DATA_PATH = $data there"
 	for file in /etc/drbd.d/*.res.before-mfsctl; do
-		[ ! -e "$file" ] || mv "$file" "${file%.before-mfsctl}"
+		! path_is -e "$file" || mv "$file" "${file%.before-mfsctl}"
 	done
-	if [ -s "$kept/emptied" ] && ! mountpoint -q "$mount_point"; then
+	if path_is -s "$kept/emptied" && ! mountpoint -q "$mount_point"; then
 		read -r path <"$kept/emptied"
-		[ ! -d "$path.before-mfsctl" ] || { pour "$path.before-mfsctl" "$path" && rmdir "$path.before-mfsctl"; } ||
+		! path_is -d "$path.before-mfsctl" || { pour "$path.before-mfsctl" "$path" && rmdir "$path.before-mfsctl"; } ||
 			fail "$path.before-mfsctl cannot be put back into $path"
 	fi
 	systemctl daemon-reload
@@ -273,14 +273,14 @@ put() {
 retry_mark='# For the move by mfsctl:'
 reload_chunkserver() { for pid in $(pidof mfschunkserver); do kill -HUP "$pid"; done; }
 retry() {
-	grep -qxF "$retry_mark" "$1" || {
+	file_matches "$1" -xF "$retry_mark" || {
 		edit "$1" -e 's/^[[:space:]]*MASTER_RECONNECTION_DELAY[[:space:]]*=/#was# &/' \
 			-e "\$a\\$retry_mark\nMASTER_RECONNECTION_DELAY = 1"
 	} || fail "$1 cannot be changed"
 	reload_chunkserver
 }
 retry_undo() {
-	grep -qsxF "$retry_mark" "$1" || return 0
+	file_matches "$1" -xF "$retry_mark" || return 0
 	edit "$1" -e "/^$retry_mark\$/,+1d" -e 's/^#was# //' || fail "$1 cannot be put back"
 	reload_chunkserver
 }
@@ -288,7 +288,7 @@ retry_undo() {
 # The scripts that promote or demote, as far as there is a copy of them.
 old_scripts() {
 	for file in /etc/keepalived/* /etc/keepalived/*/*; do
-		if [ -f "$file" ] && [ -e "$kept/files$file" ] && grep -q 'drbdadm' "$file"; then echo "$file"; fi
+		if path_is -f "$file" && path_is -e "$kept/files$file" && file_matches "$file" drbdadm; then echo "$file"; fi
 	done
 }
 monitors() {
@@ -296,19 +296,23 @@ monitors() {
 		belongs "$pid" moosefs-cgiserv || echo "$pid"
 	done
 }
-left() { [ -n "$(old_scripts)$(monitors)" ] || [ -e "$drop_in" ] || [ -e "$master_cfg.adopted" ]; }
+# A failure of `left` would skip `clear`. So it succeeds if it cannot tell, and `clear` then reports the error.
+left() {
+	trap 'exit 0' USR1
+	[ -n "$(old_scripts)$(monitors)" ] || path_is -e "$drop_in" || path_is -e "$master_cfg.adopted"
+}
 clear() {
 	old_scripts | while read -r file; do rm -f "$file"; done
 	monitors | while read -r pid; do kill "$pid"; done
 	# The old master's next start must find the metadata where they are now, before its mover goes.
-	[ ! -e "$master_cfg.adopted" ] || mv -f "$master_cfg.adopted" "$master_cfg" || exit
-	[ ! -e "$drop_in" ] || { rm -f "$drop_in" "$kept/move" && systemctl daemon-reload; }
+	! path_is -e "$master_cfg.adopted" || mv -f "$master_cfg.adopted" "$master_cfg" || exit
+	! path_is -e "$drop_in" || { rm -f "$drop_in" "$kept/move" && systemctl daemon-reload; }
 }
 
 # `true` keeps an `if` around the mount whole, and what follows there still waits for it.
 boot() {
 	for file in /etc/rc.local /etc/rc.d/rc.local; do
-		grep -qs mfsmount "$file" || continue
+		file_matches "$file" mfsmount || continue
 		# A password there may still be in use.
 		chmod o-rwx "$file" || exit
 		for path; do

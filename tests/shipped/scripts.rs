@@ -33,11 +33,13 @@ fn all_scripts_pass_shellcheck() {
         match name.as_str() {
             "install-apt.sh" => assert_script_is_clean(&name, &[replace.as_str(), &apt, &read(&name)].concat()),
             "mfs-releases.sh" => assert_script_is_clean(&name, &[apt.as_str(), &read(&name)].concat()),
-            "fetch.sh" | "install-rpm.sh" | "mfs-adopt.sh" | "mfs-reload-exports.sh" => {
+            "mfs-adopt.sh" => assert_script_is_clean(&name, &[read("examine.sh"), replace.clone(), read(&name)].concat()),
+            "mfs-adopt-move.sh" => assert_script_is_clean(&name, &[read("examine.sh"), read(&name)].concat()),
+            "fetch.sh" | "install-rpm.sh" | "mfs-reload-exports.sh" => {
                 assert_script_is_clean(&name, &[replace.as_str(), &read(&name)].concat())
             }
             "mfs-mount.sh" | "mfs-unmount.sh" => assert_script_is_clean(&name, &[mounted.as_str(), &read(&name)].concat()),
-            "apt-lists.sh" | "mfs-mounted.sh" | "replace.sh" => {}
+            "apt-lists.sh" | "examine.sh" | "mfs-mounted.sh" | "replace.sh" => {}
             _ if name.ends_with(".sh") => assert_script_is_clean(&name, &read(&name)),
             _ => {}
         }

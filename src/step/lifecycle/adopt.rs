@@ -54,9 +54,13 @@ pub const STEPS: &[StepDefinition] = &[
     StepDefinition { name: "adopt-finish", description: "Nothing is left to adopt", plan: plan_finish },
 ];
 
-const ADOPT_SCRIPT: &str =
-    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/mfs-adopt.sh"));
-const MOVE_METADATA_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-adopt-move.sh");
+const ADOPT_SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/examine.sh"),
+    include_str!("../../../playbooks/files/replace.sh"),
+    include_str!("../../../playbooks/files/mfs-adopt.sh")
+);
+const MOVE_METADATA_SCRIPT: &str =
+    concat!("#!/bin/sh\n", include_str!("../../../playbooks/files/examine.sh"), include_str!("../../../playbooks/files/mfs-adopt-move.sh"));
 /// Where the script that moves the metadata is installed until the adoption is finished.
 const MOVE_METADATA_SCRIPT_PATH: &str = "/var/lib/mfsctl/adopted/move";
 /// The drop-in that moves the metadata before mfsmaster starts. It sorts after mfsctl's own drop-in, whose checks it runs after the move.
