@@ -123,13 +123,14 @@ fn read_if_present(path: &Path) -> Result<Option<String>, String> {
     }
 }
 
-/// Verifies that the metadata and changelogs in `dir` reach the version in its manifest. Fails for an empty manifest, and succeeds if there
-/// is none or it cannot be parsed.
+/// Verifies that the metadata and changelogs in `dir` reach the version in its manifest. Succeeds if there is no manifest, and fails if
+/// there is one that cannot be read or parsed.
 fn verify_manifest_version(dir: &Path) -> Result<(), String> {
-    if read_if_present(&dir.join(archive::MANIFEST_FILE))?.is_some_and(|text| text.is_empty()) {
+    let Some(text) = read_if_present(&dir.join(archive::MANIFEST_FILE))? else { return Ok(()) };
+    if text.is_empty() {
         return Err(format!("{} is incomplete: its manifest.json is empty", dir.display()));
     }
-    let Ok(manifest) = BackupManifest::read(dir) else { return Ok(()) };
+    let manifest = BackupManifest::read(dir).map_err(|error| format!("{} cannot be verified: {error}", dir.display()))?;
     let contents = archive::read_metadata_directory(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let reached = contents.restore_candidates().iter().map(|candidate| candidate.next_version).max().unwrap_or(0);
     if reached >= manifest.version {
@@ -267,8 +268,8 @@ mod tests {
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         write("metadata.mfs", "one");
         write("changelog.0.mfs", "two");
-        write("manifest.json", "{}");
         let list = format_checksum_list(&checksum_and_verify_directory(dir.path()).unwrap());
+        write("manifest.json", "{}");
         write(CHECKSUMS_FILE, &format!("{list}{}  manifest.json\n", "0".repeat(64)));
         checksum_and_verify_directory(dir.path()).unwrap();
         write("changelog.0.mfs", "too");
@@ -304,6 +305,11 @@ mod tests {
         assert_eq!(checksum_and_verify_directory(dir.path()).unwrap_err(), error, "an empty list is none");
         copy("changelog.0.mfs");
         checksum_and_verify_directory(dir.path()).unwrap();
+        let text = manifest.to_string();
+        for damaged in [&text[..text.len() / 2], "\0\0\0\0", &text.replace(r#""format":1"#, r#""format":2"#)] {
+            std::fs::write(dir.path().join(archive::MANIFEST_FILE), damaged).unwrap();
+            assert!(checksum_and_verify_directory(dir.path()).unwrap_err().contains("cannot be verified"), "{damaged}");
+        }
         std::fs::write(dir.path().join(archive::MANIFEST_FILE), "").unwrap();
         assert!(checksum_and_verify_directory(dir.path()).unwrap_err().contains("manifest.json is empty"));
         std::fs::remove_file(dir.path().join("changelog.0.mfs")).unwrap();
