@@ -141,22 +141,26 @@ pub fn find_renamed_tenant_directory<'a>(
     state: &ClusterState,
     sessions: &'a [ClientSession],
 ) -> Option<(&'a Tenant, &'a Node, &'a str)> {
-    let first = cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name))?;
-    tenants_to_create(cluster, first, state).into_iter().find_map(|tenant| {
-        let had_mounted = |node: &&Node| {
-            facts_of(state, &node.name).is_some_and(|facts| was_mounted_with_directory(facts, &tenant.mount, &tenant.folder))
+    mounted_tenants_to_create(cluster, state).into_iter().find_map(|(tenant, node)| {
+        let is_tenant_session = |s: &&ClientSession| {
+            s.connections > 0 && s.mount_point == tenant.mount && cluster.source_addresses(node).any(|address| address == s.address)
         };
-        let mut clients = tenant.clients.iter().filter_map(|name| cluster.node(name)).filter(had_mounted);
-        clients.find_map(|node| {
-            let is_tenant_session = |s: &&ClientSession| {
-                s.connections > 0 && s.mount_point == tenant.mount && cluster.source_addresses(node).any(|address| address == s.address)
-            };
-            // An earlier session may belong to a mount that was detached.
-            let session = sessions.iter().filter(is_tenant_session).max_by_key(|s| s.id)?;
-            let is_elsewhere = !session.is_directory_deleted() && session.directory != tenant.folder;
-            is_elsewhere.then_some((tenant, node, session.directory.as_str()))
-        })
+        // An earlier session may belong to a mount that was detached.
+        let session = sessions.iter().filter(is_tenant_session).max_by_key(|s| s.id)?;
+        let is_elsewhere = !session.is_directory_deleted() && session.directory != tenant.folder;
+        is_elsewhere.then_some((tenant, node, session.directory.as_str()))
     })
+}
+
+/// Returns each tenant whose directory would be created, paired with each client that has already mounted a directory of that name. Only the
+/// master knows whether such a directory was renamed.
+pub fn mounted_tenants_to_create<'a>(cluster: &'a Cluster, state: &ClusterState) -> Vec<(&'a Tenant, &'a Node)> {
+    let Some(first) = cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name)) else { return Vec::new() };
+    let with_clients = |tenant: &'a Tenant| tenant.clients.iter().filter_map(move |name| Some((tenant, cluster.node(name)?)));
+    let has_mounted = |(tenant, node): &(&Tenant, &Node)| {
+        facts_of(state, &node.name).is_some_and(|facts| was_mounted_with_directory(facts, &tenant.mount, &tenant.folder))
+    };
+    tenants_to_create(cluster, first, state).into_iter().flat_map(with_clients).filter(has_mounted).collect()
 }
 
 /// Returns whether the inventory has a password for the tenant's export.
