@@ -1,1 +1,1 @@
-# Generation of these scripts: 45
+# Generation of these scripts: 46

@@ -42,6 +42,7 @@ fn a_standby_that_resyncs_reports_an_inconsistent_disk() {
     let _service = node.spawn_agent();
     node.wait_until("it says why", |node| node.read("run/why") == "the disk is Inconsistent\n");
     assert_eq!(node.status_value("why"), agent_status::legacy::INITIAL_SYNC_MESSAGE);
+    node.wait_until("it gives the code", |node| node.read("run/why.codes") == "disk-inconsistent the disk is Inconsistent\n");
 }
 
 #[test]

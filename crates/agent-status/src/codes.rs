@@ -78,6 +78,8 @@ pub enum UnhealthyReason {
     PeerHasNewerData,
     /// The master reaches neither its peer nor a quorum of the witnesses.
     NoQuorum,
+    /// The standby's disk is `Inconsistent`, as during the initial sync or a resync.
+    DiskInconsistent,
     /// Any reason that no program treats specially.
     Other,
 }
@@ -94,6 +96,7 @@ tokens!(UnhealthyReason {
     Fault(FaultKind::Other) => "fault:other",
     PeerHasNewerData => "peer-has-newer-data",
     NoQuorum => "no-quorum",
+    DiskInconsistent => "disk-inconsistent",
     Other => "other",
 });
 

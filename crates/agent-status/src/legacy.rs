@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 
 use crate::{ConfigProblem, FaultKind, UnhealthyReason, VolumeProblem};
 
-/// The whole content of `why` on a standby whose initial sync is still running. `provision` compares it in a shell command on the node, which
-/// must work with every version; so the current agent has to keep this message too.
+/// The whole content of `why` on a standby whose initial sync is still running. `provision` compares it if the node reports no
+/// status code. Released versions of `provision` always compare it, so the current agent has to keep this message too.
 pub const INITIAL_SYNC_MESSAGE: &str = "the disk is Inconsistent";
 
 /// A status code that can be derived from the message of a released version.
@@ -48,6 +48,8 @@ impl FromLegacyMessage for UnhealthyReason {
             Self::PeerHasNewerData
         } else if message.starts_with("neither the peer nor a majority of the witnesses ") {
             Self::NoQuorum
+        } else if message == INITIAL_SYNC_MESSAGE {
+            Self::DiskInconsistent
         } else {
             Self::Other
         }
@@ -133,7 +135,7 @@ mod tests {
             ("stopped on purpose since 2026-03-01T10:00:00Z by ann@desk: new rack", UnhealthyReason::StoppedByOperator),
             ("neither the peer nor a majority of the witnesses can be seen", UnhealthyReason::NoQuorum),
             ("replication is StandAlone", UnhealthyReason::Other),
-            (INITIAL_SYNC_MESSAGE, UnhealthyReason::Other),
+            (INITIAL_SYNC_MESSAGE, UnhealthyReason::DiskInconsistent),
             // 83ec65d4
             ("planned switchover to m2 (run-7)", UnhealthyReason::Switchover),
             ("neither the peer nor a majority of the witnesses can be reached", UnhealthyReason::NoQuorum),

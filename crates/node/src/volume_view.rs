@@ -63,7 +63,7 @@ pub fn with_data_directory<T>(settings: &HaSettings, reader: impl FnOnce(&Path, 
     if volume.role.is_empty() {
         return Err(format!("resource {} is not up", settings.resource));
     }
-    let received_before = volume.is_connected().then(|| received_counter(settings));
+    let received_before = volume.may_be_connected().then(|| received_counter(settings));
     if received_before.is_some()
         && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str()) != ("Secondary", "Secondary", "UpToDate")
     {
@@ -80,7 +80,7 @@ pub fn with_data_directory<T>(settings: &HaSettings, reader: impl FnOnce(&Path, 
     let read = reader(&snapshot.create_and_mount()?, "a snapshot of the volume")?;
     let volume_after = machine.read_drbd_state(settings);
     match received_before {
-        None if volume_after.is_connected() => Err(format!("it became {} while it was read", volume_after.connection)),
+        None if volume_after.may_be_connected() => Err(format!("it became {} while it was read", volume_after.connection)),
         Some(received_before)
             if volume_after.role != "Secondary"
                 || volume_after.peer_role != "Secondary"

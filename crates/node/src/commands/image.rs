@@ -116,7 +116,7 @@ fn require_idle(settings: &HaSettings, replication: AllowedReplication) -> Resul
         {
             Ok(())
         }
-        "Secondary" if volume.is_connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
+        "Secondary" if volume.may_be_connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
         "Secondary" => Ok(()),
         role => Err(format!("it is {role}: demote this node first")),
     }

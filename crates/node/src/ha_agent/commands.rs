@@ -114,6 +114,7 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
         ("", _) => format!("resource {} is not up", settings.resource),
         ("Primary", _) => return Ok(()),
         _ if machine.observe(settings, &drbd_state).is_connected() => "refused: the peer is connected".to_owned(),
+        _ if drbd_state.may_be_connected() => format!("refused: the peer may be connected ({})", drbd_state.connection),
         _ if StateFiles::new(settings).held_votes().is_none() => "refused: this node does not hold the votes (seize)".to_owned(),
         (_, disk @ ("Diskless" | "Failed" | "Detaching" | "Attaching")) => format!("refused: the disk is {disk}"),
         (_, disk) => {

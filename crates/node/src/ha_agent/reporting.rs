@@ -63,6 +63,12 @@ impl HaAgent {
             HealthProblem::FaultActive => UnhealthyReason::Fault(self.files.fault_kind()),
             HealthProblem::Switchover => UnhealthyReason::Switchover,
             HealthProblem::NoQuorum => UnhealthyReason::NoQuorum,
+            // A `StandAlone` disk does not become consistent by itself, and the message names the connection instead.
+            HealthProblem::ReplicaNotPromotable
+                if self.drbd_state.disk() == DrbdDiskState::Inconsistent && self.drbd_state.connection != "StandAlone" =>
+            {
+                UnhealthyReason::DiskInconsistent
+            }
             _ => UnhealthyReason::Other,
         }
     }

@@ -30,16 +30,15 @@ impl DrbdResourceState {
         parse_drbd_role(&self.peer_role)
     }
 
-    /// Maps DRBD's connection state to the cases that the failover core distinguishes.
+    /// Maps DRBD's connection state to the cases that the failover core distinguishes. An unknown state counts as `StandAlone`, which
+    /// permits the least: nothing is assumed to reach the peer, and a standby is promotable only if it already holds the votes.
     pub fn link(&self) -> DrbdLinkState {
-        match self.connection.as_str() {
-            // `Disconnecting` counts too, so that a resource that an operator disconnects is not seen as waiting for its peer.
-            "StandAlone" | "Disconnecting" => DrbdLinkState::StandAlone,
-            "Connected" => DrbdLinkState::Connected,
-            "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown" | "WFConnection"
-            | "WFReportParams" | "Connecting" | "Unconfigured" => DrbdLinkState::Connecting,
-            _ => DrbdLinkState::Syncing,
-        }
+        parse_drbd_link_state(&self.connection).unwrap_or(DrbdLinkState::StandAlone)
+    }
+
+    /// Returns whether DRBD is connected to its peer or in an unknown state, so that the peer's writes may reach the local disk.
+    pub fn may_be_connected(&self) -> bool {
+        self.is_connected() || parse_drbd_link_state(&self.connection).is_none()
     }
 
     /// Returns whether DRBD is connected to its peer, with or without a running resync.
@@ -53,6 +52,21 @@ impl DrbdResourceState {
 
     pub fn peer_disk(&self) -> DrbdDiskState {
         parse_drbd_disk_state(&self.peer_disk)
+    }
+}
+
+/// Parses a connection state of DRBD 8.4 or 9, or a replication state of DRBD 9, as named in DRBD's `drbd_strings.c`. Returns `None` for any
+/// other text. [`parse_drbd9_state`] has already replaced `Established` and `Off`.
+fn parse_drbd_link_state(name: &str) -> Option<DrbdLinkState> {
+    match name {
+        // `Disconnecting` counts too, so that a resource that an operator disconnects is not seen as waiting for its peer.
+        "StandAlone" | "Disconnecting" => Some(DrbdLinkState::StandAlone),
+        "Connected" => Some(DrbdLinkState::Connected),
+        "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown" | "WFConnection"
+        | "WFReportParams" | "Connecting" | "Unconfigured" => Some(DrbdLinkState::Connecting),
+        "StartingSyncS" | "StartingSyncT" | "WFBitMapS" | "WFBitMapT" | "WFSyncUUID" | "SyncSource" | "SyncTarget" | "PausedSyncS"
+        | "PausedSyncT" | "VerifyS" | "VerifyT" | "Ahead" | "Behind" => Some(DrbdLinkState::Syncing),
+        _ => None,
     }
 }
 
@@ -154,6 +168,19 @@ mod tests {
         assert_eq!((state.disk(), state.peer_disk()), (DrbdDiskState::UpToDate, DrbdDiskState::Outdated));
         assert_eq!(parse_drbd8_state(text, "1"), DrbdResourceState::default());
         assert_eq!(parse_drbd8_state("version: 8.4.11\n 0: cs:Unconfigured\n", "0").role(), DrbdRole::Unknown);
+    }
+
+    #[test]
+    fn only_a_known_state_counts_as_connected() {
+        let state = |name: &str| parse_drbd8_state(&format!(" 0: cs:{name} ro:Secondary/Primary ds:UpToDate/UpToDate C r-----"), "0");
+        let syncing = "StartingSyncS StartingSyncT WFBitMapS WFBitMapT WFSyncUUID SyncSource SyncTarget PausedSyncS PausedSyncT VerifyS \
+                       VerifyT Ahead Behind";
+        syncing.split(' ').for_each(|name| assert_eq!(state(name).link(), DrbdLinkState::Syncing, "{name}"));
+        // DRBD itself prints the first two for a value that it has no name for.
+        for unknown in ["TOO_LARGE", "?", "Conn"].map(state) {
+            assert_eq!((unknown.link(), unknown.is_connected(), unknown.may_be_connected()), (DrbdLinkState::StandAlone, false, true));
+        }
+        assert!(!state("StandAlone").may_be_connected() && !state("WFConnection").may_be_connected());
     }
 
     #[test]

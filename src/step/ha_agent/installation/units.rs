@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use agent_status::legacy::INITIAL_SYNC_MESSAGE;
+use agent_status::{StatusCode, UnhealthyReason};
 
 use super::settings::election_seconds;
 use crate::fact::{HostFacts, adoption};
@@ -45,11 +46,17 @@ else
   own=${target#drbd@}
   [ "$(drbdadm sh-resources)" != "${own%.target}" ] || systemctl start drbd.service
 fi"#;
-/// Shell check that succeeds if the HA agent's health file `$1` reports this node as healthy, and otherwise prints the reason. `$2` is a
-/// reason to tolerate.
+/// Shell check that succeeds if the HA agent's health file `$1` reports this node as healthy, and otherwise prints the reason. `$2` is the
+/// status code of a reason to tolerate, and `$3` is the message by which released nodes, which write no codes, report that reason.
+///
+/// A code counts only together with the current message, because after a downgrade the file of codes is stale.
 const HEALTHY_CHECK: &str = r#"read -r health <"$1" && [ "$health" = 0 ] && exit 0
 why=$(cat "${1%health}why")
-[ -n "$2" ] && [ "$why" = "$2" ] && exit 0
+if { read -r code message <"${1%health}why.codes"; } 2>/dev/null && [ "$message" = "$why" ]; then
+  [ -n "$2" ] && [ "$code" = "$2" ] && exit 0
+else
+  [ -n "$3" ] && [ "$why" = "$3" ] && exit 0
+fi
 echo "$why" >&2
 exit 1"#;
 /// Timeout for the standby to see the active master serve. It is short, because the previous stage has already seen that master serve.
@@ -188,7 +195,7 @@ fn push_keepalived_actions(view: &StepView, stopped_by_adoption: bool, stop_stra
                 ACTIVE_VISIBLE_TIMEOUT,
             ));
         }
-        actions.push(wait_until_healthy(if view.is_active() { "" } else { INITIAL_SYNC_MESSAGE }));
+        actions.push(wait_until_healthy(!view.is_active()));
         actions.push(
             HostAction::run("start keepalived", ["systemctl", "start", ha_layout::KEEPALIVED_UNIT])
                 .clears_marker(ha_layout::KEEPALIVED_RELOAD_MARKER),
@@ -198,17 +205,49 @@ fn push_keepalived_actions(view: &StepView, stopped_by_adoption: bool, stop_stra
     }
 }
 
-/// Returns an action that waits until the HA agent reports this node as healthy, or as unhealthy only for `tolerated_reason`.
+/// Returns an action that waits until the HA agent reports this node as healthy. With `tolerate_resync`, a node that is unhealthy
+/// only because its disk is inconsistent passes too.
 ///
 /// On an unhealthy node keepalived would start in the fault state, which makes the node step down. A standby has nothing to release, and
 /// one that is still resyncing leaves the fault state by itself when it has all data, even if mfsctl no longer waits.
-fn wait_until_healthy(tolerated_reason: &str) -> HostAction {
-    let check = ["sh", "-c", HEALTHY_CHECK, "mfsctl", ha_layout::HA_HEALTH, tolerated_reason];
+fn wait_until_healthy(tolerate_resync: bool) -> HostAction {
+    let (code, legacy_message) = if tolerate_resync { (UnhealthyReason::DiskInconsistent.token(), INITIAL_SYNC_MESSAGE) } else { ("", "") };
+    let check = ["sh", "-c", HEALTHY_CHECK, "mfsctl", ha_layout::HA_HEALTH, code, legacy_message];
     HostAction::poll("wait until the agent reports this node as healthy", check, Duration::from_secs(1), Duration::from_secs(120))
 }
 
 /// Plans the step `standby-ready`, which waits until a resyncing standby has all data and is reported as healthy.
 pub fn plan_standby_ready(view: &StepView) -> StepOutcome {
-    let waits = drbd::wait_until_standby_synced(view).map(|wait_for_resync| vec![wait_for_resync, wait_until_healthy("")]);
+    let waits = drbd::wait_until_standby_synced(view).map(|wait_for_resync| vec![wait_for_resync, wait_until_healthy(false)]);
     StepOutcome::from_actions(waits.unwrap_or_default(), "it has all data")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::testing::FakeNodeDir;
+    use crate::step::testing::{action_argv, run_locally};
+
+    #[test]
+    fn a_resync_is_recognized_by_its_code_and_by_its_message_only_without_one() {
+        for (why, codes, is_resync) in [
+            ("any other wording", Some("disk-inconsistent any other wording\n"), true),
+            (INITIAL_SYNC_MESSAGE, Some("no-quorum the disk is Inconsistent\n"), false),
+            (INITIAL_SYNC_MESSAGE, None, true),
+            (INITIAL_SYNC_MESSAGE, Some("no-quorum an earlier message\n"), true),
+            ("replication is StandAlone", Some("disk-inconsistent an earlier message\n"), false),
+            ("replication is StandAlone", None, false),
+            ("", Some("\n"), false),
+        ] {
+            let dir = FakeNodeDir::with_files(&[("health", "1\n"), ("why", &format!("{why}\n"))]);
+            codes.into_iter().for_each(|codes| dir.write("why.codes", codes));
+            let passes = |tolerate_resync| {
+                let redirect = |word: &String| word.replace(ha_layout::HA_HEALTH, &dir.path_of("health"));
+                run_locally(&action_argv(&wait_until_healthy(tolerate_resync)).iter().map(redirect).collect::<Vec<_>>()).status.success()
+            };
+            assert_eq!((passes(true), passes(false)), (is_resync, false), "{why}, {codes:?}");
+            dir.write("health", "0\n");
+            assert!(passes(true) && passes(false));
+        }
+    }
 }
