@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ::moosefs::protocol::ReleaseVersion;
-use agent_status::{MessageCodes, UnhealthyReason};
+use agent_status::{LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason};
 
 use super::capability::parse_package_version;
 use super::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, StandbyReadiness, TimedSuspension};
@@ -33,6 +33,8 @@ pub struct HaAgentFacts {
     pub has_newest_data: bool,
     /// Whether the peer's disk continued without this one, and the two have not resynced since.
     pub peer_has_newer_data: bool,
+    /// Whether the agent has found that the DRBD disk was rolled back to an older state.
+    pub is_disk_rolled_back: bool,
     /// How many witnesses answered recently, and how many there are. They are queried at least every five minutes while both masters are in
     /// sync.
     pub witnesses: Option<(u64, u64)>,
@@ -165,6 +167,12 @@ fi
 for fact in wish health why space tight minority state-error; do
   if [ -r "/run/mfs-ha/$fact" ] && read -r value <"/run/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
+# A lease is void once another version is installed, because an older one does not renew it.
+if [ -r /run/mfs-ha/lease ] && read -r until wrapper program </run/mfs-ha/lease; then
+  read -r now _ </proc/uptime
+  if [ "${now%.*}" -gt "$until" ] 2>/dev/null && [ "$(stat -L -c %Y /usr/local/sbin/mfs-ha 2>/dev/null)" = "$wrapper" ] &&
+    [ "$(stat -L -c %Y /usr/local/lib/mfs-ha/program 2>/dev/null)" = "$program" ]; then echo lease-expired; fi
+fi
 for fact in why ready tried; do
   if [ -r "/run/mfs-ha/$fact.codes" ]; then while read -r value; do echo "code $value"; done <"/run/mfs-ha/$fact.codes"; fi
 done
@@ -195,6 +203,7 @@ for note in older:older newest:newest holding:newest; do
   { [ -r "/run/mfs-ha/${note%:*}" ] && read -r value <"/run/mfs-ha/${note%:*}"; } || { [ -r "$file" ] && read -r value <"$file"; } ||
     ! listed "$file" || cat "$file" >/dev/null || echo "${note#*:} yes"
 done 2>/dev/null
+! listed /var/lib/mfs-ha/rolled-back || echo 'rolled-back yes'
 for fact in down stored release; do
   if [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
@@ -224,6 +233,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             "wish" => facts.requested_role = Some(value.to_owned()),
             "health" => facts.healthy = Some(value == "0"),
             "why" => value.clone_into(&mut facts.unhealthy_reason),
+            "lease-expired" => (facts.healthy, facts.unhealthy_reason) = (Some(false), LEASE_EXPIRED_MESSAGE.to_owned()),
             "switchover" => facts.switchover_target = value.split_whitespace().next().map(str::to_owned),
             "space" => facts.space = MetadataVolumeSpace::parse(value),
             "tight" => {
@@ -233,6 +243,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             }
             "holding" => facts.holds_votes = true,
             "newest" => facts.has_newest_data = true,
+            "rolled-back" => facts.is_disk_rolled_back = true,
             "older" => facts.peer_has_newer_data = true,
             "witnesses" => {
                 let numbers: Vec<u64> = value.split_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -384,6 +395,25 @@ mod tests {
     }
 
     #[test]
+    fn health_ends_with_a_lease_of_the_installed_version() {
+        let dir = FakeNodeDir::with_files(&[("run/health", "0\n"), ("installed", "")]);
+        let script = ha_agent_probe().script.replace("/run/mfs-ha", &dir.path_of("run"));
+        let script = ["/usr/local/sbin/mfs-ha", "/usr/local/lib/mfs-ha/program"]
+            .iter()
+            .fold(script, |script, path| script.replace(path, &dir.path_of("installed")));
+        let installed = run_shell(&format!("stat -c %Y {}", dir.path_of("installed"))).trim().to_owned();
+        let observe = |lease: String| {
+            dir.write("run/lease", &lease);
+            let facts = parse_ha_agent_facts(&run_shell(&script)).unwrap();
+            (facts.healthy, facts.unhealthy_reason)
+        };
+        assert_eq!(observe(format!("1 {installed} {installed}\n")), (Some(false), LEASE_EXPIRED_MESSAGE.to_owned()));
+        for lease in [format!("99999999999 {installed} {installed}\n"), format!("1 7 {installed}\n"), format!("1 {installed} 7\n")] {
+            assert_eq!(observe(lease), (Some(true), String::new()));
+        }
+    }
+
+    #[test]
     fn abandoned_switchover_expires_after_three_hours() {
         let dir = tempfile::tempdir().unwrap();
         let run = dir.path().display().to_string();
@@ -414,5 +444,14 @@ mod tests {
     fn probe_runs_on_this_machine() {
         let facts = parse_ha_agent_facts(&run_shell(&ha_agent_probe().script)).unwrap();
         assert_eq!(facts.requested_role, None, "no takeover runs on a machine that tests");
+    }
+
+    #[test]
+    fn the_rollback_marker_counts_whatever_it_holds() {
+        for (file, expected) in [("var/other", false), ("var/rolled-back", true), ("var/rolled-back/x", true)] {
+            let dir = FakeNodeDir::with_files(&[(file, "")]);
+            let script = ha_agent_probe().script.replace("/var/lib/mfs-ha", &dir.path_of("var"));
+            assert_eq!(parse_ha_agent_facts(&run_shell(&script)).unwrap().is_disk_rolled_back, expected, "{file}");
+        }
     }
 }

@@ -17,11 +17,13 @@ mod bad_environment;
 mod changed;
 mod chaos;
 mod chunk_mounts;
+mod disk_snapshot;
 mod doctor;
 mod drbd9;
 mod drill;
 mod files;
 mod four;
+mod frozen;
 mod grow;
 mod harness;
 mod interrupted;
@@ -37,6 +39,7 @@ mod remove;
 mod renamed;
 mod restore;
 mod returned;
+mod rollback;
 mod scale;
 mod secrets;
 mod seeing;
@@ -48,6 +51,7 @@ mod startstop;
 mod states;
 mod switchover;
 mod tenants;
+mod three_machines;
 mod tried;
 mod upgrade;
 mod volume;
@@ -82,6 +86,8 @@ const GROUPS: &[ScenarioGroup] = &[
     },
     ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
     ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
+    ScenarioGroup { name: "rollback", inventory: include_str!("rollback.yaml"), scenarios: &[rollback::SCENARIOS] },
+    ScenarioGroup { name: "three-machines", inventory: include_str!("three-machines.yaml"), scenarios: &[three_machines::SCENARIOS] },
     ScenarioGroup {
         name: "restore",
         inventory: include_str!("small.yaml"),
@@ -94,6 +100,7 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
     ScenarioGroup { name: "alerts", inventory: include_str!("alerts.yaml"), scenarios: &[alerts::SCENARIOS] },
     ScenarioGroup { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
+    ScenarioGroup { name: "frozen", inventory: include_str!("small.yaml"), scenarios: &[frozen::SCENARIOS] },
     ScenarioGroup { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
     ScenarioGroup { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, remedies::SCENARIOS] },
     ScenarioGroup { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT_SCENARIOS] },

@@ -4,6 +4,7 @@
 //! If the agent is not running, a command runs the same loop in its own process, for its own request only.
 
 mod actions;
+mod checkpoints;
 mod commands;
 mod control_socket;
 mod observe;
@@ -12,6 +13,7 @@ mod operator_request;
 mod reporting;
 mod requests;
 mod retry;
+mod rollback;
 mod self_fence;
 mod startup;
 mod step_runner;
@@ -23,7 +25,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-pub use commands::{run_agent_command, submit_operator_request};
+pub use commands::{check_before_drbd_starts, run_agent_command, submit_operator_request};
 use control_socket::ControlRequest;
 use failover_core::{
     CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
@@ -37,6 +39,8 @@ use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::state_files::stop_marker::StopMarkerResult;
 use crate::steps::StepError;
+use crate::supervision::AgentSupervision;
+use crate::supervision::lease::HealthLease;
 use crate::tick::TickContext;
 use crate::witness_client::TokenRegistry;
 use crate::{files, readers};
@@ -103,11 +107,14 @@ struct HaAgent {
     endpoints: startup::ControlEndpoints,
     observation_state: observe::ObservationState,
     queries: witness_queries::WitnessQueries,
+    checkpoint_tasks: checkpoints::CheckpointTasks,
+    repair_outcome: rollback::RepairOutcome,
     steps: step_runner::StepRunner,
     retries: retry::RetryState,
     requests: requests::PendingRequests,
     report_details: reporting::ReportDetails,
     monitors: AgentMonitors,
+    supervision: AgentSupervision,
 }
 
 impl HaAgent {
@@ -115,6 +122,7 @@ impl HaAgent {
     /// requests. A due tick comes before messages, so that no flood can delay it.
     fn run_once(&mut self) {
         let now = uptime_ms();
+        self.queue_saved_checkpoint();
         if let Some(event) = self.queued_events.pop_front() {
             self.dispatch_event(event);
         } else if now >= self.next_tick_at {
@@ -152,6 +160,7 @@ impl HaAgent {
         self.check_peer_save_progress();
         if self.mode == AgentMode::Daemon {
             self.ensure_control_endpoints();
+            self.ensure_peer_listener();
             // A command that demotes this node would otherwise have to kill the agent to unmount the volume.
             if self.core.externally_controlled {
                 readers::interrupt_all_readers();
@@ -159,6 +168,11 @@ impl HaAgent {
             self.check_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
             self.restart_master_if_changes_missing();
+            // During an operator's hold nobody would take over from a node that reboots.
+            let should_arm_watchdog = self.observed.is_primary() && uptime_ms() >= self.core.runtime.hold_until;
+            self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
+        } else if self.mode == AgentMode::RoleCommand && self.core.has_job() {
+            HealthLease::extend_existing(&self.settings);
         }
     }
 
@@ -194,6 +208,7 @@ impl HaAgent {
             self.reconcile();
         }
         self.record_election_timeout();
+        self.supervision.renew_lease(&self.settings);
     }
 
     /// Moves this node to its requested role unless failover is paused. Unlike a tick, this also starts mfsmaster if nothing else is

@@ -31,6 +31,9 @@ pub struct HaConfig {
     /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve_mib: Option<u64>,
+    /// Whether the HA agent arms `/dev/watchdog` while its node is Primary.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub watchdog: bool,
 }
 
 /// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses have been determined.
@@ -76,7 +79,8 @@ impl RawHaConfig {
     /// Reads the `ha` section and fills in the defaults, except for the witnesses.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
         let witnesses = f.key("witnesses", "nodes that vote; default: chunkservers, and metaloggers that are not masters").text_list();
-        let witness_port = f.key("witness_port", "port of the vote service; default 9479").port().unwrap_or(9479);
+        let witness_port =
+            f.key("witness_port", "port of the vote service, also used between the masters; default 9479").port().unwrap_or(9479);
         let witness_secret = "secret between masters and witnesses; required when there are witnesses";
         let witness_secret = f
             .key("witness_secret", witness_secret)
@@ -104,11 +108,14 @@ impl RawHaConfig {
                 500,
             ),
             reserve_mib: None,
+            watchdog: false,
         };
         let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; default 5 % \
                      of it, 8MiB to 4GiB";
         values.reserve_mib =
             f.key("reserve", about).read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]), read_reserve_mib);
+        let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent stays frozen; default false";
+        values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
         Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
     }
 }

@@ -10,8 +10,10 @@ mod settings;
 mod units;
 mod voters;
 pub mod witness;
+mod witness_epoch;
 mod witness_port;
 mod witness_secret;
+mod witness_state;
 
 use serde_json::json;
 
@@ -172,6 +174,7 @@ mod tests {
     use crate::fact::network::InterfaceAddress;
     use crate::fact::system::OsRelease;
     use crate::fact::unit::UnitFacts;
+    use crate::fact::witness::StoredVote;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
     use crate::inventory::model::KeepalivedConfig;
     use crate::inventory::secret::Secret;
@@ -281,6 +284,16 @@ mod tests {
         world.cluster.ha.fence_wait = std::time::Duration::from_millis(1500);
         let text = render_outcome(&world.plan("node1", step_planner("ha-files")));
         assert!(text.contains("| STOP_WAIT=1\n") && text.contains("| FENCE_WAIT=2\n"), "{text}");
+    }
+
+    #[test]
+    fn the_watchdog_device_is_configured_only_on_request() {
+        let mut world = StepFixture::new();
+        let names_device =
+            |world: &StepFixture| render_outcome(&world.plan("node1", step_planner("ha-files"))).contains("| WATCHDOG=/dev/");
+        assert!(!names_device(&world));
+        world.cluster.ha.watchdog = true;
+        assert!(names_device(&world));
     }
 
     /// With a separate network, the kernel would query the witnesses from the virtual IP, which they do not know.
@@ -488,7 +501,7 @@ mod tests {
         let mut world = StepFixture::new();
         for node in WITNESSES {
             world.plan_and_apply(node, step_planner("witness"));
-            world.set_directory(node, ha_layout::WITNESS_DIR, 0o700);
+            world.facts_mut(node).witness.vote = StoredVote::Other;
         }
         install_agent_on_both(&mut world, DISCONNECTED);
         world.facts_mut("node1").ha_agent.holds_votes = true;
@@ -816,7 +829,7 @@ mod tests {
         let mut world = StepFixture::new();
         let forgets =
             |world: &StepFixture| render_outcome(&world.plan("node3", step_planner("witness"))).contains("delete the vote it gave");
-        world.set_directory("node3", ha_layout::WITNESS_DIR, 0o700);
+        world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert!(!forgets(&world), "no master has settings");
         let witnesses = std::mem::replace(&mut world.cluster.ha.witnesses, vec!["node4".to_owned()]);
         install_agent_on_both(&mut world, IN_SYNC);

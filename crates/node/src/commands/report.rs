@@ -4,15 +4,17 @@ use std::fmt::{Display, Write};
 use std::process::Command;
 use std::time::Duration;
 
-use agent_status::VoteHolder;
+use agent_status::{LEASE_EXPIRED_MESSAGE, VoteHolder};
 
 use super::local_state::LocalServiceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::vote_counts::query_vote_holders;
 use crate::settings::HaSettings;
-use crate::state_files::StateFiles;
 use crate::state_files::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
+use crate::state_files::{StateFiles, WITNESS_LIST_OUTDATED_MARKER};
 use crate::subprocess::run_with_timeout;
+use crate::supervision::lease::HealthLease;
+use crate::witness_client::VoteStatus;
 
 /// The timeout is long because systemd answers late on a machine under load, and while it reloads its units.
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -66,8 +68,13 @@ pub fn render_status(settings: &HaSettings) -> String {
     report.add("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
     report.add("listening", format_yes_no(local_state.listening));
     report.add("vip", format_yes_no(local_state.has_vip));
-    report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
-    report.add("why", first_line_of("why"));
+    if HealthLease::read(settings).is_some_and(|lease| lease.has_expired() && lease.is_of_installed_version(settings)) {
+        report.add("health", "1");
+        report.add("why", LEASE_EXPIRED_MESSAGE);
+    } else {
+        report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
+        report.add("why", first_line_of("why"));
+    }
     report.add("fault", reason("fault"));
     report.add("hold", files.active_pause(now).map(|(_, why)| why).unwrap_or_default());
     report.add("yield", reason("yield"));
@@ -115,19 +122,33 @@ pub fn render_report(settings: &HaSettings) -> String {
             Some(earlier) => format!("{};{}", lists(&settings.witnesses), lists(earlier)),
         },
     );
+    let rolled_back = match () {
+        () if files.rolled_back_offset().is_some() => "disk",
+        () if files.rollback_check().system_rolled_back => "system",
+        () => "no",
+    };
+    report.add("rolled_back", rolled_back);
+    report.add("witness_list_outdated", format_yes_no(files.exists(WITNESS_LIST_OUTDATED_MARKER)));
     for (witness, holder) in query_vote_holders(settings, Duration::from_secs(3)) {
-        report.add("vote", format!("{} {}", witness.ip(), holder.as_deref().unwrap_or("?")));
+        let holder = match &holder {
+            VoteStatus::Silent | VoteStatus::Abstains => "?",
+            VoteStatus::Free => "-",
+            VoteStatus::HeldBy(holder) => holder,
+        };
+        report.add("vote", format!("{} {holder}", witness.ip()));
     }
     report.0
 }
 
-/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote.
+/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote, which is `?` if
+/// it abstains.
 pub fn render_votes(settings: &HaSettings) -> String {
-    let line = |(witness, holder): (std::net::SocketAddr, Option<String>)| {
-        let holder = match holder.as_deref() {
-            Some("-") => VoteHolder::Nobody,
-            Some(holder) => VoteHolder::Master(holder),
-            None => VoteHolder::Unknown,
+    let line = |(witness, holder): (std::net::SocketAddr, VoteStatus)| {
+        let holder = match &holder {
+            VoteStatus::Free => VoteHolder::Nobody,
+            VoteStatus::HeldBy(holder) => VoteHolder::Master(holder),
+            VoteStatus::Abstains => VoteHolder::Master("?"),
+            VoteStatus::Silent => VoteHolder::Unknown,
         };
         format!("{}: {holder}\n", witness.ip())
     };

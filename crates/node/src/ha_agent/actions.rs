@@ -49,6 +49,8 @@ impl HaAgent {
         // The requests to the witnesses go first, because clients are waiting for them.
         for action in &actions {
             self.send_witness_request(*action);
+            // If no thread can be started, each request takes up to a second.
+            self.supervision.ping_systemd();
         }
         // A fault's reason is written before keepalived learns of the fault, and the marker `busy` before a step begins.
         let fault_message = actions.iter().rev().find_map(|action| match action {
@@ -65,6 +67,7 @@ impl HaAgent {
         if !self.core.externally_controlled {
             self.files.update_value("busy", self.core.has_job().then_some(""));
         }
+        self.publish_checkpoint_state();
         self.log_state_changes(votes_before.is_none(), !was_in_grace);
         if let Some((_, message)) = &fault_message {
             self.report_new_fault(message);
@@ -118,6 +121,8 @@ impl HaAgent {
             CoreAction::SetHealthy(healthy) => self.files.write_value("health", if healthy { "0" } else { "1" }),
             CoreAction::SetServing(serving) => self.files.write_value("serving", if serving { "1" } else { "0" }),
             CoreAction::Report(event) => self.log_report(event),
+            CoreAction::QueryPeer { report, timeout } => self.send_peer_report(report, timeout),
+            CoreAction::ReadDiskPosition => self.start_disk_read(),
             CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}
         }
     }

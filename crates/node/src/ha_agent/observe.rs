@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, RequestedRole};
+use failover_core::{CoreEvent, DrbdLinkState, Millis, Notification, RequestedRole};
 
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;
@@ -37,17 +37,29 @@ impl HaAgent {
     /// Observes the machine and loads the state files into the core, before `event` is passed to it. Cached data are used for routine
     /// events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
+        self.supervision.ping_systemd();
         // With DRBD 9, an uncached observation starts a process.
-        let may_use_cache =
-            matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }) && !self.steps.has_running_step();
+        let is_about_checkpoint = matches!(
+            event,
+            CoreEvent::PeerReplied(_) | CoreEvent::DiskPositionRead(_) | CoreEvent::Notified(Notification::CheckpointSaved(_))
+        );
+        let is_routine =
+            is_about_checkpoint || matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. });
+        let may_use_cache = is_routine && !self.steps.has_running_step();
         self.drbd_state =
             if may_use_cache { self.machine.cached_drbd_state(&self.settings) } else { self.machine.read_drbd_state(&self.settings) };
+        self.supervision.ping_systemd();
+        // A repair makes the disk Primary for a moment, which is no change of role to react to.
+        if self.steps.is_repairing_rollback() {
+            self.drbd_state = Default::default();
+        }
         if !may_use_cache {
             self.machine.invalidate_tables();
         }
         self.observed = self.machine.observe(&self.settings, &self.drbd_state);
         // The files are read after the machine, because a process that changes the machine writes its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
+        self.follow_checkpoint_of_agent();
         // An agent that runs beside a `StateCommand` does not hold the lock between its steps.
         let manual_step_running = !self.steps.is_changing_role()
             && self.files.exists("busy")
@@ -59,10 +71,6 @@ impl HaAgent {
         if self.mode == AgentMode::Daemon {
             self.poll_master_liveness();
         }
-        self.track_newest_without_votes();
-        // An operator's confirmation holds only for the moment. After a reboot, or much later, a standby needs the witnesses again, because
-        // they may vote for the peer by now.
-        self.core.persistent.votes_forced &= self.observed.is_primary() || self.files.active_timer("alone", uptime_ms() / 1000).is_some();
     }
 
     /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation unless a hold is active.
@@ -111,15 +119,5 @@ impl HaAgent {
             self.observed.master_running = now < *state.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
         }
         state.master_was_running = self.observed.master_running;
-    }
-
-    /// Records that this Primary continued with an outdated peer while no witness knows it, until both are in sync again. mfsctl needs to
-    /// know this, so that it does not create a new volume here to which the older data would be copied.
-    fn track_newest_without_votes(&mut self) {
-        let (observed, persistent) = (self.observed, &mut self.core.persistent);
-        let peer_outdated =
-            observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
-        persistent.newest_without_votes = !observed.is_in_sync()
-            && (persistent.newest_without_votes || (peer_outdated && persistent.held_votes.is_none() && !persistent.data_outdated));
     }
 }

@@ -7,13 +7,12 @@ use failover_core::{CoreEvent, Millis, Notification, OperatorCommand, RefusalRea
 
 use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
 use super::operator_commands::{OperatorOutcome, OperatorProgress};
+use super::rollback::{self, RollbackRequest};
 use super::{AgentMode, HaAgent};
 use crate::log_message;
 use crate::machine::uptime_ms;
 use crate::monitors::vote_counts::VoteCount;
 
-/// How long an operator's confirmation lets a standby become Primary without the witnesses.
-const FORCED_VOTES_VALIDITY_SECS: u64 = 600;
 /// How long a refusal stays valid. DRBD calls its fence-peer handler four times for one promotion. One refusal answers all four, or
 /// `drbdadm` would time out before it ends.
 const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
@@ -35,6 +34,10 @@ enum CompletionCondition {
     VotesReleased,
     /// The agent has done all it can to reach the requested role.
     RoleReached,
+    /// The rollback check or the repair has ended.
+    RollbackHandled(RollbackRequest),
+    /// The first round of the rollback check has ended, so that the health can be evaluated.
+    HealthKnown,
     /// The background write with this id has ended, and the core has handled the `stay-down` or `come-back`.
     StopMarkerWritten(u64),
     /// The agent cannot handle the request. It closes the connection, so that the client runs the core itself.
@@ -190,7 +193,11 @@ impl HaAgent {
                 OperatorProgress::Writing(write_id) => CompletionCondition::StopMarkerWritten(write_id),
                 OperatorProgress::NoThread => CompletionCondition::LeftToClient,
             },
+            ControlRequest::CheckHealth if self.core.is_rollback_check_pending() => CompletionCondition::HealthKnown,
             ControlRequest::CheckHealth => self.check_health(),
+            ControlRequest::Rollback(request) => {
+                self.start_rollback_request(request).map_or_else(immediate_refusal, |()| CompletionCondition::RollbackHandled(request))
+            }
             ControlRequest::Reconcile | ControlRequest::StopAll => {
                 if request == ControlRequest::StopAll {
                     // The command may have failed to write the requested role, because `/run` is full.
@@ -256,7 +263,7 @@ impl HaAgent {
     fn force_without_witnesses(&mut self) -> Result<CompletionCondition, RefusalReason> {
         self.run_command(OperatorCommand::ForceWithoutWitnesses, |agent| {
             agent.files.remove("refusal");
-            agent.files.write_value("alone", &format!("{} confirmed by hand", uptime_ms() / 1000 + FORCED_VOTES_VALIDITY_SECS));
+            agent.files.write_value("alone", &format!("{} confirmed by hand", agent.core.runtime.forced_votes_until / 1000));
         })?;
         log_message("votes taken without the witnesses, by hand");
         Ok(CompletionCondition::StateSaved(success_response("this node continues alone")))
@@ -298,7 +305,12 @@ impl HaAgent {
 
     /// Responds to every request that is complete, and removes it from the queue.
     pub(super) fn send_ready_responses(&mut self) {
-        for waiting in std::mem::take(&mut self.requests.waiting) {
+        for mut waiting in std::mem::take(&mut self.requests.waiting) {
+            if waiting.condition == CompletionCondition::HealthKnown
+                && (!self.core.is_rollback_check_pending() || uptime_ms() >= waiting.since + rollback::CHECK_TIMEOUT_MS)
+            {
+                waiting.condition = self.check_health();
+            }
             match (self.response_if_ready(&waiting), &waiting.stream) {
                 (None, _) => self.requests.waiting.push(waiting),
                 (Some((status, message)), Some(stream)) => {
@@ -328,6 +340,8 @@ impl HaAgent {
             CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved())
                 || witnesses_timed_out)
                 .then(|| success_response("")),
+            CompletionCondition::HealthKnown => None,
+            CompletionCondition::RollbackHandled(request) => self.rollback_response(*request, waited),
             CompletionCondition::RoleReached => self.is_role_settled(waited).then(|| success_response("")),
         }
     }

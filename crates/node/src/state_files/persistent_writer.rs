@@ -7,8 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{Builder, JoinHandle};
 
-use super::{PERSISTENT_STATE_FILES, StateFiles};
+use super::{PERSISTENT_STATE_FILES, ROLLED_BACK_MARKER, StateFiles};
+use crate::disk_worker::DiskWorker;
 use crate::files;
+
+/// The thread that writes when no new one can be started.
+static SPARE_WRITER: DiskWorker = DiskWorker::new();
 
 /// The failover core's persistent state in the form in which the files store it.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -20,13 +24,22 @@ pub struct PersistedValues {
     pub newest: bool,
     pub older: bool,
     pub unsure: bool,
+    /// The offset to which the DRBD disk was rolled back.
+    pub rolled_back: Option<u64>,
 }
 
 impl PersistedValues {
     /// Reads the values that the state files currently hold.
     pub fn read(files: &StateFiles) -> Self {
         let [newest, older, unsure] = ["newest", "older", "unsure"].map(|name| files.read_persistent(name).is_some());
-        Self { votes: files.held_votes(), forced: files.read_persistent("forced"), newest, older, unsure }
+        Self {
+            votes: files.held_votes(),
+            forced: files.read_persistent("forced"),
+            newest,
+            older,
+            unsure,
+            rolled_back: files.rolled_back_offset(),
+        }
     }
 }
 
@@ -48,6 +61,8 @@ pub struct PersistentStateWriter {
     on_disk: PersistedValues,
     write_due: bool,
     thread: Option<JoinHandle<()>>,
+    /// Whether [`SPARE_WRITER`] has got a write whose result has not been read back.
+    used_spare_writer: bool,
 }
 
 impl PersistentStateWriter {
@@ -57,18 +72,28 @@ impl PersistentStateWriter {
 
     /// Returns whether the background write is still running.
     pub fn is_writing(&self) -> bool {
-        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) || (self.used_spare_writer && SPARE_WRITER.is_busy())
     }
 
     /// Returns whether no write is due, and the result of the last one has been read back.
     pub fn is_idle(&self) -> bool {
-        self.thread.is_none() && !self.write_due
+        self.thread.is_none() && !self.used_spare_writer && !self.write_due
+    }
+
+    /// Returns whether the disk holds the desired state, so that none of it would be lost in a reboot.
+    pub fn is_durable(&self) -> bool {
+        self.is_idle() && !self.is_retry_needed()
+    }
+
+    /// Returns whether the disk has refused a write.
+    fn is_retry_needed(&self) -> bool {
+        self.desired != self.on_disk || PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name))
     }
 
     /// Takes in the state that was read from the files while no write was running, and starts a write that is due. A change that this
     /// writer did not make comes from another process, and becomes the desired state.
     pub fn update_from_disk(&mut self, on_disk: PersistedValues) {
-        let wrote_itself = self.thread.take().is_some();
+        let wrote_itself = self.thread.take().is_some() | std::mem::take(&mut self.used_spare_writer);
         if !wrote_itself && on_disk != self.on_disk {
             self.desired = on_disk.clone();
         }
@@ -85,19 +110,23 @@ impl PersistentStateWriter {
 
     /// Marks a write as due if the disk has refused an earlier one.
     pub fn schedule_retry(&mut self) {
-        let has_volatile_copy = PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name));
-        self.write_due |= has_volatile_copy || self.desired != self.on_disk;
+        // This starts the spare thread while that is still possible.
+        SPARE_WRITER.run(|| ());
+        self.write_due |= self.is_retry_needed();
     }
 
-    /// Starts a background write if one is due and none is outstanding. Writes in the calling thread if no thread can be started.
+    /// Starts a background write if one is due and none is outstanding. Uses the spare thread if no new one can be started.
     fn start_write_if_due(&mut self) {
-        if self.thread.is_some() || !std::mem::take(&mut self.write_due) {
+        if self.thread.is_some() || self.used_spare_writer || !std::mem::take(&mut self.write_due) {
             return;
         }
         let (directories, on_disk, desired) = (self.directories.clone(), self.on_disk.clone(), self.desired.clone());
-        self.thread = Builder::new().spawn(move || directories.write_changes(&on_disk, &desired)).ok();
+        let write = move || directories.write_changes(&on_disk, &desired);
+        self.thread = Builder::new().spawn(write.clone()).ok();
         if self.thread.is_none() {
-            self.directories.write_changes(&self.on_disk, &self.desired);
+            self.used_spare_writer = true;
+            // A write that has not completed in time, or has not begun, is repeated.
+            self.write_due = SPARE_WRITER.run(write).is_none();
         }
     }
 }
@@ -113,6 +142,9 @@ impl StateDirectories {
     /// The votes are written last. Before they are removed, the disk must show that the data are outdated; before they are added, that an
     /// operator has forced them.
     fn write_changes(&self, on_disk: &PersistedValues, desired: &PersistedValues) {
+        if desired.rolled_back != on_disk.rolled_back || self.has_volatile_copy(ROLLED_BACK_MARKER) {
+            self.write_with_fallback(ROLLED_BACK_MARKER, desired.rolled_back.map(|offset| offset.to_string()).as_deref());
+        }
         let (older, newer) = (format!("{} has older data", self.peer), format!("{} has newer data", self.peer));
         let markers = [
             ("older", on_disk.older, desired.older, newer.as_str()),

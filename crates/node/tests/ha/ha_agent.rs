@@ -6,8 +6,11 @@ mod operator_requests;
 mod restarts;
 mod retry;
 mod roles;
+mod rollback;
 mod stale_data;
+mod supervision;
 mod unreadable;
+mod witness_state;
 
 use agent_status::{FaultKind, UnhealthyReason};
 
@@ -90,9 +93,9 @@ fn wait_for_log(node: &MasterSandbox, message: &str) {
     node.wait_until(message, |n| n.read("log").contains(message));
 }
 
-/// Returns how many calls of the fake programs began with `prefix`.
+/// Returns how many calls of the fake programs began with `prefix`. The query for the backing disk changes nothing, and does not count.
 fn count_calls(node: &MasterSandbox, prefix: &str) -> usize {
-    node.read("calls").lines().filter(|line| line.starts_with(prefix)).count()
+    node.read("calls").lines().filter(|line| line.starts_with(prefix) && !line.starts_with("drbdadm sh-ll-dev")).count()
 }
 
 /// Returns whether the node has the virtual IP.

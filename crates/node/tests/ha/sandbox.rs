@@ -15,12 +15,13 @@ use crate::node_binary::program_path;
 ///
 /// `drbdadm` edits `proc/drbd`, `mount` and `umount` edit `proc/mounts`, and `systemctl` keeps the state of mfsmaster's unit in `unit`. A
 /// test injects a failure by creating a file such as `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can
-/// have.
+/// have. The file `disk` is DRBD's backing disk.
 const FAKE_PROGRAMS: &[(&str, &str)] = &[
     (
         "drbdadm",
         r#"
 case $1 in
+sh-ll-dev) echo "$S/disk" ;;
 primary) [ ! -e "$S/primary-fails" ] || { cat "$S/primary-fails" >&2; exit 17; }
   sed -i 's|ro:[A-Za-z]*/|ro:Primary/|' "$PROC/drbd" ;;
 secondary) [ ! -e "$S/secondary-fails" ] || { echo 'Device is held open by someone' >&2; exit 11; }
@@ -64,6 +65,7 @@ stop) echo inactive >"$S/unit"; rm -rf "$PROC/5000000"; sed -i '/:24CD/d' "$PROC
 esac"#,
     ),
     ("logger", r#"shift 3; echo "$*" >>"$S/log""#),
+    ("blockdev", r#"[ "$1" = --getss ] && echo 512"#),
     ("arping", ":"),
     ("reboot", r#"echo reboot >>"$S/calls""#),
 ];
@@ -123,13 +125,13 @@ impl MasterSandbox {
         node.write(
             "conf",
             &format!(
-                "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS=10.0.0.2 INTERFACE=\n\
+                "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS= INTERFACE=\n\
                  VIP=127.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
                  WITNESSES='{witnesses}' WITNESS_PORT={witness_port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
                  PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
                  PROMOTE_WAIT=2 STOP_WAIT=20 FENCE_WAIT=20 FENCE_HANDICAP_CENTIS=0 SETTLE=1\n\
-                 RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
+                 WRAPPER={dir}/mfs-ha RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
                 program_path().display()
             ),
         );
@@ -144,6 +146,7 @@ impl MasterSandbox {
         node.write("bin/mfsmaster", &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"));
         node.make_executable("bin/mfsmaster");
         node.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n");
+        node.set_disk_position(2);
         node.write("unit", "inactive\n");
         node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
         node.write("proc/net/tcp", "  sl  local_address rem_address   st\n");
@@ -217,6 +220,20 @@ impl MasterSandbox {
     /// Sets the mode of a file in the sandbox to 0755.
     pub fn make_executable(&self, relative_path: &str) {
         fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    /// Makes the backing disk an XFS with the identity 7, whose log of 64 sectors has been written up to `sector` in its first cycle.
+    /// Returns the offset of that position.
+    pub fn set_disk_position(&self, sector: usize) -> u64 {
+        let mut disk = vec![0; 4096 * 9];
+        disk[..4].copy_from_slice(b"XFSB");
+        // One byte each of the block size, the UUID, the log's start, a group's size, the log's size, the sector size and a group's shift.
+        for (offset, byte) in [(6, 16), (47, 7), (55, 1), (87, 16), (99, 8), (102, 2), (124, 4)] {
+            disk[offset] = byte;
+        }
+        (0..sector).for_each(|written| disk[4096 + written * 512 + 3] = 1);
+        self.write("disk", std::str::from_utf8(&disk).unwrap());
+        1 << 32 | sector as u64
     }
 
     /// Sets the state line of `/proc/drbd`, in the format of DRBD 8.4.

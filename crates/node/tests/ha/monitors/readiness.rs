@@ -13,7 +13,7 @@ pub fn as_ready_standby(node: MasterSandbox) -> MasterSandbox {
     node.set_in_sync("Secondary/Primary");
     node.write("run/wish", "backup\n");
     // This machine has no such interface, so only arping is used.
-    node.add_settings("INTERFACE=sandbox0");
+    node.add_settings("INTERFACE=sandbox0 PEER_ADDRESS=127.0.0.102");
     // Like the arping of iputils, it exits after as many replies as `-c` specifies.
     node.fake_program("arping", r#"for address; do :; done; head -n "$2" "$S/arp-$address" 2>/dev/null || :"#);
     node
@@ -67,7 +67,7 @@ fn each_prerequisite_of_a_promotion_is_checked() {
         }),
         ("address several machines answer for 127.0.0.9", |n| {
             set_arp_replies(n, "127.0.0.9", &["02:00:00:00:00:01", "02:00:00:00:00:02"]);
-            set_arp_replies(n, "10.0.0.2", &["02:00:00:00:00:01"]);
+            set_arp_replies(n, "127.0.0.102", &["02:00:00:00:00:01"]);
         }),
     ];
     for (expected, spoil) in cases {
@@ -80,7 +80,7 @@ fn each_prerequisite_of_a_promotion_is_checked() {
     let node = ready_standby();
     set_arp_replies(&node, "127.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0A"]);
     assert_eq!(readiness_problems(&node), "", "one machine answers twice");
-    for address in ["127.0.0.9", "10.0.0.2"] {
+    for address in ["127.0.0.9", "127.0.0.102"] {
         set_arp_replies(&node, address, &["02:00:00:00:00:0a", "02:00:00:00:00:0b"]);
     }
     assert_eq!(readiness_problems(&node), "", "the other master has two interfaces in this network");

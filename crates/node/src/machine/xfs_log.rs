@@ -1,0 +1,244 @@
+//! Finds the head of the journal of an XFS file system by reading its device. The entry point is [`read_disk_position`].
+//!
+//! XFS writes its log as a ring, and stamps every sector with the number of the current pass, the cycle. So the head is where the cycle
+//! changes. The layout is that of the kernel's `xfs_format.h` and `xfs_log_format.h`, and the search that of `xlog_find_head`.
+//!
+//! After a crash, the last records may be incomplete, and the next mount discards them. They do not count here either, because the position
+//! would otherwise move backwards as in a rollback.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+use failover_core::DiskPosition;
+
+const SECTOR_BYTES: usize = 512;
+/// The size and the alignment of a direct read. It suits devices with sectors of 512 and of 4096 bytes.
+const DIRECT_READ_BYTES: usize = 4096;
+const SUPERBLOCK_MAGIC: &[u8] = b"XFSB";
+/// The first word of the header of a log record. The cycle is then in the second word.
+const LOG_RECORD_MAGIC: u64 = 0xFEED_BABE;
+/// The smallest and the largest size of a log buffer, which holds one record. One sector of its header covers the smallest size.
+const MIN_BUFFER_BYTES: u64 = 32 * 1024;
+const MAX_BUFFER_BYTES: u64 = 256 * 1024;
+/// How many log buffers the kernel writes at the same time at most.
+const MAX_BUFFERS_IN_FLIGHT: u64 = 8;
+/// How long log writes that are in flight get to reach the device.
+const IN_FLIGHT_WAIT: Duration = Duration::from_secs(1);
+
+type Sector = [u8; SECTOR_BYTES];
+
+/// A buffer that is aligned for direct I/O.
+#[repr(align(4096))]
+struct AlignedBlock([u8; DIRECT_READ_BYTES]);
+
+/// Returns a position that the file system on `device` has reached and would keep after a power cut. It is the default if the device has no
+/// XFS with an internal log.
+///
+/// While the device `is_in_use`, log writes may complete out of order or sit in its cache. The first position then counts only after they
+/// have had time to arrive and the cache has been flushed.
+pub fn read_disk_position(device: &Path, is_in_use: bool) -> io::Result<DiskPosition> {
+    // DRBD writes past the page cache of its backing device, so a cached read would return old data.
+    let device = File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(device)?;
+    let first = find_log_head(&device)?;
+    if !is_in_use || first == DiskPosition::default() {
+        return Ok(first);
+    }
+    std::thread::sleep(IN_FLIGHT_WAIT);
+    device.sync_data()?;
+    let second = find_log_head(&device)?;
+    Ok(if first.is_behind(second) { first } else { second })
+}
+
+/// Reads sectors with direct I/O, and keeps the last block for its other sectors.
+struct SectorReader<'a> {
+    device: &'a File,
+    block: AlignedBlock,
+    block_offset: Option<u64>,
+}
+
+impl SectorReader<'_> {
+    /// Reads the sector with this number.
+    fn read(&mut self, number: u64) -> io::Result<Sector> {
+        let sectors_per_block = (DIRECT_READ_BYTES / SECTOR_BYTES) as u64;
+        let offset = (number / sectors_per_block).checked_mul(DIRECT_READ_BYTES as u64).ok_or(io::ErrorKind::InvalidData)?;
+        if self.block_offset.take() != Some(offset) {
+            self.device.read_exact_at(&mut self.block.0, offset)?;
+        }
+        self.block_offset = Some(offset);
+        Ok(self.block.0.as_chunks().0[(number % sectors_per_block) as usize])
+    }
+}
+
+/// Returns the big-endian number of `length` bytes at `offset`.
+fn number_at(sector: &Sector, offset: usize, length: usize) -> u64 {
+    sector[offset..offset + length].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// Returns the first sector and the number of sectors of the internal log, or `None` if `superblock` describes no such log.
+fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
+    let field = |offset, length| number_at(superblock, offset, length);
+    let (block_bytes, log_start, blocks_per_group, log_blocks) = (field(4, 4), field(48, 8), field(84, 4), field(96, 4));
+    let (group_shift, is_being_created) = (field(124, 1), field(126, 1) != 0);
+    let is_plausible = block_bytes.is_power_of_two() && (512..=65_536).contains(&block_bytes) && group_shift < 32 && log_blocks != 0;
+    if !superblock.starts_with(SUPERBLOCK_MAGIC) || !is_plausible || is_being_created || log_start == 0 {
+        return None;
+    }
+    // The upper bits of a block number are its allocation group, whose size need not be a power of two.
+    let first_block = (log_start >> group_shift).checked_mul(blocks_per_group)?.checked_add(log_start & ((1 << group_shift) - 1))?;
+    let sectors_per_block = block_bytes / SECTOR_BYTES as u64;
+    Some((first_block.checked_mul(sectors_per_block)?, log_blocks * sectors_per_block))
+}
+
+/// Returns whether a sector of the log begins a record.
+fn is_record_header(sector: &Sector) -> bool {
+    number_at(sector, 0, 4) == LOG_RECORD_MAGIC
+}
+
+/// Returns the cycle in which a sector of the log was written.
+fn cycle_of(sector: &Sector) -> u64 {
+    number_at(sector, if is_record_header(sector) { 4 } else { 0 }, 4)
+}
+
+/// Returns the file system's identity, and the cycle and the sector at which its complete log records end.
+fn find_log_head(device: &File) -> io::Result<DiskPosition> {
+    let mut reader = SectorReader { device, block: AlignedBlock([0; DIRECT_READ_BYTES]), block_offset: None };
+    let superblock = reader.read(0)?;
+    let Some((log_start, log_sectors)) = locate_log(&superblock) else { return Ok(DiskPosition::default()) };
+    let file_system = (number_at(&superblock, 32, 8) ^ number_at(&superblock, 40, 8)).max(1);
+    let mut read_log = |index: u64| reader.read(log_start.saturating_add(index % log_sectors));
+    let cycle_change = find_cycle_change(&mut read_log, log_sectors)?;
+    let head = skip_incomplete_records(&mut read_log, log_sectors, cycle_change)?;
+    Ok(DiskPosition { file_system, offset: (head / log_sectors) << 32 | (head % log_sectors) })
+}
+
+/// Returns the index of a sector that has not been written yet, but whose predecessor has. An index is the cycle times `log_sectors`, plus
+/// the sector's number in the log.
+fn find_cycle_change(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64) -> io::Result<u64> {
+    let cycle = cycle_of(&read_log(0)?);
+    let (mut written, mut head) = (0, log_sectors - 1);
+    if cycle_of(&read_log(head)?) == cycle {
+        // The pass is complete, and the next one begins at the first sector. A log of zeros has had no pass.
+        (written, head) = (head, log_sectors);
+    }
+    while head - written > 1 {
+        let middle = written.midpoint(head);
+        if cycle_of(&read_log(middle)?) == cycle {
+            written = middle;
+        } else {
+            head = middle;
+        }
+    }
+    cycle.checked_mul(log_sectors).and_then(|start| start.checked_add(head)).ok_or(io::ErrorKind::InvalidData.into())
+}
+
+/// Returns the index of the first record before `cycle_change` of which a sector is missing, or `cycle_change` if all are complete.
+fn skip_incomplete_records(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64, cycle_change: u64) -> io::Result<u64> {
+    let (mut head, mut buffer_bytes) = (cycle_change, MAX_BUFFER_BYTES);
+    // The first cycle is 1.
+    for index in (log_sectors..cycle_change).rev() {
+        if cycle_change - index > log_sectors.min((MAX_BUFFERS_IN_FLIGHT + 1) * buffer_bytes / SECTOR_BYTES as u64) {
+            break;
+        }
+        let sector = read_log(index)?;
+        if cycle_of(&sector) < index / log_sectors {
+            head = index;
+        } else if is_record_header(&sector) {
+            buffer_bytes = number_at(&sector, 320, 4).clamp(MIN_BUFFER_BYTES, MAX_BUFFER_BYTES);
+            let record_sectors = buffer_bytes.div_ceil(MIN_BUFFER_BYTES) + number_at(&sector, 12, 4).div_ceil(SECTOR_BYTES as u64);
+            if head - index < record_sectors {
+                head = index;
+            }
+        }
+    }
+    Ok(head)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    /// Runs a program of xfsprogs on `image` and returns its output, or `None` if it is not installed.
+    fn run_xfsprogs(program: &str, args: &[&str], image: &Path) -> Option<String> {
+        let output = Command::new(program).args(args).arg(image).output().ok()?;
+        assert!(output.status.success(), "{output:?}");
+        Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Asserts that the log's head is in `cycle`, at the sector that `xfs_logprint` finds.
+    fn assert_head_matches_logprint(image: &Path, cycle: u64) -> DiskPosition {
+        let printed = run_xfsprogs("xfs_logprint", &["-t"], image).unwrap();
+        let head: u64 = printed.split(" head: ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+        let position = read_disk_position(image, false).unwrap();
+        assert_eq!(position.offset, cycle << 32 | head, "{printed}");
+        position
+    }
+
+    #[test]
+    fn finds_the_same_head_as_xfsprogs_in_a_new_and_in_a_wrapped_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (image, mut identities) = (dir.path().join("image"), Vec::new());
+        for options in [["-b", "size=4096"], ["-b", "size=1024"], ["-s", "size=4096"], ["-l", "su=64k"]] {
+            // The size of an allocation group is then no power of two.
+            File::create(&image).unwrap().set_len(333 << 20).unwrap();
+            let Some(_) = run_xfsprogs("mkfs.xfs", &options, &image) else { return };
+            let new = assert_head_matches_logprint(&image, 1);
+            run_xfsprogs("xfs_db", &["-x", "-c", "logformat -c 5"], &image).unwrap();
+            assert!(new.is_behind(assert_head_matches_logprint(&image, 5)) && !identities.contains(&new.file_system));
+            identities.push(new.file_system);
+        }
+    }
+
+    /// Returns a disk on which a log of 24 sectors follows the first block of 4096 bytes.
+    fn disk_with_empty_log() -> Vec<u8> {
+        let mut disk = vec![0; 4096 * 4];
+        disk[..4].copy_from_slice(SUPERBLOCK_MAGIC);
+        for (offset, byte) in [(6, 16), (55, 1), (87, 16), (99, 3), (124, 4)] {
+            disk[offset] = byte;
+        }
+        disk
+    }
+
+    #[test]
+    fn a_torn_record_and_those_after_it_do_not_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = dir.path().join("image");
+        // Each record has five sectors. Two are in flight, and any subset of their first six sectors has arrived.
+        for (first, arrived) in [29, 44, 49].into_iter().flat_map(|first| (0..64).map(move |arrived| (first, arrived))) {
+            let mut disk = disk_with_empty_log();
+            for index in (24..first + 6).filter(|index: &u64| *index < first || arrived & 1 << (index - first) != 0) {
+                let header = [LOG_RECORD_MAGIC << 32 | (index / 24), 2 << 32 | 2048];
+                let words = if index % 5 == 4 { header } else { [(index / 24) << 32, 0] };
+                disk[4096 + (index % 24) as usize * SECTOR_BYTES..][..16].copy_from_slice(words.map(u64::to_be_bytes).as_flattened());
+            }
+            std::fs::write(&image, &disk).unwrap();
+            let head = if arrived & 31 == 31 { first + 5 } else { first };
+            assert_eq!(read_disk_position(&image, false).unwrap().offset, (head / 24) << 32 | (head % 24), "{first} {arrived:b}");
+        }
+    }
+
+    #[test]
+    fn finds_the_head_at_every_sector_of_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let (image, mut disk) = (dir.path().join("image"), disk_with_empty_log());
+        for (cycle, sector) in (1..=2).flat_map(|cycle| (0..24).map(move |sector| (cycle, sector))) {
+            std::fs::write(&image, &disk).unwrap();
+            assert_eq!(read_disk_position(&image, false).unwrap(), DiskPosition { file_system: 1, offset: cycle << 32 | sector as u64 });
+            let stamp = if sector % 5 == 0 { LOG_RECORD_MAGIC << 32 | cycle } else { cycle << 32 };
+            disk[4096 + sector * SECTOR_BYTES..][..8].copy_from_slice(&stamp.to_be_bytes());
+        }
+        std::fs::write(&image, &disk).unwrap();
+        assert_eq!(read_disk_position(&image, true).unwrap().offset, 3 << 32);
+        // An external log has the start 0.
+        disk[55] = 0;
+        for without_log in [disk, vec![0; 4096]] {
+            std::fs::write(&image, without_log).unwrap();
+            assert_eq!(read_disk_position(&image, true).unwrap(), DiskPosition::default());
+        }
+        assert!(read_disk_position(&dir.path().join("missing"), false).is_err());
+    }
+}
