@@ -33,7 +33,7 @@ chaos: setup
 
 # Schedules of faults against the failover core: RUNS=1000000, SEED=4711 for the timeline of one, or MUTANTS=25; see crates/simulator.
 simulate:
-	@RUNS="$(RUNS)" SEED="$(SEED)" MUTANTS="$(MUTANTS)" scripts/simulate
+	@RUNS="$(RUNS)" SEED="$(SEED)" MUTANTS="$(MUTANTS)" UPGRADE="$(UPGRADE)" scripts/simulate
 
 lint: setup
 	@scripts/lint

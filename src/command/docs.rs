@@ -21,7 +21,7 @@ macro_rules! pages {
 pub const PAGES: &[(&str, &str)] = pages![
     "install" "systems" "first-cluster" "first-cluster-zh" "adopt-and-try"
     "emergency" "emergency-zh" "disasters" "backup"
-    "masters" "masters-zh" "planned-work" "upgrade" "nodes-and-disks" "files" "watching"
+    "masters" "masters-zh" "guarantee" "planned-work" "upgrade" "nodes-and-disks" "files" "watching"
     "inventory" "inventory-keys" "findings" "reference"
 ];
 

@@ -135,6 +135,8 @@ pub struct FailoverCore {
     promotion_started_at: Millis,
     /// Whether the witnesses have been consulted for the current promotion, and it may proceed.
     promotion_authorised: bool,
+    /// Whether a hold was in force at the last tick.
+    was_on_hold: bool,
     /// Whether mfsmaster was running at the last tick.
     master_was_running: bool,
     /// The number of consecutive ticks with a health problem.
@@ -209,6 +211,7 @@ impl FailoverCore {
         self.save_witness_revisions();
         self.monitor_master();
         self.monitor_vip();
+        self.reconcile_after_hold();
         self.on_wakeup();
         self.update_health();
         self.monitor_keepalived();

@@ -133,6 +133,13 @@ impl FailoverCore {
             }
         }
     }
+    /// Reconciles the node at the first tick after a hold, so that one that expires has the same effect as one that is released.
+    pub(crate) fn reconcile_after_hold(&mut self) {
+        let is_on_hold = self.now < self.runtime.hold_until;
+        if core::mem::replace(&mut self.was_on_hold, is_on_hold) && !is_on_hold {
+            self.reconcile();
+        }
+    }
     /// Withdraws an operator's confirmation from a standby after a reboot, or after its time. The witnesses may vote for the peer by then.
     pub(crate) fn expire_forced_votes(&mut self) {
         if self.persistent.votes_forced && !self.observed.is_primary() && self.now >= self.runtime.forced_votes_until {

@@ -32,7 +32,7 @@ impl Simulation {
     /// Updates a master's history with the event that its core is about to receive.
     pub fn note_checkpoint_input(&mut self, node: usize, call: &CoreCall) {
         let observed = call.observed;
-        let may_serve = !self.is_cut_off(node) && !(observed.has_diskless_peer() && self.lacks_votes(node));
+        let lacks_right = self.is_cut_off(node) || (observed.has_diskless_peer() && self.lacks_votes(node));
         let master = &mut self.nodes[node];
         let history = &mut master.checkpoints;
         match call.event {
@@ -40,7 +40,7 @@ impl Simulation {
             CoreEvent::DiskPositionRead(position) => {
                 history.has_read_disk |= position.is_some();
                 history.was_read_durable =
-                    observed.is_in_sync() || (observed.is_primary() && observed.disk == DrbdDiskState::UpToDate && may_serve);
+                    observed.is_in_sync() || (observed.is_primary() && observed.disk == DrbdDiskState::UpToDate && !lacks_right);
             }
             CoreEvent::PeerReplied(reply) => {
                 history.has_asked_peer = true;

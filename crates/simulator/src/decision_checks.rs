@@ -78,7 +78,8 @@ impl Simulation {
         }
         self.check_due_decisions(node, call, actions);
         let now = self.uptime(node);
-        let (is_for_fence, history) = (self.nodes[node].history.pending_fence.is_some(), &mut self.nodes[node].decisions);
+        let is_for_fence = self.nodes[node].history.pending_fence.is_some() && !matches!(call.event, CoreEvent::Operator(_));
+        let history = &mut self.nodes[node].decisions;
         for action in actions {
             match *action {
                 CoreAction::QueryWitness {

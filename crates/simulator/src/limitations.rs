@@ -44,7 +44,7 @@ impl Limitation {
                 "If a master's disk fails, and a second failure follows before that is recorded, outdated data may be served."
             }
             Self::MasterLostBeforeRelease => {
-                "If a master is lost just before it releases votes that it no longer needs, the other master cannot continue alone."
+                "If a master is lost just before it releases votes that it does not need, the other master cannot continue alone."
             }
             Self::PrimaryBesideDisklessHolder => {
                 "If the master with the votes loses its disk and reconnects while its peer is Primary, DRBD may report a split brain."

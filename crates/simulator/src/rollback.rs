@@ -97,7 +97,10 @@ impl Simulation {
             return self.replicated_offsets.clear();
         }
         self.replicated_offsets.push_back((self.now, self.nodes[0].backing_disk.records.last()));
-        if let Some((_, offset)) = self.replicated_offsets.pop_front_if(|(at, _)| self.now >= *at + CHECKPOINT_LIMIT_MS) {
+        if let Some(&(at, offset)) = self.replicated_offsets.front()
+            && self.now >= at + CHECKPOINT_LIMIT_MS
+        {
+            self.replicated_offsets.pop_front();
             self.long_replicated_offset = offset;
         }
     }

@@ -45,6 +45,28 @@ impl ViolationKind {
         (ViolationKind::MissingAction, "a master leaves something undone"),
         (ViolationKind::ExcessiveActivity, "a master finds no rest"),
     ];
+
+    /// Returns the sentence by which the manual guarantees that this violation does not occur. Returns `None` for the kinds that clients
+    /// do not notice.
+    pub fn guarantee(self) -> Option<&'static str> {
+        Some(match self {
+            Self::TwoWriters => "Two masters never accept changes at the same time.",
+            Self::RecordLost => "An acknowledged change is not lost while the disk of one master has it.",
+            Self::StaleDataServed => "A master that lacks acknowledged changes does not serve.",
+            Self::StandbyDidNotTakeOver => {
+                "If a healthy cluster loses its active master, the standby serves within a minute plus the time to load the metadata."
+            }
+            Self::ActiveStopped => "If a healthy cluster loses its standby, the active master continues.",
+            Self::NobodyServes => "When all failures are over, a master serves again without an operator.",
+            Self::UnjustifiedMove => "The service does not move without a cause.",
+            Self::SwitchoverFailed => "A planned move in a healthy cluster succeeds.",
+            Self::DuplicateVip => "Masters that reach each other do not both keep the virtual IP for more than a minute.",
+            Self::StandbyNotRecovered => "When all failures are over, the standby recovers without an operator.",
+            Self::SplitBrain => "DRBD does not end in a split brain.",
+            Self::OperatorNeeded => "A master that was restored from a snapshot is repaired without an operator.",
+            Self::ForbiddenAction | Self::MissingAction | Self::ExcessiveActivity => return None,
+        })
+    }
 }
 
 /// The first violation of one invariant in a run.

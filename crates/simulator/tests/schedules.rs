@@ -98,12 +98,35 @@ fn a_mixture_with_the_previous_protocol_violates_no_invariant() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+/// Returns the lines of a section of `docs/guarantee.md` that begin with `prefix`, without it.
+fn lines_of_guarantee(heading: &str, prefix: &str) -> Vec<&'static str> {
+    let section = include_str!("../../../docs/guarantee.md").split("\n## ").find(|section| section.starts_with(heading)).unwrap();
+    section.lines().filter_map(|line| line.strip_prefix(prefix)).collect()
+}
+
 #[test]
-fn the_manual_states_every_limitation_in_the_same_words() {
-    let manual = include_str!("../../../docs/guarantee.md");
-    for limitation in Limitation::ALL {
-        assert!(manual.contains(limitation.text()), "docs/guarantee.md lacks: {}", limitation.text());
-    }
+fn the_manual_guarantees_exactly_what_is_judged() {
+    let judged: Vec<&str> = ViolationKind::ALL.iter().filter_map(|(kind, _)| kind.guarantee()).collect();
+    assert_eq!(lines_of_guarantee("The guarantee", "- "), judged);
+}
+
+#[test]
+fn the_manual_states_every_limitation_with_everything_that_it_excuses() {
+    let consequence_of = |kind: ViolationKind| match kind {
+        ViolationKind::TwoWriters => "two writers",
+        ViolationKind::RecordLost | ViolationKind::StaleDataServed => "lost changes",
+        ViolationKind::StandbyDidNotTakeOver | ViolationKind::ActiveStopped => "outage",
+        ViolationKind::SplitBrain => "split brain",
+        ViolationKind::OperatorNeeded => "manual repair",
+        other => panic!("nothing may excuse {other:?}"),
+    };
+    let row_of = |limitation: Limitation| {
+        let excused = ViolationKind::ALL.iter().map(|(kind, _)| *kind).filter(|kind| limitation.can_cause(*kind));
+        let mut consequences: Vec<&str> = excused.map(consequence_of).collect();
+        consequences.dedup();
+        format!("{} | {} |", limitation.text(), consequences.join(", "))
+    };
+    assert_eq!(lines_of_guarantee("Limitations", "| ")[1..], Limitation::ALL.map(row_of));
 }
 
 #[test]
