@@ -8,6 +8,7 @@ use failover_core::{
 
 use crate::action_checks::CoreCall;
 use crate::violations::ViolationKind;
+use crate::witness::members_of;
 use crate::{MACHINE_NAMES, Simulation};
 
 /// How long after the loss of its peer a master assumes that it has a quorum.
@@ -46,9 +47,9 @@ impl Simulation {
     /// Updates a master's history with the event that its core is about to receive.
     pub fn note_decision_input(&mut self, node: usize, call: &CoreCall) {
         let (now, can_all_witnesses_answer) = (self.uptime(node), self.can_all_witnesses_answer(node));
-        let has_all_votes = self.current_witnesses().all(|witness| witness.vote().is_some_and(|(holder, _)| holder == node));
+        let has_secure_votes = self.holds_majority(node) && !members_of(self.witness_set.current).any(|number| self.must_abstain(number));
         let history = &mut self.nodes[node].decisions;
-        history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_all_votes);
+        history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_secure_votes);
         match call.event {
             CoreEvent::Tick if call.observed.is_connected() => history.connected_at = Some(now),
             CoreEvent::Operator(OperatorCommand::SeizeVotes) => history.has_seized = true,
@@ -215,7 +216,10 @@ impl Simulation {
         let granted_claim = master.decisions.last_claim.filter(|_| self.has_granted_claim(node));
         // While the first witnesses are being added, their votes do not count for a standby.
         let do_votes_count = observed.is_primary() || persistent.held_votes.is_some() || master.agent_witness_set.previous != Some(0);
-        let has_won_fence = granted_claim.is_some_and(|claim| claim.is_for_fence) && is_fence_pending && do_votes_count;
+        let has_won_fence = granted_claim.is_some_and(|claim| claim.is_for_fence)
+            && is_fence_pending
+            && do_votes_count
+            && observed.disk != DrbdDiskState::Diskless;
         let has_seized =
             granted_claim.is_some_and(|claim| claim.verb == WitnessVerb::Seize && claim.replied_by == master.agent_witness_set.members());
         let is_demoted = event == CoreEvent::StepFinished { step: FailoverStep::DemoteDrbd, succeeded: true };
