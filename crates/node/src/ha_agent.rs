@@ -17,6 +17,7 @@ mod rollback;
 mod self_fence;
 mod startup;
 mod step_runner;
+mod stop_marker;
 mod witness_queries;
 
 use std::collections::VecDeque;
@@ -25,19 +26,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-pub use commands::{check_before_drbd_starts, run_agent_command, submit_operator_request};
+pub use commands::{run_agent_command, submit_operator_request};
 use control_socket::ControlRequest;
 use failover_core::{
     CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
 };
 pub use operator_request::OperatorRequest;
+use stop_marker::StopMarkerResult;
 
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::AgentMonitors;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
-use crate::state_files::stop_marker::StopMarkerResult;
 use crate::steps::StepError;
 use crate::supervision::AgentSupervision;
 use crate::supervision::lease::HealthLease;

@@ -11,7 +11,6 @@ mod operator_state;
 mod persistent_writer;
 mod rollback;
 mod run_directory;
-pub mod stop_marker;
 
 use cache::StateFileCache;
 pub use checkpoints::{CHECKPOINT_FILE, CheckpointStore};

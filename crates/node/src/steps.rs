@@ -28,7 +28,7 @@ pub use error::StepError;
 use failover_core::{FailoverStep, Millis};
 use lock::StepLock;
 pub use lock::is_manual_step_running;
-pub use manual::run_step_command;
+pub use manual::{adjust_resource_for_unit, run_step_command};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::uptime_ms;

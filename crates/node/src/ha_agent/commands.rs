@@ -10,15 +10,14 @@ use std::time::Duration;
 
 use failover_core::{DrbdRole, RequestedRole};
 
-use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse};
-use super::rollback::RollbackRequest;
+use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest};
 use super::{AgentMode, HaAgent, OperatorRequest, startup};
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
 use crate::settings::HaSettings;
 use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_agent};
 use crate::supervision::lease_guard;
-use crate::{files, log_failure, log_message, print_with_status, subprocess};
+use crate::{files, log_failure, log_message, print_with_status, steps, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
 const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
@@ -55,6 +54,8 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
             })))
         }
         ("rollback", _) => log_failure("rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose changes", 64),
+        ("before-drbd", _) => crate::exit_code_for(check_before_drbd_starts(settings), "before-drbd"),
+        ("bring-up", _) => crate::exit_code_for(run_bring_up(settings), "bring-up"),
         ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
         ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
         ("clear-fault", _) => print_response(submit(ControlRequest::ClearFault)),
@@ -72,12 +73,22 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
     })
 }
 
+/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings the DRBD resource up. It leaves that to
+/// the HA agent, and succeeds all the same, if the rollback check has not passed.
+fn run_bring_up(settings: &HaSettings) -> Result<(), String> {
+    if let Err(reason) = check_before_drbd_starts(settings) {
+        log_message(&format!("bring-up: {reason}: the agent will bring DRBD up when that is safe"));
+        return Ok(());
+    }
+    steps::adjust_resource_for_unit(settings)
+}
+
 /// Decides whether systemd may bring DRBD up. At the first start after a boot, that takes one round of the rollback check, because a resync
 /// would hide the evidence of a rollback.
 ///
 /// # Errors
 /// The disk is rolled back, or the check has not passed within a few seconds. The HA agent continues with it.
-pub fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
+fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
     let files = StateFiles::new(settings);
     files.require_disk_not_rolled_back()?;
     if files.exists("was-up")

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
-use super::rollback::RollbackRequest;
 use super::{AgentMessage, OperatorRequest};
 use crate::files::to_single_line;
 use crate::settings::HaSettings;
@@ -25,6 +24,17 @@ pub type ControlResponse = (u8, String);
 /// The exit status of the fence-peer handler with which DRBD continues without its peer. With any other, its writes stay frozen or the node
 /// does not become Primary.
 pub const FENCE_GRANTED_STATUS: u8 = 4;
+
+/// A command's request about a rollback.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RollbackRequest {
+    /// Waits for one round of the rollback check, and succeeds if DRBD may come up.
+    Check,
+    /// Gives up the data on the rolled-back disk.
+    Discard,
+    /// Gives up the changes that the rolled-back disk lacks.
+    Keep,
+}
 
 /// A request from a command to the HA agent.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,11 +10,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use failover_core::{CoreAction, CoreEvent, OperatorCommand, RefusalReason, StatusEvent};
 
 use super::actions::CoreDecision;
+use super::stop_marker::{self, StopMarkerChange, StopMarkerResult};
 use super::{AgentMessage, AgentMode, HaAgent, OperatorRequest};
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::uptime_ms;
 use crate::settings::HaSettings;
-use crate::state_files::stop_marker::{self, StopMarkerChange, StopMarkerResult};
 use crate::subprocess::try_spawn_thread;
 use crate::{files, log_message};
 

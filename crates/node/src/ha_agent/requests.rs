@@ -5,10 +5,9 @@ use std::os::unix::net::UnixStream;
 
 use failover_core::{CoreEvent, Millis, Notification, OperatorCommand, RefusalReason, RequestedRole};
 
-use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
+use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS, RollbackRequest};
 use super::operator_commands::{OperatorOutcome, OperatorProgress};
-use super::rollback::{self, RollbackRequest};
-use super::{AgentMode, HaAgent};
+use super::{AgentMode, HaAgent, rollback};
 use crate::log_message;
 use crate::machine::uptime_ms;
 use crate::monitors::vote_counts::VoteCount;

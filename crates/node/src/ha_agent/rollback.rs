@@ -3,7 +3,7 @@
 
 use failover_core::{CoreEvent, FailoverStep, Millis, OperatorCommand, StatusEvent};
 
-use super::control_socket::ControlResponse;
+use super::control_socket::{ControlResponse, RollbackRequest};
 use super::{AgentMode, HaAgent};
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::uptime_ms;
@@ -16,17 +16,6 @@ pub const CHECK_TIMEOUT_MS: Millis = 5_000;
 const SAVE_TIMEOUT_MS: Millis = 5_000;
 /// The shortest time between two alerts about a failed repair, which the core repeats every few seconds.
 const FAILURE_ALERT_INTERVAL_SECS: u64 = 3_600;
-
-/// A command's request about a rollback.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RollbackRequest {
-    /// Waits for one round of the rollback check, and succeeds if DRBD may come up.
-    Check,
-    /// Gives up the data on the rolled-back disk.
-    Discard,
-    /// Gives up the changes that the rolled-back disk lacks.
-    Keep,
-}
 
 /// When the last repair step ended, and the response for a command that waits for it.
 pub type RepairOutcome = Option<(Millis, ControlResponse)>;

@@ -13,7 +13,6 @@ use super::lock::{ROLE_LOCK_FILE, StepLock};
 use super::{
     RoleChangeDirection, execute_step, master_start, master_stop, master_unit, repair, replication, run_step_with_deadline, volume,
 };
-use crate::ha_agent::check_before_drbd_starts;
 use crate::machine::{liveness, uptime_ms};
 use crate::settings::HaSettings;
 use crate::start::trial;
@@ -33,8 +32,6 @@ pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCo
         "forget-corruption" => corruption::clear_local_record(settings),
         "restart-master" => require_valid_master_config(&context).and_then(|()| run_exclusively(context, restart_master)),
         "reload-master" => require_valid_master_config(&context).and_then(|()| reload_master(&context)),
-        "bring-up" => run_bring_up(&context),
-        "before-drbd" => check_before_drbd_starts(settings),
         "end-master" => {
             // systemd passes no pid if mfsmaster has already exited.
             if let Some(pid) = argument.and_then(|number| number.parse().ok()).filter(|pid| *pid > 1) {
@@ -155,14 +152,11 @@ fn reload_master(context: &StepContext) -> Result<(), String> {
     master_unit::run_systemctl(context, 120, &["reload"]).map_err(|output| format!("systemctl reload failed: {output}"))
 }
 
-/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings the DRBD resource up. It leaves that to
-/// the HA agent, and succeeds all the same, if the rollback check has not passed.
-fn run_bring_up(context: &StepContext) -> Result<(), String> {
-    if let Err(reason) = check_before_drbd_starts(&context.settings) {
-        context.log(&format!("bring-up: {reason}: the agent will bring DRBD up when that is safe"));
-        return Ok(());
-    }
-    replication::adjust_resource_with_retries(context).map_err(|error| {
+/// Brings the DRBD resource up for its systemd unit, and logs the reason for a failure.
+pub fn adjust_resource_for_unit(settings: &HaSettings) -> Result<(), String> {
+    let mut context = StepContext::new(Arc::new(settings.clone()), None);
+    context.manual = true;
+    replication::adjust_resource_with_retries(&context).map_err(|error| {
         context.log(&error);
         "failed; the agent tries again".to_owned()
     })
