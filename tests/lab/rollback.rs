@@ -96,8 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let pair = MasterPair::observe(w);
         write_files(w, 3);
         let snapshots = [&pair.active, &pair.standby].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
-        w.sh(WRITER, "cp /root/acknowledged /root/acknowledged-before");
-        write_files(w, SNAPSHOT_AGE_SECS);
+        write_files_to_be_lost(w);
         DiskSnapshot::restore_together(w, &snapshots);
         for master in [&pair.active, &pair.standby] {
             w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
@@ -110,12 +109,31 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
         apply_remedy(w, "master-rolled-back");
         pair.wait_until_settled(w);
-        assert_copies_are_equal(w, &pair);
-        // The operator has accepted the loss of the later files.
-        w.sh(WRITER, "mv /root/acknowledged-before /root/acknowledged");
-        write_files(w, 0);
-        assert_acknowledged_files_exist(w);
-        w.wait_until_healthy(TIMEOUT_SECS);
+        assert_recovered_to_snapshot(w, &pair);
+    }),
+    ("forced_failover_replaces_the_only_current_master_after_its_rollback", |w| {
+        let pair = MasterPair::observe(w);
+        write_files(w, 3);
+        let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
+        w.lab().cut_power(&pair.standby).unwrap();
+        roll_back_lone_active_master(w, &pair, snapshot);
+        w.mfsctl(&["failover", "--force", "--to", &pair.standby, "--dead", &pair.active], TIMEOUT_SECS).assert_exit(0);
+        pair.wait_until_settled(w);
+        assert_eq!(active_master(w), pair.standby);
+        assert_recovered_to_snapshot(w, &pair);
+    }),
+    ("kept_disk_replaces_that_of_a_peer_that_was_not_rolled_back", |w| {
+        let pair = MasterPair::observe(w);
+        w.lab().cut_power(&pair.standby).unwrap();
+        write_files(w, 3);
+        roll_back_lone_active_master(w, &pair, DiskSnapshot::take(w, &pair.active, &[DATA_DISK]));
+        w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
+        w.wait_until(&pair.active, "mfs-ha await serving 5", 120);
+        w.wait_until(&pair.standby, "drbd | grep cs:StandAlone", 60);
+        w.mfsctl(&["status", "--format", "json"], 120).assert_output(&["drbd-unrelated", "mfsctl split-brain resolve --keep"]);
+        w.mfsctl(&["split-brain", "resolve", "--keep", &pair.active, "--discard", &pair.standby, "--yes"], 600).assert_exit(0);
+        pair.wait_until_settled(w);
+        assert_recovered_to_snapshot(w, &pair);
     }),
 ];
 
@@ -207,6 +225,37 @@ fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &
     assert_copies_are_equal(w, pair);
     let journal = agent_journal(w, &pair.standby);
     assert!(journal.contains("was rolled back"), "the rollback is not reported:\n{journal}");
+    w.wait_until_healthy(TIMEOUT_SECS);
+}
+
+/// Lets the active master acknowledge writes while the standby is off, restores it from `snapshot`, and boots the standby. Asserts that
+/// neither master serves, because both lack those writes.
+fn roll_back_lone_active_master(w: &LabWorld, pair: &MasterPair, snapshot: DiskSnapshot) {
+    write_files_to_be_lost(w);
+    snapshot.restore(w);
+    w.lab().boot(&pair.standby).unwrap();
+    w.wait_until(&pair.active, "test -e /var/lib/mfs-ha/rolled-back", 120);
+    w.wait_until(&pair.standby, "drbd | grep cs:WFConnection", 120);
+    thread::sleep(Duration::from_secs(20));
+    for master in [&pair.active, &pair.standby] {
+        w.sh(master, "! dmesg | grep 'role( Secondary -> Primary )' && ! pgrep -x mfsmaster");
+    }
+}
+
+/// Writes files for [`SNAPSHOT_AGE_SECS`] that are not recorded as acknowledged, because an operator will accept their loss.
+fn write_files_to_be_lost(w: &LabWorld) {
+    w.sh(WRITER, "cp /root/acknowledged /root/acknowledged-before");
+    write_files(w, SNAPSHOT_AGE_SECS);
+    w.sh(WRITER, "mv /root/acknowledged-before /root/acknowledged");
+}
+
+/// Asserts that both copies are equal, that the client can write, that the files from before the snapshot exist, and that the cluster
+/// becomes healthy.
+#[track_caller]
+fn assert_recovered_to_snapshot(w: &LabWorld, pair: &MasterPair) {
+    assert_copies_are_equal(w, pair);
+    write_files(w, 0);
+    assert_acknowledged_files_exist(w);
     w.wait_until_healthy(TIMEOUT_SECS);
 }
 

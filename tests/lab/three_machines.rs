@@ -26,7 +26,9 @@ pub const SCENARIOS: &[LabScenario] = &[
 /// becomes healthy when the machine is back.
 fn assert_survives_power_cut(w: &LabWorld, lost: &str, survivor: &str) {
     write_files(w, &format!("before-{lost}"));
-    w.mfsctl(&["ok-to-stop", lost], 120).assert_exit(0);
+    // The active master is never safe to stop, because clients would wait for the failover.
+    let expected_exit = if lost == active_master(w) { 3 } else { 0 };
+    w.mfsctl(&["ok-to-stop", lost], 120).assert_exit(expected_exit);
     w.lab().cut_power(lost).unwrap();
     let begin = Instant::now();
     write_files(w, &format!("without-{lost}"));
