@@ -211,8 +211,8 @@ impl FailoverCore {
                 return self.claim_votes(QueryPurpose::Promotion, token, 0, self.timeouts.witness);
             }
         }
-        if step == FailoverStep::StartMaster && observed.master_listening {
-            // The previous process of the HA agent had started it.
+        if step == FailoverStep::StartMaster && observed.master_running && observed.master_listening {
+            // The previous process of the HA agent had started it. A listener outside its unit is replaced by the step.
             return self.on_promotion_step_finished(step, true);
         }
         let step = if step == FailoverStep::PromoteDrbd && observed.is_primary() { FailoverStep::AddVip } else { step };

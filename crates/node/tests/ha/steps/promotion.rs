@@ -209,13 +209,25 @@ fn a_volume_that_somebody_unmounted_under_its_master_is_mounted_again() {
     node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
     node.notify("master");
     let _service = node.spawn_agent();
-    wait_for_log(&node, "promote: mfsmaster listens");
+    wait_for_log(&node, "promote: this node is active");
     assert_eq!(
         (held_resources(&node), count_calls(&node, "systemctl start") + count_calls(&node, "systemctl stop")),
         (ACTIVE, 0),
         "{}",
         node.read("log")
     );
+}
+
+#[test]
+fn a_promotion_by_the_agent_replaces_an_mfsmaster_outside_its_unit() {
+    let node = MasterSandbox::without_witnesses("node1");
+    node.fake_program("mfsmaster", "sed -i '/:24CD/d' \"$PROC/net/tcp\"");
+    set_serving_outside_unit(&node);
+    node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
+    node.notify("master");
+    let _service = node.spawn_agent();
+    wait_for_log(&node, "promote: this node is active");
+    node.assert_call_order(&["mfsmaster -c", "systemctl start moosefs-master"]);
 }
 
 /// Stopping and starting the journal leaves running services without standard error.
