@@ -96,7 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let pair = MasterPair::observe(w);
         write_files(w, 3);
         let snapshots = [&pair.active, &pair.standby].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
-        write_files_to_be_lost(w);
+        write_files_to_be_lost(w, SNAPSHOT_AGE_SECS);
         DiskSnapshot::restore_together(w, &snapshots);
         for master in [&pair.active, &pair.standby] {
             w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
@@ -114,10 +114,14 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("forced_failover_replaces_the_only_current_master_after_its_rollback", |w| {
         let pair = MasterPair::observe(w);
         write_files(w, 3);
-        let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
         w.lab().cut_power(&pair.standby).unwrap();
+        // The snapshot has changes that the standby lacks, so it must not be overwritten automatically.
+        write_files_to_be_lost(w, 3);
+        w.sh(&pair.active, "sync");
+        let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
         roll_back_lone_active_master(w, &pair, snapshot);
         w.mfsctl(&["failover", "--force", "--to", &pair.standby, "--dead", &pair.active], TIMEOUT_SECS).assert_exit(0);
+        apply_remedy(w, "master-rolled-back");
         pair.wait_until_settled(w);
         assert_eq!(active_master(w), pair.standby);
         assert_recovered_to_snapshot(w, &pair);
@@ -231,7 +235,7 @@ fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &
 /// Lets the active master acknowledge writes while the standby is off, restores it from `snapshot`, and boots the standby. Asserts that
 /// neither master serves, because both lack those writes.
 fn roll_back_lone_active_master(w: &LabWorld, pair: &MasterPair, snapshot: DiskSnapshot) {
-    write_files_to_be_lost(w);
+    write_files_to_be_lost(w, SNAPSHOT_AGE_SECS);
     snapshot.restore(w);
     w.lab().boot(&pair.standby).unwrap();
     w.wait_until(&pair.active, "test -e /var/lib/mfs-ha/rolled-back", 120);
@@ -242,10 +246,10 @@ fn roll_back_lone_active_master(w: &LabWorld, pair: &MasterPair, snapshot: DiskS
     }
 }
 
-/// Writes files for [`SNAPSHOT_AGE_SECS`] that are not recorded as acknowledged, because an operator will accept their loss.
-fn write_files_to_be_lost(w: &LabWorld) {
+/// Writes files for `seconds` that are not recorded as acknowledged, because an operator will accept their loss.
+fn write_files_to_be_lost(w: &LabWorld, seconds: u64) {
     w.sh(WRITER, "cp /root/acknowledged /root/acknowledged-before");
-    write_files(w, SNAPSHOT_AGE_SECS);
+    write_files(w, seconds);
     w.sh(WRITER, "mv /root/acknowledged-before /root/acknowledged");
 }
 
