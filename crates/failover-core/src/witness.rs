@@ -73,7 +73,9 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
         let revision = record.revision.max(context.known_revision).saturating_add(REVISION_GAP_AFTER_LOSS);
         record = WitnessRecord { vote: None, revision, abstains: true };
     }
-    let is_recovered = verb == WitnessVerb::Seize || context.is_some_and(|context| context.recovers_revision == Some(record.revision));
+    // A second loss can lead to the same revision as the first, so the request that reveals a loss never ends it.
+    let is_recovered = verb == WitnessVerb::Seize
+        || (record == before && context.is_some_and(|context| context.recovers_revision == Some(record.revision)));
     if record.abstains && !is_recovered {
         return WitnessDecision { verdict: WitnessVerdict::Abstained, record, must_write: record != before };
     }
@@ -127,6 +129,14 @@ mod tests {
             assert_eq!(ask(&mut record, 'a', WitnessVerb::Hold, recovers(revision)), Granted);
             assert_eq!(ask(&mut record, 'b', WitnessVerb::Claim, recovers(revision)), Refused);
         }
+    }
+
+    #[test]
+    fn the_recovery_from_one_loss_does_not_end_the_next() {
+        let mut record = None;
+        assert_eq!(ask(&mut record, 'a', WitnessVerb::Get, Some(RequestContext::default())), Abstained);
+        let recovery = RequestContext { recovers_revision: record.map(|record| record.revision), ..RequestContext::default() };
+        assert_eq!(ask(&mut None, 'a', WitnessVerb::ReportInSync, Some(recovery)), Abstained);
     }
 
     #[test]

@@ -224,11 +224,15 @@ impl Simulation {
     }
     /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait for the answer to a fence request.
     pub fn try_promote_drbd(&mut self, node: usize) -> Option<bool> {
+        // While DRBD is connected, a promotion is a cluster-wide state change, to which the peer must agree.
+        let peer = &self.nodes[1 - node];
+        let peer_agrees =
+            self.is_replication_link_usable(node) && peer.session == self.nodes[node].session && peer.role != DrbdRole::Primary;
         let master = &mut self.nodes[node];
         let succeeded = if !master.drbd_up || master.role == DrbdRole::Primary {
             master.drbd_up
         } else if master.session != 0 {
-            master.peer_role != DrbdRole::Primary && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
+            peer_agrees && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
         } else if master.disk < DrbdDiskState::Consistent {
             false
         } else if master.peer_disk == DrbdDiskState::Unknown {

@@ -405,13 +405,15 @@ impl Simulation {
         self.boot_if_powered(node);
     }
 
-    /// Simulates `mfsctl start` for a master, and repeats it until its HA agent can receive the command.
+    /// Simulates `mfsctl start` for a master, and repeats it until the end of the stop is on the system disk.
     pub fn clear_stay_down(&mut self, node: usize) {
         if self.nodes[node].is_agent_working() && !self.nodes[node].suspended {
             self.send_operator_command(node, OperatorCommand::ClearStayDown);
-        } else {
-            self.schedule_at(self.now + 5_000, SimulationEvent::ClearStayDown(node));
+            if !self.nodes[node].system_disk.state.stay_down && self.nodes[node].state_write.is_none() {
+                return;
+            }
         }
+        self.schedule_at(self.now + 5_000, SimulationEvent::ClearStayDown(node));
     }
 
     /// Returns whether `provision` would take the next step of a change of the witnesses now: both masters are healthy and in sync, and
