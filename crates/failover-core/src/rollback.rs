@@ -246,7 +246,9 @@ impl FailoverCore {
         if progress.contains(&ReportProgress::Answered) {
             let check = &mut self.runtime.rollback_check;
             (tracker.is_confirmed, check.confirmed) = (true, true);
-            if tracker.is_own_checkpoint {
+            // A checkpoint keeps the position of its predecessor if the disk could not be read, and that may come from a snapshot.
+            let is_behind_disk = check.trusted_position.is_some_and(|trusted| saved.position.is_behind(trusted));
+            if tracker.is_own_checkpoint && !is_behind_disk {
                 (check.trusted_position, check.was_primary_unconfirmed) = (Some(saved.position), false);
             }
         }

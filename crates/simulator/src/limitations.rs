@@ -2,8 +2,6 @@
 //!
 //! A test requires the user's manual to state each of them in the words of [`Limitation::text`].
 
-use crate::violations::ViolationKind;
-
 /// A situation in which the guarantee does not hold.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Limitation {
@@ -71,25 +69,6 @@ impl Limitation {
             }
             Self::OlderRelease => {
                 "While a node runs an older release, a rollback or a lost vote may go unnoticed, or may need an operator."
-            }
-        }
-    }
-
-    /// Returns whether a violation of this kind can be a consequence of the limitation.
-    pub fn can_cause(self, kind: ViolationKind) -> bool {
-        use ViolationKind::*;
-        match self {
-            Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
-            Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
-            Self::PrimaryBesideDisklessHolder => kind == SplitBrain,
-            Self::NotProvablyOlder | Self::NoQuorum => kind == OperatorNeeded,
-            Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
-            Self::RecentSnapshot
-            | Self::RollbackWithoutEvidence
-            | Self::WitnessForgotUnnoticed
-            | Self::ForcedFailoverUnrecorded
-            | Self::OlderRelease => {
-                matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)
             }
         }
     }

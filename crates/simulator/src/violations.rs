@@ -69,6 +69,27 @@ impl ViolationKind {
     }
 }
 
+impl Limitation {
+    /// Returns whether a violation of this kind can be a consequence of the limitation.
+    pub fn can_cause(self, kind: ViolationKind) -> bool {
+        use ViolationKind::*;
+        match self {
+            Self::DiskFailsWithSecondFailure => matches!(kind, RecordLost | StaleDataServed | SplitBrain),
+            Self::MasterLostBeforeRelease => matches!(kind, StandbyDidNotTakeOver | ActiveStopped),
+            Self::PrimaryBesideDisklessHolder => kind == SplitBrain,
+            Self::NotProvablyOlder | Self::NoQuorum => kind == OperatorNeeded,
+            Self::OnlyCopyRolledBack | Self::BothMastersRolledBack => matches!(kind, OperatorNeeded | SplitBrain),
+            Self::RecentSnapshot
+            | Self::RollbackWithoutEvidence
+            | Self::WitnessForgotUnnoticed
+            | Self::ForcedFailoverUnrecorded
+            | Self::OlderRelease => {
+                matches!(kind, TwoWriters | RecordLost | StaleDataServed | SplitBrain | OperatorNeeded)
+            }
+        }
+    }
+}
+
 /// The first violation of one invariant in a run.
 #[derive(Clone, Debug)]
 pub struct InvariantViolation {
