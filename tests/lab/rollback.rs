@@ -114,6 +114,17 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("forced_failover_replaces_the_only_current_master_after_its_rollback", |w| {
         let pair = MasterPair::observe(w);
         write_files(w, 3);
+        let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
+        w.lab().cut_power(&pair.standby).unwrap();
+        roll_back_lone_active_master(w, &pair, snapshot);
+        w.mfsctl(&["failover", "--force", "--to", &pair.standby, "--dead", &pair.active], TIMEOUT_SECS).assert_exit(0);
+        pair.wait_until_settled(w);
+        assert_eq!(active_master(w), pair.standby);
+        assert_recovered_to_snapshot(w, &pair);
+    }),
+    ("operator_discards_a_rolled_back_disk_that_is_not_provably_older", |w| {
+        let pair = MasterPair::observe(w);
+        write_files(w, 3);
         w.lab().cut_power(&pair.standby).unwrap();
         // The snapshot has changes that the standby lacks, so it must not be overwritten automatically.
         write_files_to_be_lost(w, 3);
