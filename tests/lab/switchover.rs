@@ -107,6 +107,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_ready_to_take_over(w, &to);
         w.try_sh_with_input("cl", "sh", CREATE_MILLION_FILES.as_bytes(), 600);
         w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
+        // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.
+        w.sh(&from, "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. metadata.mfs.back.tmp");
         w.sh(&from, &format!("systemd-run -q --unit=slow sh -c '{THROTTLE_MASTER}'"));
         w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
