@@ -13,9 +13,9 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); \
 /// Creates a million files, so that mfsmaster needs several seconds to save its metadata.
 const CREATE_MILLION_FILES: &str = "mkdir -p /mnt/mfs/many/seed && cd /mnt/mfs/many/seed && seq 5000 | sed 's/^/a_name_of_usual_length_/' | xargs touch && cd .. \
     && for n in $(seq 200); do mfsmakesnapshot seed s$n; done";
-/// Lets mfsmaster run only a third of the time while it stops, to imitate a slow disk.
-const THROTTLE_MASTER: &str = "until [ -e /run/mfs-ha/stopping ]; do sleep 0.1; done; while [ -e /run/mfs-ha/stopping ]; do \
-    pkill -STOP -x mfsmaster; sleep 0.7; pkill -CONT -x mfsmaster; sleep 0.3; done";
+/// Lets mfsmaster run only for moments during the first 15 seconds of its stop, to imitate a slow disk.
+const THROTTLE_MASTER: &str = "until [ -e /run/mfs-ha/stopping ]; do sleep 0.1; done; pid=$(pgrep -ox mfsmaster); for _ in $(seq 15); do \
+    kill -STOP $pid; sleep 1; kill -CONT $pid; sleep 0.02; done";
 const IS_SERVING: &str = "ip -o -4 addr | grep -q '172.16.1.47/' && grep -q ':24CD 00000000:0000 0A' /proc/net/tcp";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 400;
@@ -109,10 +109,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
         // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.
         w.sh(&from, "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. metadata.mfs.back.tmp");
-        w.sh(&from, &format!("systemd-run -q --unit=slow sh -c '{THROTTLE_MASTER}'"));
+        w.sh(&from, &format!("setsid sh -c '{THROTTLE_MASTER}' >/dev/null 2>&1 </dev/null &"));
         w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
-        println!("  {}", said.lines().find(|line| line.contains("mfsmaster stopped")).unwrap_or_default());
+        let stop_seconds: Option<f64> = said.split_once("mfsmaster stopped [+").and_then(|(_, rest)| rest.split_once('s')?.0.parse().ok());
+        println!("  mfsmaster stopped after {stop_seconds:?} s");
+        assert!(stop_seconds.is_some_and(|seconds| seconds > 10.0), "the save did not outlast STOP_WAIT:\n{said}");
         assert!(!said.contains("killing"), "{said}");
         w.sh(&to, "journalctl -u moosefs-master --no-pager -o cat | grep 'start option' | tail -n 1 | grep -q none");
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
