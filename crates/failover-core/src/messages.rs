@@ -182,6 +182,8 @@ pub struct PeerReply {
     pub known_report: MasterReport,
     /// The peer's own checkpoint, if it is [a safe source for a resync](crate::FailoverCore::is_safe_resync_source).
     pub serving_checkpoint: Option<Checkpoint>,
+    /// Whether the journals were compared, and the peer's has the last record of this node's at the same place.
+    pub has_last_journal_record: bool,
 }
 
 /// The outcome of one request to one witness.
@@ -226,9 +228,11 @@ pub enum CoreAction {
         timeout: Millis,
     },
     /// Sends this node's report to the peer's HA agent. The caller answers with exactly one [`CoreEvent::PeerReplied`], at the latest when
-    /// the timeout expires.
+    /// the timeout has passed since it sent the report.
     QueryPeer {
         report: MasterReport,
+        /// Whether the caller also reads the last record of the journal on DRBD's backing disk, and asks whether the peer has it.
+        compares_journals: bool,
         timeout: Millis,
     },
     /// Reads a position that DRBD's backing disk has reached, and would keep after a power cut. The caller answers with

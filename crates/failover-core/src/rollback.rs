@@ -180,7 +180,8 @@ impl FailoverCore {
         let asks_witnesses = has_witnesses && !tracker.is_confirmed;
         (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, Some(report.checkpoint.sequence));
         tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
-        self.emit(CoreAction::QueryPeer { report, timeout: REPORT_TIMEOUT_MS });
+        let compares_journals = self.can_repair_rollback(&self.observed);
+        self.emit(CoreAction::QueryPeer { report, compares_journals, timeout: REPORT_TIMEOUT_MS });
         if asks_witnesses {
             self.query_witnesses(QueryPurpose::CheckpointReport, WitnessVerb::Get, 0, 0, REPORT_TIMEOUT_MS);
         }
@@ -221,14 +222,18 @@ impl FailoverCore {
             self.compare_with_known_report(reply.known_report);
         }
         self.finish_report();
-        let (Some(offset), Some(PeerReply { serving_checkpoint: Some(source), .. })) = (self.persistent.rolled_back_offset, reply) else {
+        let (Some(offset), Some(PeerReply { serving_checkpoint: Some(source), has_last_journal_record, .. })) =
+            (self.persistent.rolled_back_offset, reply)
+        else {
             return;
         };
         // The peer still has everything that both masters had, unless an operator has made it keep a rolled-back disk of its own.
         let own = self.persistent.checkpoint;
         let replicated_offset = own.replicated_offset.max(source.replicated_offset);
-        let is_provably_older =
-            source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
+        let was_replicated = source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
+        // The checkpoints prove nothing about the last seconds before the masters lost each other, and the journal, which is a ring,
+        // nothing about an old snapshot.
+        let is_provably_older = was_replicated || has_last_journal_record;
         if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }

@@ -1,7 +1,7 @@
 //! The channel over which each master reports its checkpoint to the other. The entry points are [`query_peer`] and [`serve_peer`].
 //!
-//! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is `checkpoint RESOURCE NODE REPORT`, and the
-//! response is `KNOWN_REPORT SERVING_CHECKPOINT`.
+//! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is
+//! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is `KNOWN_REPORT SERVING_CHECKPOINT HAS_JOURNAL_END`.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -26,6 +26,27 @@ const PEER_REPORT_FILE: &str = "peer-checkpoint";
 const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Where the journal of a rolled-back disk ends, and what it contains there. A peer that has the same has all changes of that disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct JournalEnd {
+    pub offset: u64,
+    pub fingerprint: String,
+}
+
+/// What the listener needs to know about its own node.
+pub trait ResyncSource {
+    /// Returns this node's checkpoint while it is a safe source for a resync.
+    fn serving_checkpoint(&self) -> Option<Checkpoint>;
+    /// Returns whether this node's journal is known to have the same content before the same offset.
+    fn has_journal_end(&self, end: JournalEnd) -> bool;
+}
+
+/// Parses `OFFSET.FINGERPRINT`.
+fn parse_journal_end(text: &str) -> Option<JournalEnd> {
+    let (offset, fingerprint) = text.split_once(WIRE_SEPARATOR)?;
+    Some(JournalEnd { offset: offset.parse().ok()?, fingerprint: fingerprint.to_owned() })
+}
+
 /// Returns this node's address and the peer's, or `None` if the settings lack one of them or the secret.
 fn channel_addresses(settings: &HaSettings) -> Option<(IpAddr, IpAddr)> {
     settings.address.parse().ok().zip(settings.peer_address.parse().ok()).filter(|_| !settings.witness_secret.is_empty())
@@ -43,29 +64,32 @@ fn connect_from(source: IpAddr, destination: SocketAddr, timeout: Duration) -> i
 }
 
 /// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
-pub fn query_peer(settings: &HaSettings, report: MasterReport, timeout: Duration) -> Option<PeerReply> {
+pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Option<JournalEnd>, timeout: Duration) -> Option<PeerReply> {
     let ((own_address, peer_address), deadline) = (channel_addresses(settings)?, Instant::now() + timeout);
     let stream = connect_from(own_address, SocketAddr::new(peer_address, settings.witness_port), timeout).ok()?;
     let mut channel = LineChannel::new(stream, deadline)?;
     let nonce = channel.receive()?;
-    let request = format!("{VERB} {} {} {}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
-    let [known_report, serving_checkpoint] = &channel.request(&settings.witness_secret, &nonce, &request)?[..] else { return None };
+    let journal_end = journal_end.map_or(EMPTY_FIELD.to_owned(), |end| format!("{}{WIRE_SEPARATOR}{}", end.offset, end.fingerprint));
+    let request = format!("{VERB} {} {} {} {journal_end}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
+    let [known_report, serving_checkpoint, has_journal_end] = &channel.request(&settings.witness_secret, &nonce, &request)?[..] else {
+        return None;
+    };
     Some(PeerReply {
         known_report: parse_report(known_report, WIRE_SEPARATOR)?,
         serving_checkpoint: parse_optional_field(serving_checkpoint, |text| parse_checkpoint(text, WIRE_SEPARATOR))?,
+        has_last_journal_record: has_journal_end.parse().ok()?,
     })
 }
 
-/// Answers the peer's reports for ever, or returns at once if the settings allow no channel. `serving_checkpoint` returns this node's
-/// checkpoint while it is a safe source for a resync.
-pub fn serve_peer(settings: &HaSettings, serving_checkpoint: impl Fn() -> Option<Checkpoint>) {
+/// Answers the peer's reports for ever, or returns at once if the settings allow no channel.
+pub fn serve_peer(settings: &HaSettings, source: &impl ResyncSource) {
     let Some((own_address, peer_address)) = channel_addresses(settings) else { return };
     let listener = bind_with_retries(SocketAddr::new(own_address, settings.witness_port));
     let (path, mut was_failing) = (settings.var_dir.join(PEER_REPORT_FILE), false);
     loop {
         match listener.accept() {
             Ok((stream, from)) if from.ip() == peer_address => {
-                let result = answer_and_store(settings, stream, &path, &serving_checkpoint);
+                let result = answer_and_store(settings, stream, &path, source);
                 if let (Err(error), false) = (&result, std::mem::replace(&mut was_failing, result.is_err())) {
                     log_message(&format!("cannot keep the checkpoint of {} in {}: {error}", settings.peer, path.display()));
                 }
@@ -94,22 +118,19 @@ fn bind_with_retries(address: SocketAddr) -> TcpListener {
 ///
 /// # Errors
 /// The stored report cannot be read, so that the peer gets no answer, or it cannot be written.
-fn answer_and_store(
-    settings: &HaSettings,
-    stream: TcpStream,
-    path: &Path,
-    serving_checkpoint: impl Fn() -> Option<Checkpoint>,
-) -> io::Result<()> {
+fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, source: &impl ResyncSource) -> io::Result<()> {
     let known_report = format_report(read_report(path)?, WIRE_SEPARATOR);
     let exchange = || {
         let mut channel = LineChannel::new(stream, Instant::now() + SERVER_TIMEOUT)?;
         let nonce = files::read_first_line(&settings.proc.join("sys/kernel/random/uuid"))?;
         channel.send(&nonce)?;
         let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
-        let [VERB, resource, node, report] = transcript.open(&line)?[..] else { return None };
+        let [VERB, resource, node, report, journal_end] = transcript.open(&line)?[..] else { return None };
         let report = parse_report(report, WIRE_SEPARATOR).filter(|_| resource == settings.resource && node == settings.peer)?;
-        let serving = serving_checkpoint().map_or(EMPTY_FIELD.to_owned(), |checkpoint| format_checkpoint(checkpoint, WIRE_SEPARATOR));
-        channel.send(&transcript.seal(&format!("{known_report} {serving}")));
+        let (journal_end, serving) = (parse_optional_field(journal_end, parse_journal_end)?, source.serving_checkpoint());
+        let has_journal_end = serving.is_some() && journal_end.is_some_and(|end| source.has_journal_end(end));
+        let serving = serving.map_or(EMPTY_FIELD.to_owned(), |checkpoint| format_checkpoint(checkpoint, WIRE_SEPARATOR));
+        channel.send(&transcript.seal(&format!("{known_report} {serving} {has_journal_end}")));
         Some(report)
     };
     exchange().map_or(Ok(()), |report| store_report(path, report))
@@ -121,6 +142,18 @@ mod tests {
 
     use super::*;
 
+    /// A master that serves, and whose journal has the fingerprint `abc` at the offset 7.
+    struct ServingMaster;
+
+    impl ResyncSource for ServingMaster {
+        fn serving_checkpoint(&self) -> Option<Checkpoint> {
+            Some(Checkpoint::default())
+        }
+        fn has_journal_end(&self, end: JournalEnd) -> bool {
+            end == JournalEnd { offset: 7, fingerprint: "abc".to_owned() }
+        }
+    }
+
     /// Lets the listener of `m1` answer one connection, on which `client` gets the nonce. Returns the client's result and the stored file.
     fn exchange<T: Send>(stored: Option<&str>, client: impl FnOnce(&TcpStream, &mut LineChannel, &str) -> T + Send) -> (Option<T>, String) {
         let dir = tempfile::tempdir().unwrap();
@@ -130,26 +163,42 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let result = thread::scope(|scope| {
-            scope.spawn(|| answer_and_store(&settings, listener.accept().unwrap().0, &path, || None));
+            scope.spawn(|| answer_and_store(&settings, listener.accept().unwrap().0, &path, &ServingMaster));
             let mut channel = LineChannel::new(stream.try_clone().unwrap(), Instant::now() + Duration::from_secs(20)).unwrap();
             channel.receive().map(|nonce| client(&stream, &mut channel, &nonce))
         });
         (result, std::fs::read_to_string(&path).unwrap_or_default())
     }
 
-    fn request(resource: &str, node: &str) -> String {
+    fn request(resource: &str, node: &str, journal_end: &str) -> String {
         let checkpoint = Checkpoint { sequence: 5, ..Checkpoint::default() };
-        format!("{VERB} {resource} {node} {}", format_report(MasterReport { witness_epoch: 1, checkpoint }, WIRE_SEPARATOR))
+        format!("{VERB} {resource} {node} {} {journal_end}", format_report(MasterReport { witness_epoch: 1, checkpoint }, WIRE_SEPARATOR))
     }
 
     #[test]
     fn only_an_authentic_report_of_the_peer_is_answered_and_stored() {
         let send = |secret: &str, fields: &str| exchange(None, |_, channel, nonce| channel.request(secret, nonce, fields).is_some());
-        assert_eq!(send("secret", &request("mfs", "m2")), (Some(true), "1 5 0 0 0\n".to_owned()));
-        assert_eq!(send("wrong", &request("mfs", "m2")), (Some(false), String::new()));
-        let extra_field = format!("{} more", request("mfs", "m2"));
-        for fields in [&request("other", "m2"), &request("mfs", "m1"), &extra_field, "checkpoint mfs m2 x", "checkpoint mfs m2", ""] {
+        assert_eq!(send("secret", &request("mfs", "m2", "-")), (Some(true), "1 5 0 0 0\n".to_owned()));
+        assert_eq!(send("wrong", &request("mfs", "m2", "-")), (Some(false), String::new()));
+        let extra_field = format!("{} more", request("mfs", "m2", "-"));
+        for fields in [
+            &request("other", "m2", "-"),
+            &request("mfs", "m1", "-"),
+            &request("mfs", "m2", "7"),
+            &extra_field,
+            "checkpoint mfs m2 x -",
+            "checkpoint mfs m2",
+            "",
+        ] {
             assert_eq!(send("secret", fields), (Some(false), String::new()), "{fields}");
+        }
+    }
+
+    #[test]
+    fn only_the_same_end_of_the_journal_is_confirmed() {
+        for (journal_end, expected) in [("7.abc", "true"), ("8.abc", "false"), ("7.abd", "false"), ("-", "false")] {
+            let (reply, _) = exchange(None, |_, channel, nonce| channel.request("secret", nonce, &request("mfs", "m2", journal_end)));
+            assert_eq!(reply.flatten().unwrap()[2], expected, "{journal_end}");
         }
     }
 

@@ -158,18 +158,20 @@ impl Simulation {
     }
 
     /// Sends a master's report to its peer's agent, and schedules the timeout.
-    pub fn query_peer(&mut self, node: usize, report: MasterReport, timeout: Millis) {
+    pub fn query_peer(&mut self, node: usize, report: MasterReport, compares_journals: bool, timeout: Millis) {
         self.serial += 1;
         let query = self.serial;
         self.nodes[node].pending_peer_query = Some(query);
         self.schedule_on_master(node, timeout, MasterEvent::PeerAnswers(query, None));
         let delay = 5 * self.random_latency();
         if self.legacy_master.is_none() && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node) {
-            self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report));
+            let master = &self.nodes[node];
+            let journal_end = (compares_journals && !master.disk_hangs).then(|| master.backing_disk.position());
+            self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report, journal_end));
         }
     }
     /// Answers the peer's report on the master `node`, and stores it.
-    pub fn answer_peer(&mut self, node: usize, query: u64, report: MasterReport) {
+    pub fn answer_peer(&mut self, node: usize, query: u64, report: MasterReport, journal_end: Option<DiskPosition>) {
         let master = &mut self.nodes[node];
         if !master.is_agent_working() {
             return;
@@ -177,12 +179,14 @@ impl Simulation {
         let known_report = master.system_disk.peer_report;
         master.system_disk.peer_report = known_report.merged_with(report);
         let serving_checkpoint = master.core.own_report().filter(|_| master.core.is_safe_resync_source()).map(|own| own.checkpoint);
+        let has_last_journal_record =
+            serving_checkpoint.is_some() && !master.disk_hangs && journal_end.is_some_and(|end| master.backing_disk.has_in_journal(end));
         if self.can_reach(node, 1 - node) {
             let latency = self.random_latency();
             self.schedule_on_master(
                 1 - node,
                 latency,
-                MasterEvent::PeerAnswers(query, Some(PeerReply { known_report, serving_checkpoint })),
+                MasterEvent::PeerAnswers(query, Some(PeerReply { known_report, serving_checkpoint, has_last_journal_record })),
             );
         }
     }

@@ -8,6 +8,9 @@ use crate::probabilities;
 use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 
+/// How many records the journal holds before it overwrites the oldest.
+const JOURNAL_RECORDS: u64 = 600;
+
 /// What a master's backing disk keeps without power: the client's records, and DRBD's metadata.
 #[derive(Clone, Default, Debug)]
 pub struct SimulatedDisk {
@@ -34,6 +37,10 @@ impl SimulatedDisk {
     /// Returns the position of the file system's journal, for which the latest record stands.
     pub fn position(&self) -> DiskPosition {
         DiskPosition { file_system: self.file_system, offset: self.records.last() }
+    }
+    /// Returns whether the journal has the record at which another disk ends, and has not overwritten it yet.
+    pub fn has_in_journal(&self, end: DiskPosition) -> bool {
+        end.is_comparable_to(self.position()) && self.records.contains(end.offset) && self.records.last() < end.offset + JOURNAL_RECORDS
     }
 }
 

@@ -35,8 +35,8 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 pub use agent::{HEALTH_LEASE_MS, WATCHDOG_TIMEOUT_MS};
 use client::SimulatedClient;
 use failover_core::{
-    CoreEvent, FailoverStep, MasterReport, Millis, PeerReply, RequestContext, VoteToken, WitnessMask, WitnessRecord, WitnessSet,
-    WitnessVerb,
+    CoreEvent, DiskPosition, FailoverStep, MasterReport, Millis, PeerReply, RequestContext, VoteToken, WitnessMask, WitnessRecord,
+    WitnessSet, WitnessVerb,
 };
 use faults::{FaultTarget, InjectedFault};
 use injection::SimulatedSwitchover;
@@ -95,7 +95,7 @@ pub enum MasterEvent {
     /// An event for the core of the HA agent with this start number, and of no later one.
     ForAgent(u32, CoreEvent),
     /// The peer's query with this number arrives.
-    PeerAsks(u64, MasterReport),
+    PeerAsks(u64, MasterReport, Option<DiskPosition>),
     /// The reply to the query with this number arrives, or its timeout expires.
     PeerAnswers(u64, Option<PeerReply>),
     ConnectToWitness(SimulatedWitnessRequest),
@@ -477,7 +477,7 @@ impl Simulation {
             MasterEvent::ForCore(core_event) => self.send_to_core(node, core_event),
             MasterEvent::ForAgent(agent, core_event) if agent == self.nodes[node].agent_start_number => self.send_to_core(node, core_event),
             MasterEvent::ForAgent(..) => {}
-            MasterEvent::PeerAsks(query, report) => self.answer_peer(node, query, report),
+            MasterEvent::PeerAsks(query, report, journal_end) => self.answer_peer(node, query, report, journal_end),
             MasterEvent::PeerAnswers(query, reply) => self.on_peer_answered(node, query, reply),
             MasterEvent::ConnectToWitness(request) => self.connect_to_witness(node, request),
             MasterEvent::SendToWitness(request) => self.send_witness_request(node, request),

@@ -262,7 +262,7 @@ impl Simulation {
             }
             CoreAction::SetServing(serving) => self.nodes[node].serving = serving,
             CoreAction::PersistState => self.start_state_write(node),
-            CoreAction::QueryPeer { report, timeout } => self.query_peer(node, report, timeout),
+            CoreAction::QueryPeer { report, compares_journals, timeout } => self.query_peer(node, report, compares_journals, timeout),
             CoreAction::ReadDiskPosition => self.start_disk_read(node),
             CoreAction::Report(event) => log_timeline!(self, MACHINE_NAMES[node], "{}", event.message()),
         }

@@ -12,6 +12,9 @@ impl RecordSet {
         }
         self.0[word] |= 1 << (record % 64);
     }
+    pub fn contains(&self, record: u64) -> bool {
+        self.0.get(record as usize / 64).is_some_and(|bits| bits >> (record % 64) & 1 != 0)
+    }
     /// Returns the records that are in this set and not in `other`.
     pub fn difference(&self, other: &RecordSet) -> RecordSet {
         let theirs = |word: usize| other.0.get(word).copied().unwrap_or(0);

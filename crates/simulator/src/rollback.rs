@@ -142,9 +142,11 @@ impl Simulation {
         let (node, peer) = (marked[0], &self.nodes[1 - marked[0]]);
         let is_peer_behind =
             peer.disk < DrbdDiskState::Consistent || peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
+        let is_provably_older = self.nodes[node].knowledge.restored_offset <= self.long_replicated_offset
+            || peer.backing_disk.has_in_journal(self.nodes[node].backing_disk.position());
         if is_peer_behind || self.current_witnesses().any(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)) {
             self.record_limitation(Limitation::OnlyCopyRolledBack);
-        } else if is_served && self.nodes[node].knowledge.restored_offset > self.long_replicated_offset {
+        } else if is_served && !is_provably_older {
             self.record_limitation(Limitation::NotProvablyOlder);
         }
         if !is_served && !self.witness_lists().all(|list| self.can_majority_of_list_vote(list)) {

@@ -121,7 +121,7 @@ impl HaAgent {
             CoreAction::SetHealthy(healthy) => self.files.write_value("health", if healthy { "0" } else { "1" }),
             CoreAction::SetServing(serving) => self.files.write_value("serving", if serving { "1" } else { "0" }),
             CoreAction::Report(event) => self.log_report(event),
-            CoreAction::QueryPeer { report, timeout } => self.send_peer_report(report, timeout),
+            CoreAction::QueryPeer { report, compares_journals, timeout } => self.send_peer_report(report, compares_journals, timeout),
             CoreAction::ReadDiskPosition => self.start_disk_read(),
             CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}
         }

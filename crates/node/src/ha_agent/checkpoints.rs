@@ -1,21 +1,24 @@
 //! Executes the core's actions for checkpoints: reads the disk's position, reports to the peer, and answers the peer's reports. The entry
 //! points are [`HaAgent::start_disk_read`], [`HaAgent::send_peer_report`] and [`HaAgent::ensure_peer_listener`].
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use failover_core::{Checkpoint, CoreEvent, DiskPosition, DrbdRole, MasterReport, Millis, Notification};
+use failover_core::{Checkpoint, CoreEvent, DrbdRole, MasterReport, Millis, Notification};
 
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::machine::{uptime_ms, xfs_log};
 use crate::monitors::drbd_resource::query_backing_disk;
-use crate::peer_channel;
+use crate::peer_channel::{self, JournalEnd, ResyncSource};
 use crate::settings::HaSettings;
 use crate::state_files::WITNESS_LIST_OUTDATED_MARKER;
 use crate::subprocess::{run_in_thread_with_timeout, try_spawn_thread};
 
 const DISK_READ_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the listener waits for the fingerprint of its journal. The peer waits for the answer, and asks again after a few seconds.
+const JOURNAL_READ_TIMEOUT: Duration = Duration::from_millis(1_500);
 const BACKING_DISK_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the listener offers this node as the source of a resync after the core has last confirmed that. The event loop may hang.
 const SERVING_CHECKPOINT_VALIDITY_MS: Millis = 3_000;
@@ -30,6 +33,25 @@ pub struct CheckpointTasks {
     has_started_listener: bool,
 }
 
+/// What the thread that answers the peer knows about this node.
+struct ListenerState {
+    settings: Arc<HaSettings>,
+    backing_disk: Arc<Mutex<Option<PathBuf>>>,
+    serving_checkpoint: Arc<Mutex<Option<(Checkpoint, Millis)>>>,
+}
+
+impl ResyncSource for ListenerState {
+    fn serving_checkpoint(&self) -> Option<Checkpoint> {
+        let serving = *self.serving_checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
+        serving.filter(|(_, valid_until)| uptime_ms() < *valid_until).map(|(checkpoint, _)| checkpoint)
+    }
+
+    fn has_journal_end(&self, end: JournalEnd) -> bool {
+        let read = move |device: &Path| xfs_log::read_journal_fingerprint(device, end.offset);
+        read_backing_disk(&self.settings, &self.backing_disk, JOURNAL_READ_TIMEOUT, read).flatten() == Some(end.fingerprint)
+    }
+}
+
 impl HaAgent {
     /// Reads the position of the backing disk in the background, and passes the result to the core.
     ///
@@ -42,15 +64,17 @@ impl HaAgent {
         let (settings, backing_disk) = (Arc::clone(&self.settings), Arc::clone(&self.checkpoint_tasks.backing_disk));
         let is_in_use = self.observed.role != DrbdRole::Unknown;
         self.answer_in_background(CoreEvent::DiskPositionRead, move || {
-            run_in_thread_with_timeout(DISK_READ_TIMEOUT, move || read_backing_disk(&settings, &backing_disk, is_in_use)).flatten()
+            read_backing_disk(&settings, &backing_disk, DISK_READ_TIMEOUT, move |device| xfs_log::read_disk_position(device, is_in_use))
         });
     }
 
     /// Sends `report` to the peer in the background, and passes the reply to the core.
-    pub(super) fn send_peer_report(&mut self, report: MasterReport, timeout: Millis) {
-        let settings = Arc::clone(&self.settings);
+    pub(super) fn send_peer_report(&mut self, report: MasterReport, compares_journals: bool, timeout: Millis) {
+        let (settings, backing_disk) = (Arc::clone(&self.settings), Arc::clone(&self.checkpoint_tasks.backing_disk));
         self.answer_in_background(CoreEvent::PeerReplied, move || {
-            peer_channel::query_peer(&settings, report, Duration::from_millis(timeout))
+            let read_end = || read_backing_disk(&settings, &backing_disk, DISK_READ_TIMEOUT, read_journal_end).flatten();
+            let journal_end = if compares_journals { read_end() } else { None };
+            peer_channel::query_peer(&settings, report, journal_end, Duration::from_millis(timeout))
         });
     }
 
@@ -67,13 +91,12 @@ impl HaAgent {
         if self.checkpoint_tasks.has_started_listener {
             return;
         }
-        let (settings, serving) = (Arc::clone(&self.settings), Arc::clone(&self.checkpoint_tasks.serving_checkpoint));
-        let current_checkpoint = move || {
-            let serving = *serving.lock().unwrap_or_else(PoisonError::into_inner);
-            serving.filter(|(_, valid_until)| uptime_ms() < *valid_until).map(|(checkpoint, _)| checkpoint)
+        let state = ListenerState {
+            settings: Arc::clone(&self.settings),
+            backing_disk: Arc::clone(&self.checkpoint_tasks.backing_disk),
+            serving_checkpoint: Arc::clone(&self.checkpoint_tasks.serving_checkpoint),
         };
-        self.checkpoint_tasks.has_started_listener =
-            try_spawn_thread(move || peer_channel::serve_peer(&settings, current_checkpoint)).is_ok();
+        self.checkpoint_tasks.has_started_listener = try_spawn_thread(move || peer_channel::serve_peer(&state.settings, &state)).is_ok();
     }
 
     /// Passes on what the core has concluded from the last event, for the peer and for `mfs-ha report`.
@@ -105,12 +128,27 @@ impl HaAgent {
     }
 }
 
-/// Reads the position of the backing disk, whose path `cached_path` keeps until an error occurs. Returns `None` after an error, or while an
-/// earlier read still hangs.
-fn read_backing_disk(settings: &HaSettings, cached_path: &Mutex<Option<PathBuf>>, is_in_use: bool) -> Option<DiskPosition> {
-    let mut cached_path = cached_path.try_lock().ok()?;
-    let path = cached_path.take().or_else(|| query_backing_disk(settings, BACKING_DISK_QUERY_TIMEOUT).ok().map(PathBuf::from))?;
-    let position = xfs_log::read_disk_position(&path, is_in_use).ok()?;
-    *cached_path = Some(path);
-    Some(position)
+/// Returns the end of the journal on a device that is not in use, or `None` if it has no journal.
+fn read_journal_end(device: &Path) -> io::Result<Option<JournalEnd>> {
+    let offset = xfs_log::read_disk_position(device, false)?.offset;
+    Ok(xfs_log::read_journal_fingerprint(device, offset)?.map(|fingerprint| JournalEnd { offset, fingerprint }))
+}
+
+/// Calls `read` in a new thread with the path of the backing disk, which `cached_path` keeps until an error occurs. Returns `None` after an
+/// error or the timeout, or while an earlier read is still running.
+fn read_backing_disk<T: Send + 'static>(
+    settings: &Arc<HaSettings>,
+    cached_path: &Arc<Mutex<Option<PathBuf>>>,
+    timeout: Duration,
+    read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Option<T> {
+    let (settings, cached_path) = (Arc::clone(settings), Arc::clone(cached_path));
+    let read_at_path = move || {
+        let mut cached_path = cached_path.try_lock().ok()?;
+        let path = cached_path.take().or_else(|| query_backing_disk(&settings, BACKING_DISK_QUERY_TIMEOUT).ok().map(PathBuf::from))?;
+        let result = read(&path).ok()?;
+        *cached_path = Some(path);
+        Some(result)
+    };
+    run_in_thread_with_timeout(timeout, read_at_path).flatten()
 }

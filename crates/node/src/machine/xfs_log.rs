@@ -1,4 +1,5 @@
-//! Finds the head of the journal of an XFS file system by reading its device. The entry point is [`read_disk_position`].
+//! Finds the head of the journal of an XFS file system by reading its device. The entry points are [`read_disk_position`] and
+//! [`read_journal_fingerprint`].
 //!
 //! XFS writes its log as a ring, and stamps every sector with the number of the current pass, the cycle. So the head is where the cycle
 //! changes. The layout is that of the kernel's `xfs_format.h` and `xfs_log_format.h`, and the search that of `xlog_find_head`.
@@ -13,6 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use failover_core::DiskPosition;
+use moosefs::metadata::sha256_hex;
 
 const SECTOR_BYTES: usize = 512;
 /// The size and the alignment of a direct read. It suits devices with sectors of 512 and of 4096 bytes.
@@ -23,6 +25,8 @@ const LOG_RECORD_MAGIC: u64 = 0xFEED_BABE;
 /// The smallest and the largest size of a log buffer, which holds one record. One sector of its header covers the smallest size.
 const MIN_BUFFER_BYTES: u64 = 32 * 1024;
 const MAX_BUFFER_BYTES: u64 = 256 * 1024;
+/// How many sectors a fingerprint covers. They include the whole last record, whose header has the file system's identity and a checksum.
+const FINGERPRINT_SECTORS: u64 = (MAX_BUFFER_BYTES + MAX_BUFFER_BYTES / 8) / SECTOR_BYTES as u64;
 /// How many log buffers the kernel writes at the same time at most.
 const MAX_BUFFERS_IN_FLIGHT: u64 = 8;
 /// How long log writes that are in flight get to reach the device.
@@ -40,8 +44,7 @@ struct AlignedBlock([u8; DIRECT_READ_BYTES]);
 /// While the device `is_in_use`, log writes may complete out of order or sit in its cache. The first position then counts only after they
 /// have had time to arrive and the cache has been flushed.
 pub fn read_disk_position(device: &Path, is_in_use: bool) -> io::Result<DiskPosition> {
-    // DRBD writes past the page cache of its backing device, so a cached read would return old data.
-    let device = File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(device)?;
+    let device = open_for_direct_reads(device)?;
     let first = find_log_head(&device)?;
     if !is_in_use || first == DiskPosition::default() {
         return Ok(first);
@@ -52,6 +55,26 @@ pub fn read_disk_position(device: &Path, is_in_use: bool) -> io::Result<DiskPosi
     Ok(if first.is_behind(second) { first } else { second })
 }
 
+/// Returns a hash of the journal's last records before `offset`, or `None` if the device has no XFS with an internal log.
+///
+/// Every transaction has a random id. So two disks have the same fingerprint only if they have the same history up to `offset`.
+pub fn read_journal_fingerprint(device: &Path, offset: u64) -> io::Result<Option<String>> {
+    let device = open_for_direct_reads(device)?;
+    let mut reader = SectorReader::new(&device);
+    let Some((log_start, log_sectors)) = locate_log(&reader.read(0)?) else { return Ok(None) };
+    let end = (offset >> 32).checked_mul(log_sectors).and_then(|start| start.checked_add(offset & u64::from(u32::MAX)));
+    // The first cycle is 1, so a log that ends before it has no record.
+    let Some(end) = end.filter(|end| *end > log_sectors) else { return Ok(None) };
+    let indices = end.saturating_sub(FINGERPRINT_SECTORS.min(log_sectors)).max(log_sectors)..end;
+    let sectors = indices.map(|index| reader.read(log_start.saturating_add(index % log_sectors))).collect::<io::Result<Vec<Sector>>>()?;
+    Ok(Some(sha256_hex(sectors.as_flattened())))
+}
+
+/// Opens a device for reads that bypass the page cache. DRBD writes past that cache, so it would return old data.
+fn open_for_direct_reads(device: &Path) -> io::Result<File> {
+    File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(device)
+}
+
 /// Reads sectors with direct I/O, and keeps the last block for its other sectors.
 struct SectorReader<'a> {
     device: &'a File,
@@ -59,7 +82,11 @@ struct SectorReader<'a> {
     block_offset: Option<u64>,
 }
 
-impl SectorReader<'_> {
+impl<'a> SectorReader<'a> {
+    fn new(device: &'a File) -> Self {
+        Self { device, block: AlignedBlock([0; DIRECT_READ_BYTES]), block_offset: None }
+    }
+
     /// Reads the sector with this number.
     fn read(&mut self, number: u64) -> io::Result<Sector> {
         let sectors_per_block = (DIRECT_READ_BYTES / SECTOR_BYTES) as u64;
@@ -104,7 +131,7 @@ fn cycle_of(sector: &Sector) -> u64 {
 
 /// Returns the file system's identity, and the cycle and the sector at which its complete log records end.
 fn find_log_head(device: &File) -> io::Result<DiskPosition> {
-    let mut reader = SectorReader { device, block: AlignedBlock([0; DIRECT_READ_BYTES]), block_offset: None };
+    let mut reader = SectorReader::new(device);
     let superblock = reader.read(0)?;
     let Some((log_start, log_sectors)) = locate_log(&superblock) else { return Ok(DiskPosition::default()) };
     let file_system = (number_at(&superblock, 32, 8) ^ number_at(&superblock, 40, 8)).max(1);
@@ -219,6 +246,32 @@ mod tests {
             let head = if arrived & 31 == 31 { first + 5 } else { first };
             assert_eq!(read_disk_position(&image, false).unwrap().offset, (head / 24) << 32 | (head % 24), "{first} {arrived:b}");
         }
+    }
+
+    #[test]
+    fn a_fingerprint_stays_while_the_journal_grows_and_differs_for_another_history() {
+        let dir = tempfile::tempdir().unwrap();
+        let image = dir.path().join("image");
+        // Returns the fingerprint at sector 10 of the first cycle. The disk has `written` sectors, whose content differs from `fork` on.
+        let fingerprint = |written: u64, fork: u64| {
+            let mut disk = disk_with_empty_log();
+            for index in 24..24 + written {
+                let stamp = (index / 24) << 32 | u64::from(index - 24 >= fork);
+                disk[4096 + (index % 24) as usize * SECTOR_BYTES..][..8].copy_from_slice(&stamp.to_be_bytes());
+            }
+            std::fs::write(&image, disk).unwrap();
+            read_journal_fingerprint(&image, 1 << 32 | 10).unwrap().unwrap()
+        };
+        let snapshot = fingerprint(10, 10);
+        assert_eq!(fingerprint(24, 10), snapshot);
+        for (case, written, fork) in [("behind", 9, 10), ("diverged", 20, 9), ("overwritten", 25, 10)] {
+            assert_ne!(fingerprint(written, fork), snapshot, "{case}");
+        }
+        for empty in [0, 1 << 32] {
+            assert_eq!(read_journal_fingerprint(&image, empty).unwrap(), None);
+        }
+        std::fs::write(&image, [0; 4096]).unwrap();
+        assert_eq!(read_journal_fingerprint(&image, 1 << 32 | 10).unwrap(), None);
     }
 
     #[test]

@@ -69,6 +69,21 @@ fn a_rolled_back_disk_stays_down_until_it_is_copied_from_the_serving_peer() {
 }
 
 #[test]
+fn a_disk_beyond_the_last_common_checkpoint_is_overwritten_only_if_the_peer_has_its_last_journal_record() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 50, 55);
+    node.write("var/checkpoint", &format!("5 7 {} {}\n", (1u64 << 32) + 55, (1u64 << 32) + 20));
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    let _service = start_agent(&node);
+    peer.wait_until("it has been asked", |p| p.exists("var/peer-checkpoint"));
+    wait_for_ticks(&node, 3);
+    assert_eq!((reported_rollback(&node).as_str(), count_calls(&node, "drbdadm -- --force")), ("disk", 0));
+    peer.set_disk_position(60);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+}
+
+#[test]
 fn a_master_that_was_restored_with_both_disks_is_detected_and_repaired() {
     let witnesses = WitnessSandbox::new(3);
     let node = booted_master(&witnesses, 10, 10);
