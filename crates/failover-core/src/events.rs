@@ -73,6 +73,8 @@ pub enum RefusalReason {
     NoSwitchover,
     /// The DRBD disk is not known to be rolled back.
     NotRolledBack,
+    /// Another node knows a later list of witnesses than this node's settings have.
+    WitnessListOutdated,
 }
 
 impl RefusalReason {
@@ -91,6 +93,7 @@ impl RefusalReason {
             Self::NotStopped => "refused: this node is not stopped on purpose",
             Self::NoSwitchover => "refused: there is no switchover",
             Self::NotRolledBack => "refused: the disk of this node was not rolled back",
+            Self::WitnessListOutdated => "refused: the list of witnesses on this node is outdated",
         }
     }
 }

@@ -83,7 +83,7 @@ impl FailoverCore {
         fence.retry_due = false;
         if self.observed.is_primary() && remaining == 0 {
             self.expire_fence();
-        } else if retry_due {
+        } else if retry_due || (self.observed.is_primary() && self.take_refused_fence_claim()) {
             self.claim_votes(QueryPurpose::Fence, token, 0, remaining.max(2_000).min(self.timeouts.witness));
         }
     }
@@ -92,8 +92,10 @@ impl FailoverCore {
     /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
     pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
         let (granted, refused) = if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
-        let is_failed_disk_redundant = self.is_failed_disk_redundant();
-        let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && !fence.expired) else {
+        let (is_failed_disk_redundant, is_seizing) = (self.is_failed_disk_redundant(), self.is_query_pending(QueryPurpose::Seize, token));
+        // Votes that this node holds were not released at the deadline, so their confirmation still counts.
+        let is_held = self.persistent.held_votes == Some(token);
+        let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && (is_held || !fence.expired)) else {
             // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that nobody needs could outlive a disk that
             // fails next.
             return self.abandon_claim(token);
@@ -110,6 +112,9 @@ impl FailoverCore {
             self.promotion_authorised = true;
             self.emit(CoreAction::Report(StatusEvent::VotesWon));
             self.answer_fence(true);
+        } else if is_seizing {
+            // An operator is taking the votes, and the result of that counts.
+            fence.retry_due = true;
         } else if !self.observed.is_primary() {
             self.fence_refused_until = self.now + FENCE_REFUSAL_CACHE_MS;
             self.abandon_claim(token);
@@ -119,6 +124,13 @@ impl FailoverCore {
             self.emit(CoreAction::SelfFence(RebootCause::PeerHoldsVotes));
         } else {
             fence.retry_due = true;
+        }
+    }
+    /// Answers a pending fence request as soon as a majority has granted another claim for `token`, whose replies may be the first ones.
+    pub(crate) fn on_other_claim_granted(&mut self, token: VoteToken) {
+        match &self.pending_fence {
+            Some(fence) if fence.token == token => self.on_fence_claim_finished(token, true, false),
+            _ => self.advance_fence(),
         }
     }
     /// Abandons the claim and refuses the fence request, because the peer has reconnected.

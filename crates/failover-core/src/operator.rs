@@ -50,10 +50,13 @@ impl FailoverCore {
             // The state that cannot be read may be the record of the stop.
             OperatorCommand::ClearStayDown => require(self.persistent.stay_down || self.state_unreadable, RefusalReason::NotStopped),
             // A connected peer without a disk cannot serve, but may still hold the votes.
-            OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => require(
-                !observed.is_connected() || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer()),
-                RefusalReason::PeerConnected,
-            ),
+            OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => {
+                let cannot_serve = !observed.is_connected() || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer());
+                require(cannot_serve, RefusalReason::PeerConnected)?;
+                // The votes of an earlier list would not keep the peer from winning those of the current one when it returns.
+                let is_pointless = command == OperatorCommand::SeizeVotes && self.is_witness_list_outdated();
+                require(!is_pointless, RefusalReason::WitnessListOutdated)
+            }
             OperatorCommand::AcceptDataLoss => require(!observed.is_connected(), RefusalReason::PeerConnected),
             OperatorCommand::MetadataRestored => require(observed.disk == DrbdDiskState::UpToDate, RefusalReason::DiskNotUpToDate),
             OperatorCommand::ReleaseVotes => in_sync,
@@ -102,9 +105,11 @@ impl FailoverCore {
                 self.emit(CoreAction::RunStep(FailoverStep::StopMaster));
             }
             OperatorCommand::StayDown | OperatorCommand::ClearStayDown => {
-                self.persistent.stay_down = command == OperatorCommand::StayDown;
-                self.emit(CoreAction::PersistState);
-                if self.persistent.stay_down {
+                let stay_down = command == OperatorCommand::StayDown;
+                if core::mem::replace(&mut self.persistent.stay_down, stay_down) != stay_down {
+                    self.emit(CoreAction::PersistState);
+                }
+                if stay_down {
                     self.set_healthy(false);
                 } else {
                     self.clear_faults();

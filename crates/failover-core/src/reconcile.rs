@@ -211,13 +211,20 @@ impl FailoverCore {
                 return self.claim_votes(QueryPurpose::Promotion, token, 0, self.timeouts.witness);
             }
         }
-        if step == FailoverStep::StartMaster && observed.master_running && observed.master_listening {
-            // The previous process of the HA agent had started it. A listener outside its unit is replaced by the step.
+        let step = if step == FailoverStep::PromoteDrbd && observed.is_primary() { FailoverStep::AddVip } else { step };
+        // The previous process of the HA agent may have started mfsmaster. A listener outside its unit is replaced by the step.
+        let is_started = observed.master_running && observed.master_listening;
+        if is_started && (step == FailoverStep::StartMaster || (step == FailoverStep::AddVip && observed.has_vip)) {
             return self.on_promotion_step_finished(step, true);
         }
-        let step = if step == FailoverStep::PromoteDrbd && observed.is_primary() { FailoverStep::AddVip } else { step };
         self.job = Some(RoleJob::Promote(step, true));
         self.emit(CoreAction::RunStep(step));
+    }
+    /// Lets a promotion that is waiting for its claim make a new one at the next tick.
+    pub(crate) fn repeat_promotion_claim(&mut self) {
+        if let Some(RoleJob::Promote(step, true)) = self.job {
+            self.job = Some(RoleJob::Promote(step, false));
+        }
     }
     /// Continues or fails a promotion after its claim of the votes. It continues with a majority, or if the peer is disconnected and no
     /// majority refused.

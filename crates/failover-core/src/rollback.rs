@@ -168,8 +168,12 @@ impl FailoverCore {
     /// Reports the saved checkpoint to the peer and the witnesses, unless it is confirmed. A rolled-back node keeps asking its peer,
     /// because it needs a source for its resync.
     fn report_checkpoint(&mut self) {
-        let can_query = !self.has_pending_query() && self.pending_fence.is_none();
-        let has_witnesses = self.witnesses.members() != 0;
+        // A silent witness keeps queries pending for seconds. The report to a peer in sync does not wait for that, and the witnesses get
+        // the checkpoint with the next request.
+        let is_peer_enough =
+            self.observed.is_in_sync() && self.checkpoints.is_own_checkpoint && self.checkpoints.reported_sequence.is_none();
+        let can_query = (is_peer_enough || !self.has_pending_query()) && self.pending_fence.is_none();
+        let can_ask_witnesses = self.witnesses.members() != 0 && !self.has_pending_query();
         let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
@@ -177,7 +181,7 @@ impl FailoverCore {
             return;
         }
         let Some(report) = report else { return tracker.has_finished_report = true };
-        let asks_witnesses = has_witnesses && !tracker.is_confirmed;
+        let asks_witnesses = can_ask_witnesses && !tracker.is_confirmed;
         (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, Some(report.checkpoint.sequence));
         tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
         let compares_journals = self.can_repair_rollback(&self.observed);
@@ -230,7 +234,10 @@ impl FailoverCore {
         // The peer still has everything that both masters had, unless an operator has made it keep a rolled-back disk of its own.
         let own = self.persistent.checkpoint;
         let replicated_offset = own.replicated_offset.max(source.replicated_offset);
-        let was_replicated = source.position.is_comparable_to(own.position) && source.replicated_offset != 0 && offset <= replicated_offset;
+        // The marker outlasts a reboot, at which somebody may have put another disk in.
+        let disk = self.runtime.rollback_check.trusted_position.unwrap_or_default();
+        let is_same_file_system = source.position.is_comparable_to(own.position) && source.position.is_comparable_to(disk);
+        let was_replicated = is_same_file_system && source.replicated_offset != 0 && offset.max(disk.offset) <= replicated_offset;
         // The checkpoints prove nothing about the last seconds before the masters lost each other, and the journal, which is a ring,
         // nothing about an old snapshot.
         let is_provably_older = was_replicated || has_last_journal_record;
@@ -364,6 +371,9 @@ impl FailoverCore {
         self.persistent.rolled_back_offset = None;
         if step == FailoverStep::KeepRolledBackDisk {
             (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
+            // DRBD refuses a peer that still has its own copy, and a `StandAlone` node serves only with the votes.
+            let token = self.token_for_claim();
+            self.claim_votes(QueryPurpose::NewestData, token, 0, self.timeouts.witness);
         }
         let check = &mut self.runtime.rollback_check;
         (check.trusted_position, check.was_primary_unconfirmed) = (Some(DiskPosition::default()), false);

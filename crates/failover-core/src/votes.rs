@@ -61,6 +61,8 @@ pub(crate) struct PendingQuery {
     own_token: Option<VoteToken>,
     /// The witnesses whose vote this node holds.
     held_by_self: WitnessMask,
+    /// Whether the same claim has been sent again while this one was pending.
+    is_repeated: bool,
 }
 
 /// The pending queries to the witnesses, and the state of the cleanup of leftover votes.
@@ -116,19 +118,25 @@ impl FailoverCore {
             held_by_other: 0,
             own_token: None,
             held_by_self: 0,
+            is_repeated: false,
         });
         for witness in (0..128).take_while(|witness| members >> witness != 0).filter(|witness| members >> witness & 1 == 1) {
             let context = self.request_context(purpose, witness);
             self.emit(CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout });
         }
     }
-    /// Returns the token of the held votes, or a new one if this node holds none. Reusing the token ensures that held votes are never
-    /// released as the remains of a failed claim.
+    /// Returns the token of the held votes or of a pending claim, and otherwise a new one. Reusing the token ensures that votes which this
+    /// node relies on are never released as the remains of another claim.
     pub(crate) fn token_for_claim(&mut self) -> VoteToken {
-        match self.persistent.held_votes {
+        match self.persistent.held_votes.or_else(|| self.pending_claim_token()) {
             Some(token) => token,
             None => self.next_serial(),
         }
+    }
+    /// Returns the token of a pending claim whose votes will be recorded if a majority grants them, whatever becomes of a fence request.
+    fn pending_claim_token(&self) -> Option<VoteToken> {
+        let is_claim = |purpose| matches!(purpose, QueryPurpose::NewestData | QueryPurpose::Promotion | QueryPurpose::Seize);
+        self.votes.queries.iter().find(|query| is_claim(query.purpose)).map(|query| query.token)
     }
     /// Starts a query that claims the votes for `token`. It uses `Hold` for votes that this node already holds, and `Seize` for those that
     /// an operator has forced.
@@ -146,16 +154,37 @@ impl FailoverCore {
     fn release_token(&mut self, token: VoteToken) {
         self.query_witnesses(QueryPurpose::Release, WitnessVerb::Release, token, 0, self.timeouts.witness);
     }
-    /// Releases the votes that an unsuccessful claim has collected from some witnesses. Does nothing if this node holds the votes.
+    /// Releases the votes that an unsuccessful claim has collected from some witnesses. Does nothing if this node holds the votes, or an
+    /// operator is seizing them.
+    ///
+    /// Another pending claim for the same token would count votes that are gone. It is dropped, and later made again with a new token.
     pub(crate) fn abandon_claim(&mut self, token: VoteToken) {
-        if self.persistent.held_votes.is_none() {
-            self.release_token(token);
+        if self.persistent.held_votes.is_some() || self.is_query_pending(QueryPurpose::Seize, token) {
+            return;
         }
+        if self.is_query_pending(QueryPurpose::Promotion, token) {
+            self.repeat_promotion_claim();
+        }
+        self.votes
+            .queries
+            .retain(|query| query.token != token || !matches!(query.purpose, QueryPurpose::NewestData | QueryPurpose::Promotion));
+        self.release_token(token);
+    }
+    /// Returns whether a query with this purpose and token is pending.
+    pub(crate) fn is_query_pending(&self, purpose: QueryPurpose, token: VoteToken) -> bool {
+        self.votes.queries.iter().any(|query| (query.purpose, query.token) == (purpose, token))
     }
     /// Returns whether a query other than the claim for a fence request is pending. Routine queries run one at a time, but that claim waits
     /// for none of them.
     pub(crate) fn has_pending_query(&self) -> bool {
         self.votes.queries.iter().any(|query| query.purpose != QueryPurpose::Fence)
+    }
+
+    /// Returns true once for each pending claim for a fence request that a witness has refused. The peer may have given that vote back
+    /// since, so the claim is worth repeating before a silent witness lets it end.
+    pub(crate) fn take_refused_fence_claim(&mut self) -> bool {
+        let is_refused = |query: &&mut PendingQuery| query.purpose == QueryPurpose::Fence && query.refused_by != 0 && !query.is_repeated;
+        self.votes.queries.iter_mut().find(is_refused).map(|query| query.is_repeated = true).is_some()
     }
 
     /// Returns whether a promotion is waiting for its claim, so that none of its steps is running.
@@ -210,6 +239,8 @@ impl FailoverCore {
             // A node that holds the votes needs a majority that still votes for it.
             QueryPurpose::QuorumCheck if holds_votes => witnesses.tally(query.held_by_self, 0, is_primary).granted,
             QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck => tally.quorate,
+            // Its majority also answers the fence request, for which the clients are waiting.
+            QueryPurpose::RefreshVotes => tally.granted && self.pending_fence.is_some(),
             // After a boot, any single witness may be the one that knows of a rollback.
             QueryPurpose::CheckpointReport => tally.quorate && self.runtime.rollback_check.confirmed,
             _ => false,
@@ -256,6 +287,9 @@ impl FailoverCore {
         if granted && self.persistent.votes_forced && self.persistent.held_votes == Some(query.token) {
             self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
+        }
+        if granted && (is_claim || matches!(query.purpose, QueryPurpose::LostElection | QueryPurpose::RefreshVotes | QueryPurpose::Seize)) {
+            self.on_other_claim_granted(query.token);
         }
         match query.purpose {
             QueryPurpose::Fence => self.on_fence_claim_finished(query.token, granted, refused),

@@ -1,13 +1,14 @@
 //! Applies the beginning and the end of each fault, and simulates the operators. The entry points are [`Simulation::begin_fault`] and
 //! [`Simulation::end_fault`].
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RequestedRole, WitnessSet};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RefusalReason, RequestedRole, WitnessSet};
 
 use crate::drbd::SimulatedDisk;
 use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};
 use crate::keepalived::VrrpState;
 use crate::limitations::Limitation;
 use crate::violations::ViolationKind;
+use crate::witness::SimulatedWitness;
 use crate::witness::WitnessDisk;
 use crate::{
     MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline,
@@ -285,8 +286,9 @@ impl Simulation {
                 self.power_off(node);
                 self.boot_if_powered(node);
             }
+            // systemd restarts nothing on a machine that is shutting down.
             InjectedFault::KeepalivedKilled(FaultTarget::Master(node))
-                if self.nodes[node].powered_on && self.nodes[node].vrrp == VrrpState::Off =>
+                if self.nodes[node].powered_on && self.power_cuts[node] == 0 && self.nodes[node].vrrp == VrrpState::Off =>
             {
                 self.start_keepalived(node)
             }
@@ -483,7 +485,7 @@ impl Simulation {
             return;
         }
         if self.current_witnesses().any(|witness| witness.is_powered_on()) {
-            self.send_operator_command(node, OperatorCommand::SeizeVotes);
+            self.seize_votes(node);
         } else {
             // The loss of the witnesses, if the cluster has any, is the only other fault.
             if self.fault_count == 1 + u32::from(self.witness_set.current != 0) {
@@ -497,9 +499,22 @@ impl Simulation {
             self.schedule_at(self.now + 20_000, SimulationEvent::ForcedVotesPoll(node));
         }
     }
-    /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, and then boots it.
+    /// Simulates `mfs-ha seize`. If that is refused for an outdated list of witnesses, the operator runs `provision` and repeats it.
+    pub fn seize_votes(&mut self, node: usize) {
+        let answer = self.nodes[node].core.check_operator_command(self.uptime(node), &self.observe(node), OperatorCommand::SeizeVotes);
+        if answer == Err(RefusalReason::WitnessListOutdated) {
+            self.apply_witness_set(node, self.witness_set);
+        }
+        self.send_operator_command(node, OperatorCommand::SeizeVotes);
+    }
+    /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, or until most of
+    /// them have come back without their state and give it no vote. Then boots it.
     pub fn restore_peer_when_votes_confirmed(&mut self, node: usize) {
-        let is_untold = self.witness_set.current != 0 && !self.holds_majority(node);
+        let denies_peer = |witness: &&SimulatedWitness| {
+            witness.vote().is_some_and(|(holder, _)| holder == node) || (witness.is_powered_on() && witness.has_lost_state())
+        };
+        let is_peer_denied = self.current_witnesses().filter(denies_peer).count() * 2 > self.current_witnesses().count();
+        let is_untold = self.witness_set.current != 0 && !is_peer_denied;
         if is_untold && self.nodes[node].system_disk.state.held_votes.is_some() && self.rollback_counts[node] == 0 {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }

@@ -267,6 +267,8 @@ pub struct Simulation {
     pub replicated_offsets: VecDeque<(Millis, u64)>,
     /// The last record after which the masters stayed in sync for 45 seconds.
     pub long_replicated_offset: u64,
+    /// Whether DRBD's last handshake ended with a split brain.
+    pub is_split_brain_detected: bool,
     /// Whether an operator looks after a rollback.
     pub is_operator_watching: bool,
     pub last_operator_action_at: Millis,

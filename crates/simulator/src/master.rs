@@ -109,6 +109,8 @@ pub struct SimulatedMaster {
     /// How many faults currently keep mfsmaster from starting.
     pub start_blockers: u8,
     pub extra_start_time: Millis,
+    /// When the mfsmaster that was started last has loaded its metadata.
+    load_ends_at: Millis,
     /// Whether mfsmaster's next final save takes longer than a demotion may take without progress.
     pub has_long_save: bool,
     pub pending_write: Option<PendingWrite>,
@@ -315,8 +317,12 @@ impl Simulation {
         log_timeline!(self, MACHINE_NAMES[node], "{}", describe_step(step));
         let duration = match step {
             FailoverStep::StartMaster => {
-                self.nodes[node].master_running = true;
-                self.metadata_load_time + self.nodes[node].extra_start_time
+                // A new agent waits for the mfsmaster that its predecessor has started.
+                let master = &mut self.nodes[node];
+                if !std::mem::replace(&mut master.master_running, true) || master.load_ends_at <= self.now {
+                    master.load_ends_at = self.now + self.metadata_load_time + master.extra_start_time;
+                }
+                master.load_ends_at - self.now
             }
             FailoverStep::StopMaster => {
                 self.nodes[node].master_listening = false;

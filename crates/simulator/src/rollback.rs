@@ -59,10 +59,13 @@ impl Simulation {
             _ => {}
         }
     }
-    /// Gives a master that is powered off an empty system disk and an empty DRBD disk, as `mfsctl provision` sets a new machine up.
+    /// Gives a master that is powered off an empty system disk and an empty DRBD disk. `mfsctl provision` then numbers its checkpoints
+    /// from the time of day. A machine that is set up by hand, or by an earlier release, has none.
     pub fn reinstall_master(&mut self, node: usize) {
+        let first_sequence = if self.random.one_in(2) { self.now } else { 0 };
         let master = &mut self.nodes[node];
         master.system_disk = SystemDisk { witness_set: self.witness_set, ..SystemDisk::default() };
+        master.system_disk.state.checkpoint.sequence = first_sequence;
         master.backing_disk = SimulatedDisk { state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
         master.knowledge.forget_revisions();
     }
@@ -175,7 +178,9 @@ impl Simulation {
         if self.nodes[node].system_disk.state.data_outdated {
             self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
         }
-        let has_witnesses = self.witness_set.current != 0;
-        self.send_operator_command(node, if has_witnesses { OperatorCommand::SeizeVotes } else { OperatorCommand::ForceWithoutWitnesses });
+        if self.witness_set.current == 0 {
+            return self.send_operator_command(node, OperatorCommand::ForceWithoutWitnesses);
+        }
+        self.seize_votes(node);
     }
 }

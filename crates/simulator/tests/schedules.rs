@@ -32,6 +32,17 @@ fn random_schedules_violate_no_invariant() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+/// Each of these seeds has shown a defect that occurs less than once in 100,000 schedules.
+#[test]
+fn rare_schedules_violate_no_invariant() {
+    for seed in [187_732, 255_190, 391_645, 460_467, 496_443, 605_992, 645_397, 688_921, 882_978, 905_605] {
+        let mut simulation = Simulation::new(seed);
+        simulation.run();
+        let violation = simulation.outcome.avoidable_violations().next();
+        assert!(violation.is_none(), "make simulate SEED={seed}: {violation:?}");
+    }
+}
+
 /// The window is too short for a schedule to hit: the core never observes both disks in sync.
 #[test]
 fn votes_are_released_when_the_disk_fails_at_the_end_of_a_resync() {
