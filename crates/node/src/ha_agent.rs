@@ -4,6 +4,7 @@
 //! If the agent is not running, a command runs the same loop in its own process, for its own request only.
 
 mod actions;
+mod checkpoint_failures;
 mod checkpoints;
 mod commands;
 mod control_socket;
@@ -29,7 +30,7 @@ use std::time::Duration;
 pub use commands::{run_agent_command, submit_operator_request};
 use control_socket::ControlRequest;
 use failover_core::{
-    CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
+    CoreEvent, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
 };
 pub use operator_request::OperatorRequest;
 use stop_marker::StopMarkerResult;
@@ -169,8 +170,10 @@ impl HaAgent {
             self.check_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
             self.restart_master_if_changes_missing();
+            // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog is needed most.
+            let may_be_primary = self.observed.is_primary() || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
             // During an operator's hold nobody would take over from a node that reboots.
-            let should_arm_watchdog = self.observed.is_primary() && uptime_ms() >= self.core.runtime.hold_until;
+            let should_arm_watchdog = may_be_primary && uptime_ms() >= self.core.runtime.hold_until;
             self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
         } else if self.mode == AgentMode::RoleCommand && self.core.has_job() {
             HealthLease::extend_existing(&self.settings);
@@ -186,6 +189,7 @@ impl HaAgent {
     /// Observes the machine and the state files, and passes `event` to the core.
     fn dispatch_event(&mut self, event: CoreEvent) {
         self.prepare_event(event);
+        self.checkpoint_tasks.failures.record(event, &self.observed, uptime_ms());
         self.run_core(event);
         self.finish_event();
     }

@@ -17,7 +17,7 @@ pub use checkpoints::{CHECKPOINT_FILE, CheckpointStore};
 use failover_core::{Millis, RequestedRole, RuntimeState};
 use persistent_writer::{PersistentStateWriter, StateDirectories};
 use rollback::ROLLED_BACK_MARKER;
-pub use rollback::WITNESS_LIST_OUTDATED_MARKER;
+pub use rollback::{CHECKPOINT_FAILURE_FILE, WITNESS_LIST_OUTDATED_MARKER};
 pub use run_directory::{prepare_run_directory, process_start_stamp, read_requested_role_name, wake_agent};
 
 use crate::alert::{AlertSeverity, raise_alert};

@@ -11,7 +11,7 @@ use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::vote_counts::query_vote_holders;
 use crate::settings::HaSettings;
 use crate::state_files::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
-use crate::state_files::{StateFiles, WITNESS_LIST_OUTDATED_MARKER};
+use crate::state_files::{CHECKPOINT_FAILURE_FILE, StateFiles, WITNESS_LIST_OUTDATED_MARKER};
 use crate::subprocess::run_with_timeout;
 use crate::supervision::lease::HealthLease;
 use crate::witness_client::VoteStatus;
@@ -129,6 +129,7 @@ pub fn render_report(settings: &HaSettings) -> String {
     };
     report.add("rolled_back", rolled_back);
     report.add("witness_list_outdated", format_yes_no(files.exists(WITNESS_LIST_OUTDATED_MARKER)));
+    report.add("checkpoint_failure", files.read_value(CHECKPOINT_FAILURE_FILE).unwrap_or_default());
     for (witness, holder) in query_vote_holders(settings, Duration::from_secs(3)) {
         let holder = match &holder {
             VoteStatus::Silent | VoteStatus::Abstains => "?",

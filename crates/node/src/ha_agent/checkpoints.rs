@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use failover_core::{Checkpoint, CoreEvent, DrbdRole, MasterReport, Millis, Notification};
 
+use super::checkpoint_failures::CheckpointFailures;
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::machine::{uptime_ms, xfs_log};
 use crate::monitors::drbd_resource::query_backing_disk;
 use crate::peer_channel::{self, JournalEnd, ResyncSource};
 use crate::settings::HaSettings;
-use crate::state_files::WITNESS_LIST_OUTDATED_MARKER;
+use crate::state_files::{CHECKPOINT_FAILURE_FILE, WITNESS_LIST_OUTDATED_MARKER};
 use crate::subprocess::{run_in_thread_with_timeout, try_spawn_thread};
 
 const DISK_READ_TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,6 +32,7 @@ pub struct CheckpointTasks {
     /// This node's checkpoint while it is a safe source for a resync, and the time until which that holds.
     serving_checkpoint: Arc<Mutex<Option<(Checkpoint, Millis)>>>,
     has_started_listener: bool,
+    pub(super) failures: CheckpointFailures,
 }
 
 /// What the thread that answers the peer knows about this node.
@@ -106,6 +108,7 @@ impl HaAgent {
             *self.checkpoint_tasks.serving_checkpoint.lock().unwrap_or_else(PoisonError::into_inner) =
                 report.map(|report| (report.checkpoint, uptime_ms() + SERVING_CHECKPOINT_VALIDITY_MS));
             self.files.update_value(WITNESS_LIST_OUTDATED_MARKER, self.core.is_witness_list_outdated().then_some(""));
+            self.files.update_value(CHECKPOINT_FAILURE_FILE, self.checkpoint_tasks.failures.lasting_failure(uptime_ms()));
         }
     }
 

@@ -55,6 +55,7 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
         }
         ("rollback", _) => log_failure("rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose changes", 64),
         ("before-drbd", _) => crate::exit_code_for(check_before_drbd_starts(settings), "before-drbd"),
+        ("before-attach", _) => crate::exit_code_for(check_before_disk_is_attached(settings), "before-attach"),
         ("bring-up", _) => crate::exit_code_for(run_bring_up(settings), "bring-up"),
         ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
         ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
@@ -100,6 +101,23 @@ fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
     match submit_request(settings, ControlRequest::Rollback(RollbackRequest::Check)) {
         // A slow witness may have revealed a rollback after the response.
         (0, _) => files.require_disk_not_rolled_back(),
+        (_, reason) => Err(reason),
+    }
+}
+
+/// Runs `mfs-ha before-attach`, which decides whether mfsctl may attach the backing disk. A disk that has appeared after the boot is first
+/// compared with the latest checkpoint.
+///
+/// # Errors
+/// The disk is rolled back, or cannot be read.
+fn check_before_disk_is_attached(settings: &HaSettings) -> Result<(), String> {
+    let files = StateFiles::new(settings);
+    files.require_disk_not_rolled_back()?;
+    if !files.is_disk_comparison_pending() {
+        return Ok(());
+    }
+    match submit_request(settings, ControlRequest::Rollback(RollbackRequest::CompareDisk)) {
+        (0, _) => Ok(()),
         (_, reason) => Err(reason),
     }
 }

@@ -30,6 +30,8 @@ pub const FENCE_GRANTED_STATUS: u8 = 4;
 pub enum RollbackRequest {
     /// Waits for one round of the rollback check, and succeeds if DRBD may come up.
     Check,
+    /// Waits until the disk has been compared with the latest checkpoint, and succeeds unless it is rolled back.
+    CompareDisk,
     /// Gives up the data on the rolled-back disk.
     Discard,
     /// Gives up the changes that the rolled-back disk lacks.
@@ -70,7 +72,7 @@ pub enum ControlRequest {
 }
 
 /// The keyword of each request that has no argument.
-const REQUEST_KEYWORDS: [(&str, ControlRequest); 13] = [
+const REQUEST_KEYWORDS: [(&str, ControlRequest); 14] = [
     ("fence", ControlRequest::Fence),
     ("seize", ControlRequest::SeizeVotes),
     ("alone", ControlRequest::ForceWithoutWitnesses),
@@ -82,6 +84,7 @@ const REQUEST_KEYWORDS: [(&str, ControlRequest); 13] = [
     ("reconcile", ControlRequest::Reconcile),
     ("stop-all", ControlRequest::StopAll),
     ("rollback-check", ControlRequest::Rollback(RollbackRequest::Check)),
+    ("rollback-compare", ControlRequest::Rollback(RollbackRequest::CompareDisk)),
     ("rollback-discard", ControlRequest::Rollback(RollbackRequest::Discard)),
     ("rollback-keep", ControlRequest::Rollback(RollbackRequest::Keep)),
 ];

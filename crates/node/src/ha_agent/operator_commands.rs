@@ -242,6 +242,9 @@ impl HaAgent {
                 let pause_reason = self.files.active_pause(uptime_ms() / 1000).map(|(_, reason)| reason).unwrap_or_default();
                 format!("{name}: refused: the takeover is paused ({pause_reason})")
             }
+            RefusalReason::WitnessListOutdated => {
+                format!("{name}: {}: first run `mfsctl provision --limit {}`", reason.message(), self.settings.node)
+            }
             RefusalReason::NoSwitchover => format!("{name}: there is no switchover (yield)"),
             _ => format!("{name}: {}", reason.message()),
         }

@@ -12,8 +12,12 @@ use crate::{log_message, tick};
 
 /// How long one round of the rollback check may take: a read of the disk, and a report that times out.
 pub const CHECK_TIMEOUT_MS: Millis = 5_000;
+/// How long the first comparison of a disk that has just appeared may take. A failed read is repeated after five seconds.
+const COMPARISON_TIMEOUT_MS: Millis = 15_000;
 /// How long a finished repair waits for its state to be written. The system disk may hang.
 const SAVE_TIMEOUT_MS: Millis = 5_000;
+/// The time after a repair within which the core asks for DRBD to be brought up.
+const BRING_UP_WINDOW_MS: Millis = 10_000;
 /// The shortest time between two alerts about a failed repair, which the core repeats every few seconds.
 const FAILURE_ALERT_INTERVAL_SECS: u64 = 3_600;
 
@@ -24,7 +28,7 @@ impl HaAgent {
     /// Starts the repair that `request` asks for, if any. The error is the reason for a refusal.
     pub(super) fn start_rollback_request(&mut self, request: RollbackRequest) -> Result<(), &'static str> {
         let command = match request {
-            RollbackRequest::Check => return Ok(()),
+            RollbackRequest::Check | RollbackRequest::CompareDisk => return Ok(()),
             _ if self.core.persistent.rolled_back_offset.is_none() => return Err("rollback: refused: the disk is not rolled back"),
             // A repair ends with a new checkpoint.
             _ if self.mode != AgentMode::Daemon => return Err("rollback: refused: mfs-ha.service does not run"),
@@ -39,7 +43,7 @@ impl HaAgent {
 
     /// Returns the response to a request that began `waited` ago, or `None` if it has to wait longer.
     pub(super) fn rollback_response(&self, request: RollbackRequest, waited: Millis) -> Option<ControlResponse> {
-        if request != RollbackRequest::Check {
+        if matches!(request, RollbackRequest::Discard | RollbackRequest::Keep) {
             let (ended_at, response) = self.repair_outcome.as_ref()?;
             return (self.files.is_persistent_state_saved() || uptime_ms() >= ended_at + SAVE_TIMEOUT_MS).then(|| response.clone());
         }
@@ -50,9 +54,16 @@ impl HaAgent {
         let reason = match self.core.runtime.rollback_check.trusted_position {
             _ if is_rolled_back => StatusEvent::DiskRolledBack.message(),
             None => "the DRBD disk cannot be read for the rollback check",
+            Some(_) if request == RollbackRequest::CompareDisk => return Some((0, String::new())),
             Some(_) => "neither the peer nor a majority of the witnesses has answered the rollback check",
         };
-        (is_rolled_back || waited >= CHECK_TIMEOUT_MS).then(|| (1, reason.to_owned()))
+        let timeout = if request == RollbackRequest::Check { CHECK_TIMEOUT_MS } else { COMPARISON_TIMEOUT_MS };
+        (is_rolled_back || waited >= timeout).then(|| (1, reason.to_owned()))
+    }
+
+    /// Returns whether a repair has succeeded within the last few ticks.
+    pub(super) fn has_just_repaired_rollback(&self) -> bool {
+        matches!(self.repair_outcome, Some((ended_at, (0, _))) if uptime_ms() < ended_at + BRING_UP_WINDOW_MS)
     }
 
     /// Logs the end of a repair step, raises its alert, and keeps the response for a waiting command. Ignores any other step.

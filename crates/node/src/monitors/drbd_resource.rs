@@ -19,6 +19,7 @@ use jiff::civil::DateTime;
 
 use crate::disk_worker::DiskWorker;
 use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
 use crate::steps::run_standalone_step;
 use crate::subprocess::run_with_timeout;
 use crate::tick::{BackgroundTask, TickContext};
@@ -168,12 +169,13 @@ pub fn query_backing_disk(settings: &HaSettings, timeout: Duration) -> Result<St
     Ok(output.lines().rfind(|line| line.starts_with('/') && !line.contains(' ')).unwrap_or_default().to_owned())
 }
 
-/// Attaches the backing disk if it exists by now, in a single attempt. `drbd.service` on Enterprise Linux 7 waits for no disk, so the
-/// resource comes up without it if LVM finds the volume later. A disk that DRBD has dropped after an error, or that an operator has
+/// Attaches the backing disk if it exists by now and the rollback check has read it, in a single attempt.
+///
+/// `drbd.service` on Enterprise Linux 7 waits for no disk, so the resource comes up without it if LVM finds the volume later. A disk that DRBD has dropped after an error, or that an operator has
 /// detached, was attached before and is left alone.
 fn attach_late_disk(settings: &Arc<HaSettings>) {
     let backing_disk = query_backing_disk(settings, COMMAND_TIMEOUT).unwrap_or_default();
-    if !Path::new(&backing_disk).exists() {
+    if !Path::new(&backing_disk).exists() || StateFiles::new(settings).is_disk_comparison_pending() {
         return;
     }
     log_message(&format!("resource {} came up without its disk, and {backing_disk} is there now: attaching it", settings.resource));

@@ -8,6 +8,8 @@ use super::StateFiles;
 pub const ROLLED_BACK_MARKER: &str = "rolled-back";
 /// The file in the run directory that exists while the settings name an outdated list of witnesses.
 pub const WITNESS_LIST_OUTDATED_MARKER: &str = "witness-list-outdated";
+/// The file in the run directory that says why checkpoints have been failing for minutes.
+pub const CHECKPOINT_FAILURE_FILE: &str = "checkpoint-failure";
 /// The file in the run directory that holds three flags and, once the disk has been read, its trusted position.
 pub(super) const ROLLBACK_CHECK_FILE: &str = "rollback-check";
 
@@ -38,6 +40,13 @@ impl StateFiles {
             was_primary_unconfirmed: was_primary == 1,
             system_rolled_back: system == 1,
         }
+    }
+
+    /// Returns whether a checkpoint promises a position with which the disk has not been compared since the boot. DRBD must not attach that
+    /// disk yet, because a resync would hide a rollback. An unreadable checkpoint is reported elsewhere, and allows no comparison.
+    pub fn is_disk_comparison_pending(&self) -> bool {
+        self.rollback_check().trusted_position.is_none()
+            && self.checkpoints.read_checkpoint().is_ok_and(|checkpoint| checkpoint.position.file_system != 0)
     }
 
     /// Writes the file that [`Self::rollback_check`] reads.

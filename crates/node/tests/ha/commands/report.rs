@@ -11,7 +11,8 @@ fn the_report_has_every_key_in_its_order() {
                   mounted=yes\nmaster=active\nlistening=yes\nvip=yes\nhealth=1\nwhy=\nfault=\nhold=\nyield=\nswitchover=\nspace=\n\
                   holding=no\nwitnesses=0\n";
     let more = "fault_left=\nhold_left=\nhold_by=\nrestarting_left=\nbusy=no\nkeepalived=active\nworker=active\nagent=active\n\
-                lost_since=\nready_age=\nwitnesses_change=no\nwitness_lists=\nrolled_back=no\nwitness_list_outdated=no\n";
+                lost_since=\nready_age=\nwitnesses_change=no\nwitness_lists=\nrolled_back=no\nwitness_list_outdated=no\n\
+                checkpoint_failure=\n";
     assert_eq!(node.ha_stdout(&["status"]), status);
     assert_eq!(node.ha_stdout(&["report"]), format!("{status}{more}"));
     assert_eq!(node.ha_stdout(&["votes"]), "", "mfsctl takes no empty line");

@@ -84,6 +84,45 @@ fn a_disk_beyond_the_last_common_checkpoint_is_overwritten_only_if_the_peer_has_
 }
 
 #[test]
+fn a_later_disk_that_is_put_back_after_a_rollback_is_not_overwritten() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 60, 20);
+    node.write("var/rolled-back", &format!("{}\n", (1u64 << 32) + 10));
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    let _service = start_agent(&node);
+    peer.wait_until("it has been asked", |p| p.exists("var/peer-checkpoint"));
+    wait_for_ticks(&node, 5);
+    assert_eq!((reported_rollback(&node).as_str(), count_calls(&node, "drbdadm -- --force")), ("disk", 0));
+}
+
+#[test]
+fn a_disk_that_appears_late_is_compared_before_it_may_be_attached() {
+    for (disk_sector, status) in [(10, 1), (30, 0)] {
+        let witnesses = WitnessSandbox::new(3);
+        let node = booted_master(&witnesses, 20, 20);
+        fs::remove_file(node.path("disk")).unwrap();
+        witnesses.set_all_unreachable(true);
+        let _service = start_agent(&node);
+        wait_for_ticks(&node, 2);
+        node.set_disk_position(disk_sector);
+        assert_exit_status(&node, &["before-attach"], status);
+    }
+}
+
+#[test]
+fn a_new_series_of_checkpoints_ignores_what_witnesses_know_of_the_machine_before() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 10);
+    node.write("var/checkpoint", "1798444800000 0 0 0\n");
+    for number in 1..=3 {
+        fs::write(witnesses.path(&format!("w{number}/mfs.node2.checkpoint")), format!("0 100000 8 {0} {0}\n", (1u64 << 32) + 20)).unwrap();
+    }
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    assert!(reported_rollback(&node) == "no" && !node.exists("var/unsure"));
+}
+
+#[test]
 fn a_master_that_was_restored_with_both_disks_is_detected_and_repaired() {
     let witnesses = WitnessSandbox::new(3);
     let node = booted_master(&witnesses, 10, 10);
@@ -152,6 +191,19 @@ fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
         assert_eq!(calls, [&["down", "-- --force create-md"], after_creation, &["adjust"]].concat());
         node.assert_refuses(&command, "the disk is not rolled back");
     }
+}
+
+/// A restore of the later changes needs the volume, and must come before the service starts.
+#[test]
+fn a_disk_that_is_kept_during_a_hold_comes_up_with_the_votes() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 10, 20);
+    let _service = start_agent(&node);
+    node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
+    assert_exit_status(&node, &["hold", "3600", "restore-meta"], 0);
+    assert_exit_status(&node, &KEEP, 0);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    node.wait_until("it has the votes, without which it could not serve beside an unrelated peer", |n| n.exists("var/holding"));
 }
 
 #[test]

@@ -46,6 +46,8 @@ fn a_master_with_an_older_list_of_witnesses_gets_no_votes() {
     assert_fence_status(&node, 1);
     assert_eq!(witnesses.vote_holders(), ["-"; 3]);
     node.wait_until("it is reported", |n| n.ha_stdout(&["report"]).contains("witness_list_outdated=yes\n"));
+    node.set_peer_lost("Secondary");
+    node.assert_refuses(&["seize", "THE-PEER-IS-DEAD"], "first run `mfsctl provision --limit ");
 }
 
 #[test]
