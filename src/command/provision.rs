@@ -98,7 +98,8 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     let mut job = PlaybookJob::new("provision", &cluster, scope, options, ClusterState::new())?;
     let mut operation = Operation::new(context, &cluster)?;
     job.replan(operation.lock_and_observe("provision", args.dry_run, &observed)?)?;
-    let unobserved = find_unobserved_chunkservers(&cluster, &job.state, &job.plan);
+    let unobserved =
+        &find_unobserved_chunkservers(&cluster, &job.state, &job.plan) | &find_unobserved_witnesses(&cluster, &job.state, &job.plan);
     if !unobserved.is_empty() {
         job.replan(operation.observe_hosts(&unobserved))?;
     }
@@ -142,6 +143,16 @@ fn find_unobserved_chunkservers(cluster: &Cluster, state: &ClusterState, plan: &
         return BTreeSet::new();
     }
     cluster.names_with_role(NodeRole::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
+}
+
+/// Returns the witnesses that `--limit` left unobserved if the plan would write the files of a master's HA agent.
+///
+/// They must be observed too: only they may know the current epoch, and a master whose settings have a lower one cannot take over.
+fn find_unobserved_witnesses(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> BTreeSet<String> {
+    if !plan.hosts.iter().any(|host| host.has_work_in_step("ha-files")) {
+        return BTreeSet::new();
+    }
+    cluster.ha.witnesses.iter().filter(|name| !state.contains_key(*name)).cloned().collect()
 }
 
 /// Returns an input error unless each `--overwrite` value names a node and the full path of one of its disks in the inventory.
@@ -296,5 +307,19 @@ mod tests {
         };
         assert_eq!(unobserved("metadata"), ["node3", "node4", "node5"].map(str::to_owned).into());
         assert!(unobserved("packages").is_empty(), "no time is spent on them");
+    }
+
+    #[test]
+    fn the_settings_of_the_masters_require_observing_all_witnesses() {
+        let mut world = StepFixture::new();
+        let masters = ["node1".to_owned(), "node2".to_owned()];
+        world.state.retain(|name, _| masters.contains(name));
+        let unobserved = |stage: &str| {
+            let scope = PlanScope::for_hosts(masters.clone(), &[stage]);
+            let job = PlaybookJob::new("provision", &world.cluster, scope, RunOptions::default(), world.state.clone()).unwrap();
+            find_unobserved_witnesses(&world.cluster, &world.state, &job.plan)
+        };
+        assert_eq!(unobserved("takeover"), ["node3", "node4", "node5"].map(str::to_owned).into());
+        assert!(unobserved("packages").is_empty());
     }
 }

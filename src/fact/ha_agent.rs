@@ -35,6 +35,8 @@ pub struct HaAgentFacts {
     pub peer_has_newer_data: bool,
     /// Whether the agent has found that the DRBD disk was rolled back to an older state.
     pub is_disk_rolled_back: bool,
+    /// The highest witness epoch that the peer has ever reported to this master, or 0.
+    pub peer_witness_epoch: u64,
     /// How many witnesses answered recently, and how many there are. They are queried at least every five minutes while both masters are in
     /// sync.
     pub witnesses: Option<(u64, u64)>,
@@ -203,7 +205,9 @@ for note in older:older newest:newest holding:newest; do
   { [ -r "/run/mfs-ha/${note%:*}" ] && read -r value <"/run/mfs-ha/${note%:*}"; } || { [ -r "$file" ] && read -r value <"$file"; } ||
     ! listed "$file" || cat "$file" >/dev/null || echo "${note#*:} yes"
 done 2>/dev/null
-! listed /var/lib/mfs-ha/rolled-back || echo 'rolled-back yes'
+if [ -r /run/mfs-ha/rolled-back ] && read -r value </run/mfs-ha/rolled-back; then [ "$value" = no ]; else ! listed /var/lib/mfs-ha/rolled-back; fi ||
+  echo 'rolled-back yes'
+if [ -r /var/lib/mfs-ha/peer-checkpoint ] && read -r value _ </var/lib/mfs-ha/peer-checkpoint; then echo "peer-epoch $value"; fi
 for fact in down stored release; do
   if [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
@@ -244,6 +248,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             "holding" => facts.holds_votes = true,
             "newest" => facts.has_newest_data = true,
             "rolled-back" => facts.is_disk_rolled_back = true,
+            "peer-epoch" => facts.peer_witness_epoch = value.parse().unwrap_or_default(),
             "older" => facts.peer_has_newer_data = true,
             "witnesses" => {
                 let numbers: Vec<u64> = value.split_whitespace().filter_map(|word| word.parse().ok()).collect();
@@ -448,10 +453,15 @@ mod tests {
 
     #[test]
     fn the_rollback_marker_counts_whatever_it_holds() {
-        for (file, expected) in [("var/other", false), ("var/rolled-back", true), ("var/rolled-back/x", true)] {
-            let dir = FakeNodeDir::with_files(&[(file, "")]);
-            let script = ha_agent_probe().script.replace("/var/lib/mfs-ha", &dir.path_of("var"));
-            assert_eq!(parse_ha_agent_facts(&run_shell(&script)).unwrap().is_disk_rolled_back, expected, "{file}");
+        for (file, expected) in [("var/other", false), ("var/rolled-back", true), ("var/rolled-back/x", true), ("run/rolled-back", true)] {
+            let dir = FakeNodeDir::with_files(&[
+                (file, if file.starts_with("run") { "7\n" } else { "" }),
+                ("var/peer-checkpoint", "3 10 7 5 5\n"),
+            ]);
+            let script =
+                ha_agent_probe().script.replace("/var/lib/mfs-ha", &dir.path_of("var")).replace("/run/mfs-ha", &dir.path_of("run"));
+            let facts = parse_ha_agent_facts(&run_shell(&script)).unwrap();
+            assert_eq!((facts.is_disk_rolled_back, facts.peer_witness_epoch), (expected, 3), "{file}");
         }
     }
 }

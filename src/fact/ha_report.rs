@@ -83,6 +83,18 @@ pub struct HaReport {
     pub rolled_back: Option<RollbackExtent>,
     /// Whether another node knows a later set of witnesses than this master's settings have.
     pub witness_list_outdated: bool,
+    /// Why the master's checkpoints have been failing for minutes.
+    pub checkpoint_failure: Option<CheckpointFailure>,
+}
+
+/// A lasting failure that keeps a master from detecting or repairing a rollback.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckpointFailure {
+    /// The HA agent cannot read the backing disk, although DRBD uses it.
+    DiskUnreadable,
+    /// The peer's HA agent does not answer, although DRBD is connected.
+    PeerSilent,
 }
 
 /// The part of a master that was rolled back to an older state, as by restoring a snapshot.
@@ -392,6 +404,10 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
             Some(extent) => Some(parse_enum_variant(extent).ok_or_else(|| FactError::new(NAME, "what was rolled back", extent))?),
         },
         witness_list_outdated: keys.get("witness_list_outdated") == Some(&"yes"),
+        checkpoint_failure: match keys.get("checkpoint_failure").copied() {
+            None | Some("") => None,
+            Some(word) => Some(parse_enum_variant(word).ok_or_else(|| FactError::new(NAME, "why checkpoints fail", word))?),
+        },
     })
 }
 
@@ -494,5 +510,8 @@ mod tests {
         assert_eq!(parse("rolled_back=disk\n"), Ok((Some(RollbackExtent::Disk), false)));
         assert_eq!(parse("rolled_back=system\nwitness_list_outdated=yes\n"), Ok((Some(RollbackExtent::System), true)));
         assert!(parse("rolled_back=perhaps\n").is_err());
+        let failure = |word: &str| parse_ha_report(&format!("{ACTIVE}checkpoint_failure={word}\n")).unwrap().checkpoint_failure;
+        let expected = [None, Some(CheckpointFailure::DiskUnreadable), Some(CheckpointFailure::PeerSilent)];
+        assert_eq!(["", "disk-unreadable", "peer-silent"].map(failure), expected);
     }
 }

@@ -33,6 +33,9 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         if let Some(extent) = report.rolled_back {
             rollback::add_rollback_finding(&mut findings, &report.node, extent);
         }
+        if let Some(failure) = report.checkpoint_failure {
+            rollback::add_checkpoint_finding(&mut findings, &report.node, failure);
+        }
         check_agent_units(report, &mut findings);
         check_node_fitness(report, &mut findings);
         if let Some(ready) = report.readiness.as_ref().filter(|r| report.role != "Primary" && !r.obstacles.is_empty()) {

@@ -21,6 +21,13 @@ pub fn older_data_fix(reason: UnhealthyReason) -> Option<&'static str> {
     }
 }
 
+/// Returns advice if the master `node` does not serve because its data may be older. Its state files show that even while the HA agent
+/// gives another reason first, such as DRBD being down after a boot.
+pub fn older_data_fix_for_master(node: &NodeView) -> Option<&'static str> {
+    let by_reason = node.agent.as_ref().and_then(|agent| older_data_fix(agent.unhealthy_reason?));
+    by_reason.or_else(|| node.facts.ha_agent.has_older_data().then_some(KEEP_PEER_DISK_FIX))
+}
+
 /// Returns whether giving `node` a new disk, as the advice for this finding normally does, would make its peer's older data authoritative.
 pub fn new_disk_would_lose_newest_data(definition: &FindingDefinition, report: &ClusterReport, node: &NodeView) -> bool {
     // A node that holds the votes served alone until its disk failed, and nobody has accepted the peer's data since.

@@ -3,7 +3,7 @@
 
 use super::catalogue::ha_agent;
 use super::{Finding, Findings, Severity};
-use crate::fact::ha_report::RollbackExtent;
+use crate::fact::ha_report::{CheckpointFailure, RollbackExtent};
 use crate::step::rollback::rollback_remedy;
 
 /// Adds the finding that the master `node` was rolled back.
@@ -20,6 +20,15 @@ pub(super) fn add_rollback_finding(findings: &mut Findings, node: &str, extent: 
             findings.cap_last_severity(Severity::Warning);
         }
     }
+}
+
+/// Adds the finding that the master `node` would not detect or repair a rollback.
+pub(super) fn add_checkpoint_finding(findings: &mut Findings, node: &str, failure: CheckpointFailure) {
+    let message = match failure {
+        CheckpointFailure::DiskUnreadable => "the takeover cannot read the DRBD disk, so it would not detect a rollback",
+        CheckpointFailure::PeerSilent => "the other master does not answer its checkpoints, so a rollback would not be repaired",
+    };
+    findings.add(&ha_agent::CHECKPOINTS_FAILING, node, message, "a checkpoint twice a minute");
 }
 
 /// Replaces the remedies of the findings that are consequences of a rolled-back DRBD disk. Their usual remedies may bring DRBD up.
@@ -58,6 +67,14 @@ mod tests {
             assert_eq!(find("drbd-down").fix, "see the finding master-rolled-back about node2");
             assert!(findings.iter().all(|finding| !finding.fix.contains(",drbd") && !finding.fix.contains("--force")), "{findings:#?}");
         }
+    }
+
+    #[test]
+    fn failing_checkpoints_are_a_warning() {
+        let (active, mut standby) = healthy_agent_reports("m1", "m2");
+        standby.checkpoint_failure = Some(CheckpointFailure::PeerSilent);
+        let findings = evaluate_agent_reports(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+        assert_eq!(findings.iter().map(|f| (f.id, f.severity)).collect::<Vec<_>>(), [(Some("checkpoints-failing"), Severity::Warning)]);
     }
 
     #[test]

@@ -1,18 +1,25 @@
 //! Keeps mfsctl from bringing DRBD up on a master whose disk was rolled back, as to a snapshot. The entry points are
-//! [`refuse_if_rolled_back`] and [`unless_rolled_back`].
+//! [`refuse_if_rolled_back`], [`unless_rolled_back`] and [`after_disk_comparison`].
 //!
 //! DRBD would take such a disk for current, and copy only the latest changes to it.
 
 use crate::fact::HostFacts;
-use crate::inventory::layout::high_availability::ROLLED_BACK_MARKER;
+use crate::inventory::layout::high_availability::{HA_CHECKPOINT, HA_SCRIPT, ROLLED_BACK_MARKER, VOLATILE_ROLLED_BACK_MARKER};
 use crate::step::{HostAction, StepRefusal};
+
+/// Shell check that fails if the volatile marker `$1`, or without it the persistent marker `$2`, reports a rollback.
+const NOT_ROLLED_BACK_CHECK: &str = r#"if [ -e "$1" ]; then grep -qx no "$1"; else [ ! -e "$2" ]; fi"#;
+/// Shell check that lets the node program `$2` compare the disk with the checkpoint in `$1`, if that has a position. Earlier releases
+/// compare nothing, and answer with a usage error.
+const DISK_COMPARISON_CHECK: &str = r#"grep -Eqs '^[0-9]+ [1-9]' "$1" && [ -x "$2" ] || exit 0
+"$2" before-attach || [ $? -eq 64 ]"#;
 
 /// Returns the remedy for the master `node`, whose DRBD disk was rolled back.
 pub fn rollback_remedy(node: &str) -> String {
     format!(
         "do not bring DRBD up there: the takeover resyncs {node} in full, starting within about a minute once the other master serves; \
          if it does not, this copy is not provably older, or both were rolled back: on {node}, run `mfs-ha rollback discard I-ACCEPT-THE-LOSS` \
-         to give this copy up, or `mfs-ha rollback keep I-ACCEPT-THE-LOSS` to use it"
+         to give this copy up; to use it instead, follow `mfsctl docs snapshot image`, which first saves the later changes that a metalogger has"
     )
 }
 
@@ -26,12 +33,25 @@ pub fn refuse_if_rolled_back(node: &str, facts: &HostFacts) -> Result<(), StepRe
 
 /// Adds a guard that stops the run if the HA agent has detected a rollback of the disk since the survey.
 pub fn unless_rolled_back(action: HostAction) -> HostAction {
-    action.require("its disk was not rolled back", ["test", "!", "-e", ROLLED_BACK_MARKER])
+    action.require(
+        "its disk was not rolled back",
+        ["sh", "-c", NOT_ROLLED_BACK_CHECK, "mfsctl", VOLATILE_ROLLED_BACK_MARKER, ROLLED_BACK_MARKER],
+    )
+}
+
+/// Adds a guard that waits until the HA agent has compared the disk with its checkpoint, and stops the run if it is rolled back. A disk
+/// that was missing or inactive at the boot has not been compared yet.
+pub fn after_disk_comparison(action: HostAction) -> HostAction {
+    action.require("its disk is not behind its last checkpoint", ["sh", "-c", DISK_COMPARISON_CHECK, "mfsctl", HA_CHECKPOINT, HA_SCRIPT])
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt;
+    use std::process::Command;
+
     use super::*;
+    use crate::fact::testing::FakeNodeDir;
     use crate::step::testing::{StepFixture, expect_refusal, planned_actions, step_planner};
 
     #[test]
@@ -43,6 +63,29 @@ mod tests {
             assert!(action.guards.iter().any(|guard| guard.argv.last().unwrap() == ROLLED_BACK_MARKER), "{step}");
             world.facts_mut("node1").ha_agent.is_disk_rolled_back = true;
             assert_eq!(expect_refusal(&world.plan("node1", step_planner(step))).fix, rollback_remedy("node1"), "{step}");
+        }
+    }
+
+    /// Returns whether `check` succeeds for the paths `first` and `second` in a directory with these executable files.
+    fn passes(check: &str, files: &[(&str, &str)]) -> bool {
+        let dir = FakeNodeDir::with_files(files);
+        for (name, _) in files {
+            std::fs::set_permissions(dir.path_of(name), std::fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        Command::new("sh").args(["-c", check, "mfsctl", &dir.path_of("first"), &dir.path_of("second")]).status().unwrap().success()
+    }
+
+    #[test]
+    fn the_volatile_marker_overrides_the_persistent_one() {
+        assert!(passes(NOT_ROLLED_BACK_CHECK, &[]) && passes(NOT_ROLLED_BACK_CHECK, &[("first", "no\n"), ("second", "7\n")]));
+        assert!(!passes(NOT_ROLLED_BACK_CHECK, &[("first", "7\n")]) && !passes(NOT_ROLLED_BACK_CHECK, &[("second", "7\n")]));
+    }
+
+    #[test]
+    fn a_disk_is_compared_only_with_a_checkpoint_that_has_a_position() {
+        for (checkpoint, status, expected) in [("5 7 9 9", 0, true), ("5 7 9 9", 1, false), ("5 7 9 9", 64, true), ("5 0 0 0", 1, true)] {
+            let program = format!("#!/bin/sh\nexit {status}\n");
+            assert_eq!(passes(DISK_COMPARISON_CHECK, &[("first", checkpoint), ("second", &program)]), expected, "{checkpoint} {status}");
         }
     }
 

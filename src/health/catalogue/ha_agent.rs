@@ -29,7 +29,11 @@ super::entries! {
          If only its system disk is older, this is a warning that ends by itself when both masters are in sync.",
         "Do not bring DRBD up there. The takeover resyncs NODE in full, starting within about a minute once the other master serves. If it \
          does not, this copy is not provably older, or both were rolled back. Then choose on NODE: `mfs-ha rollback discard \
-         I-ACCEPT-THE-LOSS` gives this copy up, and `mfs-ha rollback keep I-ACCEPT-THE-LOSS` uses it.";
+         I-ACCEPT-THE-LOSS` gives this copy up. To use it instead, follow `mfsctl docs snapshot image`.";
+    CHECKPOINTS_FAILING: Warning "checkpoints-failing", "the checkpoints of a master fail",
+        "If it is restored from a snapshot, that may go unnoticed, or it is not repaired automatically.",
+        "Allow `ha.witness_port` (9479/tcp) between the masters, set `ha.witness_secret` if the inventory has none, and run `mfsctl \
+         provision`. If the disk cannot be read, check that `drbdadm sh-ll-dev all` names it.";
     STOPPED_ON_PURPOSE: Warning "stopped-on-purpose", "a master was stopped on purpose",
         "It neither serves nor takes over, also after a boot.",
         "`mfsctl start` when the work is done.";

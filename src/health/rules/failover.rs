@@ -73,7 +73,7 @@ pub fn outage_recovery_fix(report: &ClusterReport) -> Option<String> {
     if standby.is_primary() == Some(true) {
         return None;
     }
-    if let Some(fix) = standby.agent.as_ref().and_then(|agent| older_data::older_data_fix(agent.unhealthy_reason?)) {
+    if let Some(fix) = older_data::older_data_fix_for_master(standby) {
         return Some(fix.to_owned());
     }
     let prefix = if pause.is_some() {

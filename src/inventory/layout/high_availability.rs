@@ -21,8 +21,12 @@ pub const HA_VRRP: &str = "/usr/libexec/keepalived/mfs-ha-vrrp";
 pub const HA_CONF: &str = "/etc/mfs-ha.conf";
 /// The file in which the HA agent publishes the node's health; 0 means healthy.
 pub const HA_HEALTH: &str = "/run/mfs-ha/health";
+/// A master's latest checkpoint, which begins with its sequence number.
+pub const HA_CHECKPOINT: &str = "/var/lib/mfs-ha/checkpoint";
 /// Exists while the HA agent keeps DRBD down, because the disk was rolled back to an older state.
 pub const ROLLED_BACK_MARKER: &str = "/var/lib/mfs-ha/rolled-back";
+/// Overrides [`ROLLED_BACK_MARKER`] while the system disk cannot be written. It holds `no` if the marker could not be removed.
+pub const VOLATILE_ROLLED_BACK_MARKER: &str = "/run/mfs-ha/rolled-back";
 /// The directories with metadata that a master has quarantined: the discarded side of a split brain, and whatever was cut off or moved away
 /// before a start.
 pub const HA_QUARANTINE_DIRS: [&str; 2] = ["/var/lib/mfs-ha/split-brain", "/var/lib/mfs-ha/set-aside"];

@@ -17,7 +17,8 @@ fn configured_epoch(master: &HostFacts) -> u64 {
 pub fn epoch_for_master(view: &StepView, has_different_witnesses: impl Fn(&HostFacts) -> bool) -> u64 {
     let own = configured_epoch(view.facts);
     let witnesses = view.cluster.ha.witnesses.iter().filter_map(|name| facts_of(view.state, name));
-    let highest = view.master_facts().map(configured_epoch).chain(witnesses.map(|facts| facts.witness.highest_epoch)).fold(own, u64::max);
+    let known_to_masters = view.master_facts().flat_map(|master| [configured_epoch(master), master.ha_agent.peer_witness_epoch]);
+    let highest = known_to_masters.chain(witnesses.map(|facts| facts.witness.highest_epoch)).fold(own, u64::max);
     let needs_new_number = match view.peer_facts().filter(|peer| configured_epoch(peer) > own) {
         // The peer's settings are the later ones. They have numbered either the inventory's set, or another one that is replaced now.
         Some(peer) => has_different_witnesses(peer),
@@ -86,5 +87,7 @@ mod tests {
         world.facts_mut("node4").witness.highest_epoch = 0;
         world.facts_mut("node2").files.insert(ha_layout::HA_CONF, FileFact::Missing);
         assert_eq!(provision(&mut world, &MASTERS), [7, 7]);
+        world.facts_mut("node1").ha_agent.peer_witness_epoch = 9;
+        assert_eq!(provision(&mut world, &MASTERS), [9, 9]);
     }
 }

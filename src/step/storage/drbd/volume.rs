@@ -53,7 +53,13 @@ esac
 echo "$1 holds $found: nothing is written over it" >&2
 exit 1"#;
 /// Creates DRBD's metadata for resource `$1`, and then removes the tag `$3`, which marks a new volume, from the volume `$2`.
-const CREATE_METADATA_SCRIPT: &str = r#"drbdadm create-md "$1" </dev/null || exit
+///
+/// A new machine first gets the checkpoint file `$4`, whose sequence number is the time in milliseconds. That exceeds all that a witness
+/// may remember of an earlier machine of this name, which would otherwise look like evidence of a rollback.
+const CREATE_METADATA_SCRIPT: &str = r#"[ -e "$4" ] || (
+  umask 077 && mkdir -p "${4%/*}" && echo "$(date +%s)000 0 0 0" | dd of="$4.first" conv=fsync status=none && mv "$4.first" "$4"
+) || exit
+drbdadm create-md "$1" </dev/null || exit
 ! lvs --noheadings -o lv_tags "$2" | grep -qw "$3" || lvchange -q --deltag "$3" "$2""#;
 
 /// Plans the step `drbd-metadata`, which creates DRBD's metadata on the backing volume if that is empty.
@@ -100,7 +106,7 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
     let create = checked_format_command(
         &lv,
         FormatCheck::UsersAndData,
-        ["sh", "-c", CREATE_METADATA_SCRIPT, "mfsctl", resource, &lv, NEW_DRBD_VOLUME_TAG],
+        ["sh", "-c", CREATE_METADATA_SCRIPT, "mfsctl", resource, &lv, NEW_DRBD_VOLUME_TAG, ha_layout::HA_CHECKPOINT],
     );
     let actions = [
         activate_volume_action(storage),
@@ -225,6 +231,7 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
     }
     actions.extend(view.node.storage.as_ref().filter(|_| view.facts.drbd.backing == BackingContent::Absent).map(activate_volume_action));
     let bring_up = HostAction::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]);
+    let bring_up = if is_disk_attached(view.cluster, view.facts) { bring_up } else { rollback::after_disk_comparison(bring_up) };
     actions.push(rollback::unless_rolled_back(bring_up).clears_marker(ha_layout::DRBD_ADJUST_MARKER));
     StepOutcome::Actions(actions)
 }
