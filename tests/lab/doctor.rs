@@ -28,7 +28,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let bad: Vec<_> = ports.iter().filter(|p| p["as_expected"] != true).collect();
         assert!(ports.len() >= 8 && bad.is_empty(), "{bad:#?}");
         assert!(ports.iter().any(|p| p["port"] == 7788 && p["expected"]["state"] == "inuse"), "{ports:#?}");
-        let nothing = w.mfsctl(&["doctor", "--fix", "--yes"], TIMEOUT_SECS).assert_exit(1);
+        let nothing = w.mfsctl(&["doctor", "--fix", "--yes"], TIMEOUT_SECS).assert_exit(0);
         nothing.assert_output(&["nothing that mfsctl can repair without a decision", "witnesses-few"]);
     }),
     ("doctor_fix_repairs_a_master_enabled_at_boot", |w| {
@@ -42,7 +42,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["doctor", "--fix"], TIMEOUT_SECS).assert_exit(3).assert_output(&["no terminal to ask on"]);
         w.sh(&standby, "systemctl is-enabled moosefs-master");
         w.mfsctl(&["doctor", "--fix", "--yes"], TIMEOUT_SECS)
-            .assert_exit(1)
+            .assert_exit(0)
             .assert_output(&["done: keep moosefs-master from starting at boot"]);
         assert_ne!(w.try_sh(&standby, "systemctl is-enabled -q moosefs-master || test -e /etc/mfs/.mfsctl.aB3xYz", 30).0, 0);
         wait_until_only_findings(w, PERMANENT_FINDINGS);

@@ -86,7 +86,17 @@ const GROUPS: &[ScenarioGroup] = &[
     },
     ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
     ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
-    ScenarioGroup { name: "rollback", inventory: include_str!("rollback.yaml"), scenarios: &[rollback::SCENARIOS] },
+    ScenarioGroup {
+        name: "rollback",
+        inventory: include_str!("rollback.yaml"),
+        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "rollback-operator",
+        inventory: include_str!("rollback.yaml"),
+        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::OPERATOR_SCENARIOS],
+    },
+    ScenarioGroup { name: "rebuilt", inventory: include_str!("rollback.yaml"), scenarios: &[restore::rebuilt::SCENARIOS] },
     ScenarioGroup { name: "three-machines", inventory: include_str!("three-machines.yaml"), scenarios: &[three_machines::SCENARIOS] },
     ScenarioGroup {
         name: "restore",
@@ -119,6 +129,7 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "upgrade", inventory: include_str!("upgrade.yaml"), scenarios: &[upgrade::SCENARIOS] },
     ScenarioGroup { name: "released", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
     ScenarioGroup { name: "released-second", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
+    ScenarioGroup { name: "released-third", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
     ScenarioGroup {
         name: "four",
         inventory: include_str!("four.yaml"),

@@ -1,5 +1,5 @@
-//! Tests compatibility with earlier releases, whose HA agent consisted of shell scripts. Such a release provisions a cluster, and the
-//! current mfsctl takes it over while a client writes.
+//! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current mfsctl takes it over while a client
+//! writes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,11 +13,14 @@ use crate::switchover::serving_master;
 const FIRST_RELEASE: &str = "4ddd1b8";
 /// The commit of the second release.
 const SECOND_RELEASE: &str = "83ec65d4";
+/// The commit of the third release, the first whose HA agent is a program instead of shell scripts.
+const THIRD_RELEASE: &str = "04b1f27b";
 const VIP: &str = "172.16.1.47";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1200;
-/// The archive on both masters that keeps the release's script and the units that run it.
+/// The archive on both masters that keeps the release's HA agent and the units that run it.
 const SAVED_SCRIPTS_ARCHIVE: &str = "/root/released.tar";
+const NODE_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
 /// The longest that a client operation may take during the update. Any failover would take longer.
 const MAX_STALL_SECS: f64 = 4.5;
 
@@ -31,7 +34,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
         w.program = today;
         for node in ["m1", "m2"] {
-            w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha /etc/systemd/system/mfs-ha*.service"));
+            let program = if release_commit(w) == THIRD_RELEASE { NODE_PROGRAM } else { "" };
+            w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha {program} /etc/systemd/system/mfs-ha*.service"));
         }
     }),
     ("current_commands_work_before_any_provision", |w| {
@@ -54,12 +58,18 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         w.program = today;
     }),
-    // The worker and the agent of the scripts are still running, while DRBD and keepalived already call the node program.
+    // The earlier release's HA agent is still running, while DRBD and keepalived already call the current node program.
     ("partial_update_survives_the_loss_of_the_active_master", |w| {
         w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS).assert_exit(0);
         let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
-        w.sh(other, "grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && pgrep -f 'sbin/mfs-ha [a]gent'");
+        let runs_earlier_agent = match release_commit(w) {
+            THIRD_RELEASE => {
+                format!("! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && systemctl is-active mfs-ha")
+            }
+            _ => "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned(),
+        };
+        w.sh(other, &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"));
         w.wait_until(other, "mfs-ha check", 120);
         w.lab().cut_power(&serves).unwrap();
         w.wait_until(other, "mfs-ha await serving 5", 120);
@@ -104,14 +114,18 @@ fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
 
 /// Returns the commit of the release that this group tests.
 fn release_commit(w: &LabWorld) -> &'static str {
-    if w.name.ends_with("second") { SECOND_RELEASE } else { FIRST_RELEASE }
+    match w.name.rsplit('-').next() {
+        Some("second") => SECOND_RELEASE,
+        Some("third") => THIRD_RELEASE,
+        _ => FIRST_RELEASE,
+    }
 }
 
 fn backup_dir(w: &LabWorld) -> PathBuf {
     w.state_dir().join("shelf")
 }
 
-/// Builds the group's release from the project's git history unless it is built already, and returns the executable. Both releases share
+/// Builds the group's release from the project's git history unless it is built already, and returns the executable. The releases share
 /// their compiled dependencies.
 fn build_earlier_release(w: &LabWorld) -> PathBuf {
     let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), release_commit(w));

@@ -4,6 +4,7 @@
 pub mod damage;
 mod interruptions;
 pub mod lost_disk;
+pub mod rebuilt;
 pub mod sources;
 
 use std::path::PathBuf;
@@ -181,7 +182,7 @@ pub fn boot_and_provision(w: &mut LabWorld) {
 }
 
 /// Returns the JSON document of `restore-meta --list`, retrying for up to five minutes until every node has answered.
-fn list_restore_sources(w: &LabWorld) -> Value {
+pub fn list_restore_sources(w: &LabWorld) -> Value {
     let deadline = Instant::now() + Duration::from_secs(300);
     loop {
         let run = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0);
@@ -209,7 +210,7 @@ fn assert_torn_without_loss(listing: &Value) {
 }
 
 /// Restores what a list or a dry run chose. Asserts that it has no known loss, and accepts a loss that cannot be determined.
-fn restore_chosen_source(w: &LabWorld, plan: &Value, extra_args: &[&str]) -> MfsctlRun {
+pub fn restore_chosen_source(w: &LabWorld, plan: &Value, extra_args: &[&str]) -> MfsctlRun {
     assert_eq!(plan["choice"]["loss"]["changes"], Value::Null, "{plan:#}");
     let to = plan["choice"]["restores_to"].to_string();
     w.mfsctl(&[RESTORE, extra_args, &["--accept-loss", &to]].concat(), RESTORE_TIMEOUT_SECS)

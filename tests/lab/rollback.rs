@@ -11,6 +11,7 @@ use crate::disk_snapshot::{DATA_DISK, DiskSnapshot, SYSTEM_DISK};
 use crate::doctor::active_master;
 use crate::harness::LabWorld;
 use crate::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy};
+use crate::restore::{list_restore_sources, restore_chosen_source};
 
 /// The client that writes. It is also the witness that only the active master reaches in a partition.
 const WRITER: &str = "c1";
@@ -30,13 +31,15 @@ const FULL_RESYNC_THRESHOLD_KIB: u64 = 256 * 1024;
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 300;
 
+pub const PROVISION_SCENARIOS: &[LabScenario] = &[("a_cluster_with_three_witnesses_serves", |w| {
+    w.boot_lab();
+    w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+    MasterPair::observe(w).wait_until_settled(w);
+    w.wait_until_healthy(TIMEOUT_SECS);
+})];
+
+/// The cases that need no operator.
 pub const SCENARIOS: &[LabScenario] = &[
-    ("a_cluster_with_three_witnesses_serves", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
-        MasterPair::observe(w).wait_until_settled(w);
-        w.wait_until_healthy(TIMEOUT_SECS);
-    }),
     ("standby_restored_from_a_snapshot_is_resynchronised", |w| {
         let pair = MasterPair::observe(w);
         roll_back_standby_and_assert_repair(w, &pair, &[SYSTEM_DISK, DATA_DISK]);
@@ -92,10 +95,26 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until_healthy(TIMEOUT_SECS);
         assert_acknowledged_files_exist(w);
     }),
+    ("masters_that_cannot_exchange_checkpoints_are_reported", |w| {
+        let pair = MasterPair::observe(w);
+        // The lab's kernel has no packet filter. No machine has this address.
+        w.sh(&pair.standby, "sed -i 's/^PEER_ADDRESS=.*/PEER_ADDRESS=172.16.23.99/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
+        w.wait_until(&pair.standby, "mfs-ha report | grep -qx checkpoint_failure=peer-silent", TIMEOUT_SECS);
+        apply_remedy(w, "checkpoints-failing");
+        w.wait_until_healthy(TIMEOUT_SECS);
+    }),
+];
+
+/// The cases in which the newest data are gone, so that an operator has to decide.
+pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
     ("operator_keeps_one_disk_after_both_drbd_disks_were_restored", |w| {
         let pair = MasterPair::observe(w);
         write_files(w, 3);
-        let snapshots = [&pair.active, &pair.standby].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
+        let kept = DiskSnapshot::take(w, &pair.active, &[DATA_DISK]);
+        // The other snapshot has changes that the kept one lacks, so it must not be overwritten automatically.
+        write_files_to_be_lost(w, 3);
+        w.sh(&pair.active, "sync");
+        let snapshots = [kept, DiskSnapshot::take(w, &pair.standby, &[DATA_DISK])];
         write_files_to_be_lost(w, SNAPSHOT_AGE_SECS);
         DiskSnapshot::restore_together(w, &snapshots);
         for master in [&pair.active, &pair.standby] {
@@ -108,6 +127,26 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
         w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
         apply_remedy(w, "master-rolled-back");
+        pair.wait_until_settled(w);
+        assert_recovered_to_snapshot(w, &pair);
+    }),
+    ("changes_after_the_snapshots_of_both_disks_come_back_from_a_metalogger", |w| {
+        let pair = MasterPair::observe(w);
+        w.wait_until(&pair.standby, "systemctl is-active -q moosefs-metalogger", 60);
+        // The standby's snapshot is the older one, so that it is overwritten automatically.
+        let snapshots = [&pair.standby, &pair.active].map(|master| DiskSnapshot::take(w, master, &[DATA_DISK]));
+        write_files(w, SNAPSHOT_AGE_SECS);
+        // A metalogger learns of a change slightly after the client.
+        w.sh(&pair.standby, "sleep 3 && sync");
+        DiskSnapshot::restore_together(w, &snapshots);
+        for master in [&pair.active, &pair.standby] {
+            w.wait_until(master, "test -e /var/lib/mfs-ha/rolled-back", 120);
+        }
+        // This follows docs/disasters.md.
+        w.mfsctl(&["exec", "masters", "--", "mfs-ha", "hold", "3600", "restore-meta"], 120).assert_exit(0);
+        w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
+        w.wait_until(&pair.active, "drbd | grep ds:UpToDate/", 60);
+        restore_chosen_source(w, &list_restore_sources(w), &[]);
         pair.wait_until_settled(w);
         assert_recovered_to_snapshot(w, &pair);
     }),

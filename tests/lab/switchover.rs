@@ -13,9 +13,9 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); \
 /// Creates a million files, so that mfsmaster needs several seconds to save its metadata.
 const CREATE_MILLION_FILES: &str = "mkdir -p /mnt/mfs/many/seed && cd /mnt/mfs/many/seed && seq 5000 | sed 's/^/a_name_of_usual_length_/' | xargs touch && cd .. \
     && for n in $(seq 200); do mfsmakesnapshot seed s$n; done";
-/// Lets mfsmaster run only for moments during the first 15 seconds of its stop, to imitate a slow disk.
-const THROTTLE_MASTER: &str = "until [ -e /run/mfs-ha/stopping ]; do sleep 0.1; done; pid=$(pgrep -ox mfsmaster); for _ in $(seq 15); do \
-    kill -STOP $pid; sleep 1; kill -CONT $pid; sleep 0.02; done";
+/// Lets mfsmaster run only for moments during the first 16 seconds of its stop, to imitate a slow disk.
+const THROTTLE_MASTER: &str = "until [ -e /run/mfs-ha/stopping ]; do sleep 0.1; done; pid=$(pgrep -ox mfsmaster); for _ in $(seq 8); do \
+    kill -STOP $pid; sleep 2; kill -CONT $pid; sleep 0.02; done";
 const IS_SERVING: &str = "ip -o -4 addr | grep -q '172.16.1.47/' && grep -q ':24CD 00000000:0000 0A' /proc/net/tcp";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 400;
