@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use crate::ha::sandbox::MasterSandbox;
@@ -20,6 +20,22 @@ pub struct WitnessSandbox {
     responses_lost: Arc<AtomicBool>,
 }
 
+/// Listens on one port of `count` loopback addresses, and returns that port with the listeners.
+///
+/// The port is below the ephemeral range. An ephemeral port that is free on one address may be the source of a connection on another,
+/// where a witness or a master has to listen.
+fn listen_on_common_port(count: usize) -> (u16, Vec<TcpListener>) {
+    const PORTS: std::ops::Range<u32> = 10_000..20_000;
+    static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
+    let try_next_port = |_| {
+        let number = std::process::id() * 500 + ATTEMPTS.fetch_add(1, Ordering::SeqCst);
+        let port = u16::try_from(PORTS.start + number % (PORTS.end - PORTS.start)).unwrap();
+        let listeners: Result<Vec<_>, _> = (1..=count).map(|n| TcpListener::bind((format!("127.0.0.{n}"), port))).collect();
+        Some((port, listeners.ok()?))
+    };
+    PORTS.into_iter().find_map(try_next_port).expect("a free port")
+}
+
 impl WitnessSandbox {
     /// Starts `count` witnesses that run the node program.
     pub fn new(count: usize) -> Self {
@@ -30,11 +46,9 @@ impl WitnessSandbox {
     pub fn with_script(source: &str, count: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("mfs-witness"), source).unwrap();
-        let mut port = 0;
+        let (port, listeners) = listen_on_common_port(count);
         let (mut unreachable, responses_lost) = (Vec::new(), Arc::new(AtomicBool::new(false)));
-        for n in 1..=count {
-            let listener = TcpListener::bind((format!("127.0.0.{n}"), port)).unwrap();
-            port = listener.local_addr().unwrap().port();
+        for (n, listener) in (1..).zip(listeners) {
             let var = dir.path().join(format!("w{n}"));
             // A witness without a record would abstain.
             std::fs::create_dir(&var).unwrap();
