@@ -1,1 +1,1 @@
-# Generation of these scripts: 47
+# Generation of these scripts: 48

@@ -32,6 +32,10 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
+    /// Returns the last position that both masters are known to have had.
+    pub fn replicated_position(self) -> DiskPosition {
+        DiskPosition { offset: self.replicated_offset, ..self.position }
+    }
     /// Returns whether a master whose latest checkpoint is `latest` must have forgotten this one.
     pub fn is_missing_from(self, latest: Checkpoint) -> bool {
         self.sequence > latest.sequence || (self.sequence == latest.sequence && self.sequence != 0 && self != latest)

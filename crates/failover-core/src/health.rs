@@ -72,8 +72,11 @@ impl FailoverCore {
             _ => {
                 let holds_votes = self.persistent.held_votes.is_some();
                 let can_take_over = match (observed.disk, observed.link) {
-                    // The node that holds the votes served last, and no other node may serve.
-                    (DrbdDiskState::UpToDate | DrbdDiskState::Consistent, DrbdLinkState::StandAlone) => holds_votes,
+                    // The node that holds the votes served last, and no other node may serve. A kept disk is `StandAlone` because DRBD
+                    // refuses a peer that still has its own copy. Its promotion claims the votes.
+                    (DrbdDiskState::UpToDate | DrbdDiskState::Consistent, DrbdLinkState::StandAlone) => {
+                        holds_votes || self.is_disk_newly_kept()
+                    }
                     (DrbdDiskState::UpToDate, _) | (DrbdDiskState::Consistent, DrbdLinkState::Connecting) => true,
                     _ => false,
                 };

@@ -238,7 +238,7 @@ impl FailoverCore {
             Notification::MasterStopped => self.master_was_running = false,
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
             Notification::SelfFenceSkipped => self.abandon_demotion(),
-            Notification::DrbdBindFailed => self.runtime.may_reconnect = true,
+            Notification::DrbdBindFailed => (self.runtime.may_reconnect, self.peer.has_bind_failed) = (true, true),
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
         }
     }

@@ -176,14 +176,18 @@ pub struct RequestContext {
 }
 
 /// The peer's answer to this node's report.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct PeerReply {
     /// What the peer had stored about this node before the request.
     pub known_report: MasterReport,
+    /// The last position that both masters had, according to the peer's own checkpoint.
+    pub replicated_position: DiskPosition,
     /// The peer's own checkpoint, if it is [a safe source for a resync](crate::FailoverCore::is_safe_resync_source).
     pub serving_checkpoint: Option<Checkpoint>,
     /// Whether the journals were compared, and the peer's has the last record of this node's at the same place.
     pub has_last_journal_record: bool,
+    /// Whether the peer's disk [has failed with the newest data](crate::FailoverCore::is_newest_data_on_failed_disk).
+    pub has_newest_data_on_failed_disk: bool,
 }
 
 /// The outcome of one request to one witness.

@@ -2,7 +2,7 @@
 //! [`FailoverCore::monitor_peer`].
 
 use crate::FailoverCore;
-use crate::messages::{CoreAction, FailoverStep, WitnessVerb};
+use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
 use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis};
 use crate::votes::QueryPurpose;
 
@@ -37,6 +37,10 @@ pub(crate) struct PeerTracker {
     next_newest_data_claim_at: Millis,
     next_reconnect_at: Option<Millis>,
     reconnect_attempts: u32,
+    /// Whether DRBD has given up because this node's address was missing, and has not connected since.
+    pub has_bind_failed: bool,
+    /// Whether the peer's HA agent has not answered the last report although DRBD was connected. An older release never answers.
+    is_agent_silent: bool,
 }
 
 impl FailoverCore {
@@ -63,7 +67,7 @@ impl FailoverCore {
             }
             (self.peer.contested_checks, self.peer.was_in_sync) = (0, observed.is_in_sync());
             self.runtime.may_reconnect = false;
-            self.peer.reconnect_attempts = 0;
+            (self.peer.reconnect_attempts, self.peer.has_bind_failed) = (0, false);
             (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
             if core::mem::take(&mut self.persistent.votes_forced) {
                 // The operator declared the peer dead, which is no longer true.
@@ -78,7 +82,9 @@ impl FailoverCore {
             } else {
                 self.schedule_vote_cleanup();
                 self.runtime.peer_may_hold_votes = self.witnesses.members() != 0;
-                if (observed.has_diskless_peer() && !self.may_lack_changes()) || self.is_newest_data_on_failed_disk() {
+                // DRBD 8 shows an outdated peer as `UpToDate` beside a failed disk. That peer learns the truth from the reply to its report.
+                let is_peer_told = observed.has_up_to_date_peer() && !self.peer.is_agent_silent;
+                if (observed.has_diskless_peer() && !self.may_lack_changes()) || (self.is_newest_data_on_failed_disk() && !is_peer_told) {
                     self.claim_votes_for_newest_data();
                 }
             }
@@ -150,8 +156,19 @@ impl FailoverCore {
         }
     }
     /// Returns whether the local disk has failed while it alone had the newest data, and no votes record that.
-    fn is_newest_data_on_failed_disk(&self) -> bool {
+    pub fn is_newest_data_on_failed_disk(&self) -> bool {
         self.observed.disk == DrbdDiskState::Diskless && self.persistent.newest_without_votes && !self.persistent.data_outdated
+    }
+    /// Notes whether the peer's HA agent answers, and records that the local data are outdated if the newest are on the peer's failed disk.
+    /// DRBD 8 forgets that when it connects to the diskless peer, possibly before it has been observed.
+    pub(crate) fn track_peer_reply(&mut self, reply: Option<PeerReply>) {
+        self.peer.is_agent_silent = reply.is_none() && self.observed.is_connected();
+        // An operator may have chosen this node's data since.
+        let is_chosen = self.observed.is_primary() || self.persistent.held_votes.is_some();
+        if reply.is_some_and(|reply| reply.has_newest_data_on_failed_disk) && !is_chosen && !self.persistent.data_outdated {
+            self.persistent.data_outdated = true;
+            self.emit(CoreAction::PersistState);
+        }
     }
     /// Returns whether the local disk has failed, and the lost peer has every acknowledged change. Votes would then only block that peer.
     pub(crate) fn is_failed_disk_redundant(&self) -> bool {
@@ -241,7 +258,8 @@ impl FailoverCore {
     }
 
     /// Reconnects a resource that is `StandAlone` after a refused connection, for example while both nodes were Primary: five times at
-    /// intervals of 30 seconds, then every ten minutes.
+    /// intervals of 30 seconds, then every ten minutes. A node whose votes are contested stops after five refusals: both masters have
+    /// served, and each further attempt would only repeat the alert about the split brain.
     ///
     /// This is safe because DRBD's handshake decides, and overwrites nothing by itself. A resource that an operator has disconnected is
     /// left alone. It is recognised by not having waited for its peer before.
@@ -251,7 +269,8 @@ impl FailoverCore {
             return;
         }
         self.peer.next_reconnect_at = Some(self.now + 30_000);
-        if self.runtime.may_reconnect {
+        let has_given_up = self.peer.reconnect_attempts >= 5 && self.are_votes_contested() && !self.peer.has_bind_failed;
+        if self.runtime.may_reconnect && !has_given_up {
             self.peer.reconnect_attempts += 1;
             self.emit(CoreAction::RunStep(FailoverStep::ReconnectDrbd));
         }

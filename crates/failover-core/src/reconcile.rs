@@ -187,6 +187,10 @@ impl FailoverCore {
             self.job = None;
             return self.reconcile();
         }
+        if self.has_just_answered_fence() {
+            // DRBD has yet to act on that answer, so the next observation decides whether the promotion needs a claim of its own.
+            return;
+        }
         let observed = self.observed;
         if self.is_waiting_for_peer_demotion() {
             // The peer is demoting itself, and gets the time that this may take.
@@ -226,12 +230,14 @@ impl FailoverCore {
             self.job = Some(RoleJob::Promote(step, false));
         }
     }
-    /// Continues or fails a promotion after its claim of the votes. It continues with a majority, or if the peer is disconnected and no
-    /// majority refused.
+    /// Continues or fails a promotion after its claim of the votes. It continues with a majority, or if no majority refused and
+    /// the disconnected peer knows that it is stale.
     pub(crate) fn on_promotion_claim_finished(&mut self, granted: bool, refused: bool) {
         let Some(RoleJob::Promote(step, true)) = self.job else { return };
-        // If the standby was shut down cleanly, no witnesses are needed. With a diskless peer, only they know whose data are newer.
-        if granted || (!refused && !self.observed.is_connected()) {
+        // If the standby was shut down cleanly, no witnesses are needed. With a diskless peer, only they know whose data are newer. The
+        // peer of a kept disk does not know that it counts as outdated, and may be serving.
+        let is_peer_unaware = self.is_disk_newly_kept() && self.persistent.held_votes.is_none();
+        if granted || (!refused && !self.observed.is_connected() && !is_peer_unaware) {
             self.promotion_authorised = true;
             self.job = Some(RoleJob::Promote(step, false));
             self.advance_promotion();

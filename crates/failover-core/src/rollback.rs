@@ -86,6 +86,8 @@ pub(crate) struct CheckpointTracker {
     pending_read: Option<NodeObservation>,
     candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
+    /// Whether a repair has succeeded, and DRBD has not been brought up since.
+    is_up_due_after_repair: bool,
     /// While a repair step is running: the offset that both masters will have in common after it.
     pending_repair: Option<u64>,
     /// The highest epoch of the set of witnesses that anybody has stored for this node.
@@ -126,13 +128,17 @@ impl FailoverCore {
 
     /// Brings DRBD up after a boot, once the rollback check has passed or the wait for it is over. A rolled-back disk stays down.
     ///
-    /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose.
+    /// Does nothing if the resource has been up since the boot, because somebody then took it down on purpose. During a pause, it acts
+    /// only to complete a repair.
     pub(crate) fn bring_drbd_up(&mut self) {
+        if self.is_paused() && !self.checkpoints.is_up_due_after_repair {
+            return;
+        }
         // An agent that starts late makes one attempt at the check too.
         let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time() && !self.is_rollback_check_pending();
         let may_come_up = self.has_passed_rollback_check() || (has_waited && self.persistent.rolled_back_offset.is_none());
         if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
-            self.checkpoints.next_up_attempt_at = self.now + 30_000;
+            (self.checkpoints.next_up_attempt_at, self.checkpoints.is_up_due_after_repair) = (self.now + 30_000, false);
             self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
         }
     }
@@ -222,8 +228,10 @@ impl FailoverCore {
             return;
         }
         self.checkpoints.peer_progress = if reply.is_some() { ReportProgress::Answered } else { ReportProgress::Unanswered };
+        self.track_peer_reply(reply);
         if let Some(reply) = reply {
             self.compare_with_known_report(reply.known_report);
+            self.compare_with_replicated_position(reply.replicated_position);
         }
         self.finish_report();
         let (Some(offset), Some(PeerReply { serving_checkpoint: Some(source), has_last_journal_record, .. })) =
@@ -343,6 +351,16 @@ impl FailoverCore {
             _ => {}
         }
     }
+    /// Compares the DRBD disk, before it comes up, with a position that the peer has seen on both masters. The peer's checkpoint may be
+    /// later than this node's own, and DRBD would copy a former Primary's disk over the changes between them.
+    fn compare_with_replicated_position(&mut self, replicated: DiskPosition) {
+        // A disk that an operator has kept is behind on purpose, and has nothing in common with the peer.
+        let has_common_history = self.persistent.checkpoint.replicated_offset != 0;
+        let disk = self.runtime.rollback_check.trusted_position.unwrap_or_default();
+        if has_common_history && !self.runtime.drbd_was_up && disk.is_behind(replicated) {
+            self.mark_disk_rolled_back(disk.offset);
+        }
+    }
     /// Records and reports that the DRBD disk was rolled back to `offset`, unless that is known already.
     fn mark_disk_rolled_back(&mut self, offset: u64) {
         if self.persistent.rolled_back_offset.is_none() {
@@ -356,6 +374,12 @@ impl FailoverCore {
     /// Returns whether the disk is rolled back, DRBD is down, and no repair is running.
     pub(crate) fn can_repair_rollback(&self, observed: &NodeObservation) -> bool {
         self.persistent.rolled_back_offset.is_some() && observed.role == DrbdRole::Unknown && self.checkpoints.pending_repair.is_none()
+    }
+    /// Returns whether an operator has kept the rolled-back disk, and it has not served since. Keeping it makes DRBD consider the peer
+    /// outdated, and resets the checkpoint's offset, which advances again only on a master that serves or is in sync.
+    pub(crate) fn is_disk_newly_kept(&self) -> bool {
+        let position = self.persistent.checkpoint.position;
+        position.file_system != 0 && position.offset == 0 && self.observed.peer_disk == DrbdDiskState::Outdated
     }
     /// Starts the step `FullResync` or `KeepRolledBackDisk`. `replicated_offset` is what both masters will have in common afterwards.
     pub(crate) fn start_rollback_repair(&mut self, step: FailoverStep, replicated_offset: u64) {
@@ -371,13 +395,10 @@ impl FailoverCore {
         self.persistent.rolled_back_offset = None;
         if step == FailoverStep::KeepRolledBackDisk {
             (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
-            // DRBD refuses a peer that still has its own copy, and a `StandAlone` node serves only with the votes.
-            let token = self.token_for_claim();
-            self.claim_votes(QueryPurpose::NewestData, token, 0, self.timeouts.witness);
         }
         let check = &mut self.runtime.rollback_check;
         (check.trusted_position, check.was_primary_unconfirmed) = (Some(DiskPosition::default()), false);
-        (self.runtime.drbd_was_up, self.checkpoints.next_up_attempt_at) = (false, 0);
+        (self.runtime.drbd_was_up, self.checkpoints.next_up_attempt_at, self.checkpoints.is_up_due_after_repair) = (false, 0, true);
         self.emit(CoreAction::PersistState);
     }
 }

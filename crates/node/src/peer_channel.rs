@@ -1,7 +1,8 @@
 //! The channel over which each master reports its checkpoint to the other. The entry points are [`query_peer`] and [`serve_peer`].
 //!
 //! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is
-//! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is `KNOWN_REPORT SERVING_CHECKPOINT HAS_JOURNAL_END`.
+//! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is
+//! `KNOWN_REPORT OWN_CHECKPOINT HAS_JOURNAL_END IS_SAFE_SOURCE HAS_NEWEST_DATA_ON_FAILED_DISK`.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -33,10 +34,18 @@ pub struct JournalEnd {
     pub fingerprint: String,
 }
 
+/// What a master tells its peer about its own data. [`PeerReply`] explains the fields.
+#[derive(Clone, Copy, Default)]
+pub struct OwnDataState {
+    pub checkpoint: Checkpoint,
+    pub is_safe_source: bool,
+    pub has_newest_data_on_failed_disk: bool,
+}
+
 /// What the listener needs to know about its own node.
 pub trait ResyncSource {
-    /// Returns this node's checkpoint while it is a safe source for a resync.
-    fn serving_checkpoint(&self) -> Option<Checkpoint>;
+    /// Returns the current state of this node's data.
+    fn data_state(&self) -> OwnDataState;
     /// Returns whether this node's journal is known to have the same content before the same offset.
     fn has_journal_end(&self, end: JournalEnd) -> bool;
 }
@@ -71,13 +80,17 @@ pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Opti
     let nonce = channel.receive()?;
     let journal_end = journal_end.map_or(EMPTY_FIELD.to_owned(), |end| format!("{}{WIRE_SEPARATOR}{}", end.offset, end.fingerprint));
     let request = format!("{VERB} {} {} {} {journal_end}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
-    let [known_report, serving_checkpoint, has_journal_end] = &channel.request(&settings.witness_secret, &nonce, &request)?[..] else {
+    let response = channel.request(&settings.witness_secret, &nonce, &request)?;
+    let [known_report, checkpoint, has_journal_end, is_safe_source, has_newest_data_on_failed_disk] = &response[..] else {
         return None;
     };
+    let checkpoint = parse_checkpoint(checkpoint, WIRE_SEPARATOR)?;
     Some(PeerReply {
         known_report: parse_report(known_report, WIRE_SEPARATOR)?,
-        serving_checkpoint: parse_optional_field(serving_checkpoint, |text| parse_checkpoint(text, WIRE_SEPARATOR))?,
+        replicated_position: checkpoint.replicated_position(),
+        serving_checkpoint: is_safe_source.parse::<bool>().ok()?.then_some(checkpoint),
         has_last_journal_record: has_journal_end.parse().ok()?,
+        has_newest_data_on_failed_disk: has_newest_data_on_failed_disk.parse().ok()?,
     })
 }
 
@@ -127,10 +140,12 @@ fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, sourc
         let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
         let [VERB, resource, node, report, journal_end] = transcript.open(&line)?[..] else { return None };
         let report = parse_report(report, WIRE_SEPARATOR).filter(|_| resource == settings.resource && node == settings.peer)?;
-        let (journal_end, serving) = (parse_optional_field(journal_end, parse_journal_end)?, source.serving_checkpoint());
-        let has_journal_end = serving.is_some() && journal_end.is_some_and(|end| source.has_journal_end(end));
-        let serving = serving.map_or(EMPTY_FIELD.to_owned(), |checkpoint| format_checkpoint(checkpoint, WIRE_SEPARATOR));
-        channel.send(&transcript.seal(&format!("{known_report} {serving} {has_journal_end}")));
+        let journal_end = parse_optional_field(journal_end, parse_journal_end)?;
+        let OwnDataState { checkpoint, is_safe_source, has_newest_data_on_failed_disk } = source.data_state();
+        let has_journal_end = is_safe_source && journal_end.is_some_and(|end| source.has_journal_end(end));
+        let checkpoint = format_checkpoint(checkpoint, WIRE_SEPARATOR);
+        let response = format!("{known_report} {checkpoint} {has_journal_end} {is_safe_source} {has_newest_data_on_failed_disk}");
+        channel.send(&transcript.seal(&response));
         Some(report)
     };
     exchange().map_or(Ok(()), |report| store_report(path, report))
@@ -146,8 +161,8 @@ mod tests {
     struct ServingMaster;
 
     impl ResyncSource for ServingMaster {
-        fn serving_checkpoint(&self) -> Option<Checkpoint> {
-            Some(Checkpoint::default())
+        fn data_state(&self) -> OwnDataState {
+            OwnDataState { is_safe_source: true, ..OwnDataState::default() }
         }
         fn has_journal_end(&self, end: JournalEnd) -> bool {
             end == JournalEnd { offset: 7, fingerprint: "abc".to_owned() }

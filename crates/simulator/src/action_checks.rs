@@ -154,15 +154,7 @@ impl Simulation {
                         || (verb == WitnessVerb::Hold && observed.is_connected() && observed.master_listening);
                     let has_newest =
                         observed.has_diskless_peer() || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
-                    // DRBD 8 shows an outdated disk as `UpToDate` once it has connected to a diskless peer.
-                    let is_only_copy_on_failed_disk = observed.disk == DrbdDiskState::Diskless
-                        && persistent.newest_without_votes
-                        && self.count_missing_records(1 - node) > 0;
-                    let is_chosen_by_operator =
-                        call.event == CoreEvent::StepFinished { step: FailoverStep::KeepRolledBackDisk, succeeded: true };
                     history.pending_fence.is_none()
-                        && !is_chosen_by_operator
-                        && !is_only_copy_on_failed_disk
                         && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
                 }
                 WitnessVerb::Get => false,

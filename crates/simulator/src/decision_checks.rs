@@ -78,7 +78,7 @@ impl Simulation {
         }
         self.check_due_decisions(node, call, actions);
         let now = self.uptime(node);
-        let mut is_for_fence = self.nodes[node].history.pending_fence.is_some() && !matches!(call.event, CoreEvent::Operator(_));
+        let is_for_fence = self.nodes[node].history.pending_fence.is_some() && !matches!(call.event, CoreEvent::Operator(_));
         let history = &mut self.nodes[node].decisions;
         for action in actions {
             match *action {
@@ -89,9 +89,7 @@ impl Simulation {
                     history.last_claim_at = Some(now);
                     history.last_refresh_at = is_routine_refresh(call, verb, is_for_fence).then_some(now);
                 }
-                CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.last_claim = None,
-                // A claim that follows in the same call does not belong to the request that has just been answered.
-                CoreAction::AnswerFence(_) => (history.last_claim, is_for_fence) = (None, false),
+                CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } | CoreAction::AnswerFence(_) => history.last_claim = None,
                 CoreAction::Report(StatusEvent::FaultRaised(cause)) => {
                     let has_failed_alone = call.event == CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: false }
                         && !call.observed.is_connected();

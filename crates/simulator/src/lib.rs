@@ -181,7 +181,8 @@ pub enum SimulationEvent {
 struct QueuedEvent {
     at: Millis,
     serial: u64,
-    event: SimulationEvent,
+    /// Boxed, because the heap moves its entries often and an event is large.
+    event: Box<SimulationEvent>,
 }
 impl PartialEq for QueuedEvent {
     fn eq(&self, other: &Self) -> bool {
@@ -267,8 +268,10 @@ pub struct Simulation {
     pub replicated_offsets: VecDeque<(Millis, u64)>,
     /// The last record after which the masters stayed in sync for 45 seconds.
     pub long_replicated_offset: u64,
-    /// Whether DRBD's last handshake ended with a split brain.
-    pub is_split_brain_detected: bool,
+    /// When each master's HA agent last skipped a reconnect that its core had requested.
+    pub reconnect_skipped_at: [Option<Millis>; MASTER_COUNT],
+    /// Whether the HA agents skip no reconnect. See [`Self::run_with_replay`].
+    pub runs_every_reconnect: bool,
     /// Whether an operator looks after a rollback.
     pub is_operator_watching: bool,
     pub last_operator_action_at: Millis,
@@ -382,8 +385,8 @@ impl Simulation {
                 return self.record_violation(ViolationKind::ExcessiveActivity, "the run does not end");
             }
             self.now = at;
-            self.dispatch_event(event);
-            if matches!(event, SimulationEvent::ClientWrites)
+            self.dispatch_event(*event);
+            if matches!(*event, SimulationEvent::ClientWrites)
                 && !self.runs_to_end
                 && self.now > self.last_fault_ends_at + 20_000
                 && self.is_cluster_healthy()
@@ -394,10 +397,23 @@ impl Simulation {
         self.check_final_state();
     }
 
+    /// Runs the simulation that `create` returns. If an HA agent has skipped a reconnect, runs it a second time with agents that skip none,
+    /// as they do after their address was missing. Returns the finished runs, all of which must pass.
+    pub fn run_with_replay(create: impl Fn() -> Simulation) -> impl Iterator<Item = Simulation> {
+        let run = |runs_every_reconnect| {
+            let mut simulation = Simulation { runs_every_reconnect, ..create() };
+            simulation.run();
+            simulation
+        };
+        let first = run(false);
+        let replay = first.reconnect_skipped_at.iter().any(Option::is_some).then(|| run(true));
+        std::iter::once(first).chain(replay)
+    }
+
     /// Queues `event` for the absolute time `at`.
     pub fn schedule_at(&mut self, at: Millis, event: SimulationEvent) {
         self.serial += 1;
-        self.queue.push(Reverse(QueuedEvent { at, serial: self.serial, event }));
+        self.queue.push(Reverse(QueuedEvent { at, serial: self.serial, event: Box::new(event) }));
     }
     /// Queues `event` to happen after `delay` in the current boot of a master.
     pub fn schedule_on_master(&mut self, node: usize, delay: Millis, event: MasterEvent) {

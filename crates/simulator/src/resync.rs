@@ -85,7 +85,6 @@ impl Simulation {
             }
             _ => [false, false],
         };
-        self.is_split_brain_detected = refused != [false, false] && decision == ResyncDecision::SplitBrain;
         if refused != [false, false] {
             let reason =
                 if decision == ResyncDecision::SplitBrain { "split brain" } else { "a Primary would lose its data, or both are Primary" };
@@ -186,9 +185,6 @@ impl Simulation {
         if let Some(write) = &master.pending_write {
             disk.records.insert(write.record);
         }
-        // The source was rolled back unnoticed, and this disk goes back with it.
-        master.knowledge.has_had_disk_rollback |=
-            self.rollback_counts[source] > 0 && disk.records.last() < master.backing_disk.records.last();
         master.backing_disk = disk;
         (master.disk, master.link) = (DrbdDiskState::UpToDate, DrbdLinkState::Connected);
         log_timeline!(self, "DRBD", "{} is in sync", MACHINE_NAMES[target]);

@@ -232,8 +232,7 @@ impl Simulation {
                 let message = format!("{} is in sync, and lacks {missing} acknowledged records", MACHINE_NAMES[1 - node]);
                 self.record_violation(ViolationKind::RecordLost, &message);
             }
-            // Masters in a split brain are not `StandAlone` at the moment in which both try to connect again.
-            if self.is_split_brain_detected || self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone) {
+            if self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone) {
                 self.record_violation(ViolationKind::SplitBrain, "a master ends StandAlone");
             } else if !self.is_cluster_healthy() {
                 self.record_violation(

@@ -35,14 +35,14 @@ impl CheckpointFailures {
 
 #[cfg(test)]
 mod tests {
-    use failover_core::{DiskPosition, DrbdLinkState, MasterReport, PeerReply};
+    use failover_core::{DiskPosition, DrbdLinkState, PeerReply};
 
     use super::*;
 
     #[test]
     fn a_failure_is_reported_after_three_minutes_until_it_ends_or_drbd_explains_it() {
         let connected = NodeObservation { disk: DrbdDiskState::UpToDate, link: DrbdLinkState::Connected, ..NodeObservation::default() };
-        let reply = PeerReply { known_report: MasterReport::default(), serving_checkpoint: None, has_last_journal_record: false };
+        let reply = PeerReply::default();
         for (failure, success, word) in [
             (CoreEvent::DiskPositionRead(None), CoreEvent::DiskPositionRead(Some(DiskPosition::default())), "disk-unreadable"),
             (CoreEvent::PeerReplied(None), CoreEvent::PeerReplied(Some(reply)), "peer-silent"),

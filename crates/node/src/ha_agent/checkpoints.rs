@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use failover_core::{Checkpoint, CoreEvent, DrbdRole, MasterReport, Millis, Notification};
+use failover_core::{CoreEvent, DrbdRole, MasterReport, Millis, Notification};
 
 use super::checkpoint_failures::CheckpointFailures;
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::machine::{uptime_ms, xfs_log};
 use crate::monitors::drbd_resource::query_backing_disk;
-use crate::peer_channel::{self, JournalEnd, ResyncSource};
+use crate::peer_channel::{self, JournalEnd, OwnDataState, ResyncSource};
 use crate::settings::HaSettings;
 use crate::state_files::{CHECKPOINT_FAILURE_FILE, WITNESS_LIST_OUTDATED_MARKER};
 use crate::subprocess::{run_in_thread_with_timeout, try_spawn_thread};
@@ -29,8 +29,8 @@ const SERVING_CHECKPOINT_VALIDITY_MS: Millis = 3_000;
 pub struct CheckpointTasks {
     /// The path of DRBD's backing disk, if it is known. It is locked during a read.
     backing_disk: Arc<Mutex<Option<PathBuf>>>,
-    /// This node's checkpoint while it is a safe source for a resync, and the time until which that holds.
-    serving_checkpoint: Arc<Mutex<Option<(Checkpoint, Millis)>>>,
+    /// The state of this node's data, and when the core has last confirmed it.
+    data_state: Arc<Mutex<(OwnDataState, Millis)>>,
     has_started_listener: bool,
     pub(super) failures: CheckpointFailures,
 }
@@ -39,13 +39,13 @@ pub struct CheckpointTasks {
 struct ListenerState {
     settings: Arc<HaSettings>,
     backing_disk: Arc<Mutex<Option<PathBuf>>>,
-    serving_checkpoint: Arc<Mutex<Option<(Checkpoint, Millis)>>>,
+    data_state: Arc<Mutex<(OwnDataState, Millis)>>,
 }
 
 impl ResyncSource for ListenerState {
-    fn serving_checkpoint(&self) -> Option<Checkpoint> {
-        let serving = *self.serving_checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
-        serving.filter(|(_, valid_until)| uptime_ms() < *valid_until).map(|(checkpoint, _)| checkpoint)
+    fn data_state(&self) -> OwnDataState {
+        let (state, confirmed_at) = *self.data_state.lock().unwrap_or_else(PoisonError::into_inner);
+        OwnDataState { is_safe_source: state.is_safe_source && uptime_ms() < confirmed_at + SERVING_CHECKPOINT_VALIDITY_MS, ..state }
     }
 
     fn has_journal_end(&self, end: JournalEnd) -> bool {
@@ -96,7 +96,7 @@ impl HaAgent {
         let state = ListenerState {
             settings: Arc::clone(&self.settings),
             backing_disk: Arc::clone(&self.checkpoint_tasks.backing_disk),
-            serving_checkpoint: Arc::clone(&self.checkpoint_tasks.serving_checkpoint),
+            data_state: Arc::clone(&self.checkpoint_tasks.data_state),
         };
         self.checkpoint_tasks.has_started_listener = try_spawn_thread(move || peer_channel::serve_peer(&state.settings, &state)).is_ok();
     }
@@ -104,9 +104,13 @@ impl HaAgent {
     /// Passes on what the core has concluded from the last event, for the peer and for `mfs-ha report`.
     pub(super) fn publish_checkpoint_state(&self) {
         if self.mode == AgentMode::Daemon {
-            let report = self.core.own_report().filter(|_| self.core.is_safe_resync_source());
-            *self.checkpoint_tasks.serving_checkpoint.lock().unwrap_or_else(PoisonError::into_inner) =
-                report.map(|report| (report.checkpoint, uptime_ms() + SERVING_CHECKPOINT_VALIDITY_MS));
+            let report = self.core.own_report();
+            let state = OwnDataState {
+                checkpoint: report.unwrap_or_default().checkpoint,
+                is_safe_source: report.is_some() && self.core.is_safe_resync_source(),
+                has_newest_data_on_failed_disk: self.core.is_newest_data_on_failed_disk(),
+            };
+            *self.checkpoint_tasks.data_state.lock().unwrap_or_else(PoisonError::into_inner) = (state, uptime_ms());
             self.files.update_value(WITNESS_LIST_OUTDATED_MARKER, self.core.is_witness_list_outdated().then_some(""));
             self.files.update_value(CHECKPOINT_FAILURE_FILE, self.checkpoint_tasks.failures.lasting_failure(uptime_ms()));
         }

@@ -52,11 +52,10 @@ impl RestartBackoff {
 }
 
 impl HaAgent {
-    /// Returns whether the agent should run a step that the core has requested. During a pause, DRBD is brought up only to complete the
-    /// repair of a rollback. A restart of keepalived needs the node's address and is subject to a backoff.
+    /// Returns whether the agent should run a step that the core has requested. A restart of keepalived needs the node's address and is
+    /// subject to a backoff.
     pub(super) fn is_step_due(&mut self, step: FailoverStep) -> bool {
         match step {
-            FailoverStep::DrbdUp => !self.core.is_paused() || self.has_just_repaired_rollback(),
             // Without the node's address a restart would be useless, and the backoff would be long by the time the address is back.
             FailoverStep::RestartKeepalived => {
                 self.machine.has_address(&self.settings.address) && self.retries.keepalived_backoff.try_begin_attempt(uptime_ms())

@@ -16,8 +16,6 @@ pub const CHECK_TIMEOUT_MS: Millis = 5_000;
 const COMPARISON_TIMEOUT_MS: Millis = 15_000;
 /// How long a finished repair waits for its state to be written. The system disk may hang.
 const SAVE_TIMEOUT_MS: Millis = 5_000;
-/// The time after a repair within which the core asks for DRBD to be brought up.
-const BRING_UP_WINDOW_MS: Millis = 10_000;
 /// The shortest time between two alerts about a failed repair, which the core repeats every few seconds.
 const FAILURE_ALERT_INTERVAL_SECS: u64 = 3_600;
 
@@ -59,11 +57,6 @@ impl HaAgent {
         };
         let timeout = if request == RollbackRequest::Check { CHECK_TIMEOUT_MS } else { COMPARISON_TIMEOUT_MS };
         (is_rolled_back || waited >= timeout).then(|| (1, reason.to_owned()))
-    }
-
-    /// Returns whether a repair has succeeded within the last few ticks.
-    pub(super) fn has_just_repaired_rollback(&self) -> bool {
-        matches!(self.repair_outcome, Some((ended_at, (0, _))) if uptime_ms() < ended_at + BRING_UP_WINDOW_MS)
     }
 
     /// Logs the end of a repair step, raises its alert, and keeps the response for a waiting command. Ignores any other step.

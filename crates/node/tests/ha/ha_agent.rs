@@ -25,6 +25,12 @@ fn start_agent(node: &MasterSandbox) -> ChildGuard {
     service
 }
 
+/// Gives two masters addresses on which their HA agents reach each other.
+fn connect_peer_channel(first: &MasterSandbox, second: &MasterSandbox) {
+    first.add_settings("ADDRESS=127.0.0.101 PEER_ADDRESS=127.0.0.102");
+    second.add_settings("ADDRESS=127.0.0.102 PEER_ADDRESS=127.0.0.101");
+}
+
 /// A function that either starts the HA agent on a node or does nothing.
 type AgentStarter<'a> = &'a dyn Fn(&MasterSandbox) -> Option<ChildGuard>;
 

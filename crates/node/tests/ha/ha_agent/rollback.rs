@@ -6,6 +6,8 @@ use super::*;
 
 const DISCARD: [&str; 3] = ["rollback", "discard", "I-ACCEPT-THE-LOSS"];
 const KEEP: [&str; 3] = ["rollback", "keep", "I-ACCEPT-THE-LOSS"];
+/// The state of a kept disk after DRBD has met a peer that still has its own copy.
+const REFUSED_BY_PEER: &str = "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/Outdated r-----";
 
 /// Returns `node2` just after a boot, with DRBD down, its disk at `disk_sector`, and checkpoint 5 at `checkpoint_sector`.
 fn booted_master(witnesses: &WitnessSandbox, disk_sector: usize, checkpoint_sector: usize) -> MasterSandbox {
@@ -20,8 +22,7 @@ fn booted_master(witnesses: &WitnessSandbox, disk_sector: usize, checkpoint_sect
 /// Starts `node1` as the serving peer of `standby`, with its disk at sector 40. Both get addresses on which they reach each other.
 fn start_serving_peer(witnesses: &WitnessSandbox, standby: &MasterSandbox) -> (MasterSandbox, ChildGuard) {
     let peer = witnesses.create_master("node1");
-    peer.add_settings("ADDRESS=127.0.0.101 PEER_ADDRESS=127.0.0.102");
-    standby.add_settings("ADDRESS=127.0.0.102 PEER_ADDRESS=127.0.0.101");
+    connect_peer_channel(&peer, standby);
     peer.set_serving();
     peer.write("run/wish", "master\n");
     let offset = peer.set_disk_position(40);
@@ -81,6 +82,29 @@ fn a_disk_beyond_the_last_common_checkpoint_is_overwritten_only_if_the_peer_has_
     peer.set_disk_position(60);
     node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
     node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+}
+
+/// The snapshot is later than this master's own checkpoint, and the peer does not serve.
+#[test]
+fn a_disk_behind_the_checkpoint_of_the_peer_stays_down_until_an_operator_keeps_it() {
+    let witnesses = WitnessSandbox::new(3);
+    let (node, peer) = (booted_master(&witnesses, 30, 20), witnesses.create_master("node1"));
+    connect_peer_channel(&peer, &node);
+    let offset = peer.set_disk_position(40);
+    let _peer_service = start_agent(&peer);
+    wait_for_file_content(&peer, "var/checkpoint", &format!("1 7 {offset} {offset}"));
+    wait_for_ticks(&peer, 2);
+    let service = start_agent(&node);
+    node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
+    assert_eq!(count_calls(&node, "drbdadm adjust"), 0);
+    assert_exit_status(&node, &KEEP, 0);
+    // After a reboot, the kept disk is still behind.
+    drop(service);
+    fs::remove_dir_all(node.path("run")).unwrap();
+    node.write("calls", "");
+    let _service = start_agent(&node);
+    node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+    assert_eq!(reported_rollback(&node), "no");
 }
 
 #[test]
@@ -195,15 +219,42 @@ fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
 
 /// A restore of the later changes needs the volume, and must come before the service starts.
 #[test]
-fn a_disk_that_is_kept_during_a_hold_comes_up_with_the_votes() {
+fn a_disk_that_is_kept_during_a_hold_comes_up_and_then_serves_with_the_votes() {
     let witnesses = WitnessSandbox::new(3);
     let node = booted_master(&witnesses, 10, 20);
-    let _service = start_agent(&node);
+    let service = start_agent(&node);
     node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
     assert_exit_status(&node, &["hold", "3600", "restore-meta"], 0);
     assert_exit_status(&node, &KEEP, 0);
     node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
-    node.wait_until("it has the votes, without which it could not serve beside an unrelated peer", |n| n.exists("var/holding"));
+    node.set_drbd_state(REFUSED_BY_PEER);
+    // The operator's decision outlasts the agent that has received it.
+    drop(service);
+    let _service = start_agent(&node);
+    assert_exit_status(&node, &["unhold"], 0);
+    wait_for_file_content(&node, "run/health", "0");
+    node.notify("master");
+    node.wait_until("it serves with the votes", |n| n.exists("var/holding") && count_calls(n, "systemctl start") > 0);
+    assert!(witnesses.has_majority_for("node2"));
+}
+
+#[test]
+fn a_kept_disk_does_not_serve_while_the_peer_has_the_votes() {
+    let (witnesses, _peer, _peer_service) = active_master_with_votes();
+    let node = booted_master(&witnesses, 10, 20);
+    let _service = start_agent(&node);
+    node.wait_until("the marker is saved", |n| n.exists("var/rolled-back"));
+    assert_exit_status(&node, &KEEP, 0);
+    node.set_drbd_state(REFUSED_BY_PEER);
+    for are_witnesses_silent in [false, true] {
+        witnesses.set_all_unreachable(are_witnesses_silent);
+        assert_exit_status(&node, &["clear-fault"], 0);
+        node.notify("master");
+        node.wait_until("the promotion fails", |n| n.exists("run/fault"));
+        node.notify("fault");
+        assert_eq!(count_calls(&node, "drbdadm primary mfs"), 0);
+    }
+    assert_eq!(witnesses.vote_holders(), ["node1"; 3]);
 }
 
 #[test]

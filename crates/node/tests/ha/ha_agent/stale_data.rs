@@ -40,6 +40,26 @@ fn node_with_a_diskless_peer_holds_the_votes_in_either_role_until_both_are_in_sy
     }
 }
 
+/// DRBD 8 shows an outdated disk as `UpToDate` once it has connected to a diskless peer, and no witness has recorded who was ahead.
+#[test]
+fn a_booting_master_learns_from_its_peer_that_the_newest_data_are_on_a_failed_disk() {
+    let witnesses = WitnessSandbox::new(3);
+    let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+    connect_peer_channel(&node1, &node2);
+    witnesses.set_all_unreachable(true);
+    node1.write("var/newest", "node2 has older data\n");
+    node1.set_drbd_state("cs:WFConnection ro:Secondary/Unknown ds:Diskless/Outdated C r-----");
+    let service1 = start_agent(&node1);
+    wait_for_ticks(&node1, 2);
+    node2.set_drbd_state("cs:Unconfigured");
+    let service2 = start_agent(&node2);
+    node2.wait_until("it knows that its data are outdated", |n| n.exists("var/older"));
+    drop((service1, service2));
+    witnesses.set_all_unreachable(false);
+    assert_ne!(promotion_error(&node2, WITH_DISKLESS_PEER), "");
+    assert!(!witnesses.has_majority_for("node2"));
+}
+
 /// Because of that record, mfsctl does not create a new volume on this node. Enterprise Linux 7 connects DRBD at boot even without its
 /// disk.
 #[test]
