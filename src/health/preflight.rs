@@ -339,6 +339,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_misspelt_check_is_an_error_and_every_other_has_a_result() {
+        assert!(PreflightCheck::try_from("replication-in-snyc".to_owned()).is_err());
+        assert!(PostChangeCheck::try_from("sessions-bakc".to_owned()).is_err());
+        let fixture = SwitchoverFixture::healthy();
+        let context = fixture.context();
+        assert_eq!(run_preflight_checks(PreflightCheck::ALL, &context).len(), PreflightCheck::ALL.len());
+        assert_eq!(run_post_change_checks(PostChangeCheck::ALL, &context, &context).len(), PostChangeCheck::ALL.len());
+    }
+
     /// Returns the names and messages of the failed results, and asserts that each of them is fully described.
     fn summarize_failures(results: Vec<CheckResult>) -> (Vec<&'static str>, String) {
         let failed: Vec<CheckResult> = results.into_iter().filter(|a| !a.passed).collect();
