@@ -176,6 +176,7 @@ impl FailoverCore {
             // A slow witness may still be writing a claim of the previous process.
             self.votes.last_claim_at = now;
         }
+        self.checkpoints.unattached_position.take_if(|_| observed.has_attached_disk());
         self.track_newest_without_votes();
         self.expire_forced_votes();
         match event {

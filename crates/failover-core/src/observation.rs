@@ -76,6 +76,10 @@ impl NodeObservation {
     pub fn is_in_sync(&self) -> bool {
         (self.link, self.disk, self.peer_disk) == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
     }
+    /// Returns whether DRBD is up and has its disk.
+    pub fn has_attached_disk(&self) -> bool {
+        self.role != DrbdRole::Unknown && self.disk != DrbdDiskState::Diskless
+    }
     /// Returns whether DRBD is up with a disk that a resync has not completed yet.
     pub fn is_resync_target(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk == DrbdDiskState::Inconsistent

@@ -84,6 +84,10 @@ pub(crate) struct CheckpointTracker {
     next_checkpoint_at: Millis,
     /// While the disk is being read: the state of the node when that began.
     pending_read: Option<NodeObservation>,
+    /// The position that was read from the disk, for as long as DRBD has not attached it and it cannot have advanced.
+    pub unattached_position: Option<DiskPosition>,
+    /// The last position that both masters had, according to the peer's latest reply.
+    peer_replicated_position: DiskPosition,
     candidate: Option<CheckpointCandidate>,
     next_up_attempt_at: Millis,
     /// Whether a repair has succeeded, and DRBD has not been brought up since.
@@ -231,7 +235,8 @@ impl FailoverCore {
         self.track_peer_reply(reply);
         if let Some(reply) = reply {
             self.compare_with_known_report(reply.known_report);
-            self.compare_with_replicated_position(reply.replicated_position);
+            self.checkpoints.peer_replicated_position = reply.replicated_position;
+            self.compare_with_replicated_position();
         }
         self.finish_report();
         let (Some(offset), Some(PeerReply { serving_checkpoint: Some(source), has_last_journal_record, .. })) =
@@ -287,6 +292,9 @@ impl FailoverCore {
             if position.is_behind(latest.position) {
                 self.mark_disk_rolled_back(position.offset);
             }
+            self.checkpoints.unattached_position =
+                Some(position).filter(|_| !at_start.has_attached_disk() && !observed.has_attached_disk());
+            self.compare_with_replicated_position();
             return self.report_checkpoint();
         }
         // Any other disk may hold changes that were never acknowledged, and that the next resync discards.
@@ -351,13 +359,13 @@ impl FailoverCore {
             _ => {}
         }
     }
-    /// Compares the DRBD disk, before it comes up, with a position that the peer has seen on both masters. The peer's checkpoint may be
-    /// later than this node's own, and DRBD would copy a former Primary's disk over the changes between them.
-    fn compare_with_replicated_position(&mut self, replicated: DiskPosition) {
+    /// Compares the DRBD disk, before it is attached, with a position that the peer has seen on both masters. The peer's checkpoint may
+    /// be later than this node's own, and DRBD would copy a former Primary's disk over the changes between them.
+    fn compare_with_replicated_position(&mut self) {
         // A disk that an operator has kept is behind on purpose, and has nothing in common with the peer.
         let has_common_history = self.persistent.checkpoint.replicated_offset != 0;
-        let disk = self.runtime.rollback_check.trusted_position.unwrap_or_default();
-        if has_common_history && !self.runtime.drbd_was_up && disk.is_behind(replicated) {
+        let disk = self.checkpoints.unattached_position.unwrap_or_default();
+        if has_common_history && disk.is_behind(self.checkpoints.peer_replicated_position) {
             self.mark_disk_rolled_back(disk.offset);
         }
     }
@@ -392,7 +400,7 @@ impl FailoverCore {
         let Checkpoint { sequence, position, .. } = self.persistent.checkpoint;
         let position = DiskPosition { offset, ..position };
         self.persistent.checkpoint = Checkpoint { sequence: sequence + SEQUENCE_GAP_AFTER_REPAIR, position, replicated_offset: offset };
-        self.persistent.rolled_back_offset = None;
+        (self.persistent.rolled_back_offset, self.checkpoints.unattached_position) = (None, None);
         if step == FailoverStep::KeepRolledBackDisk {
             (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
         }
@@ -400,5 +408,44 @@ impl FailoverCore {
         (check.trusted_position, check.was_primary_unconfirmed) = (Some(DiskPosition::default()), false);
         (self.runtime.drbd_was_up, self.checkpoints.next_up_attempt_at, self.checkpoints.is_up_due_after_repair) = (false, 0, true);
         self.emit(CoreAction::PersistState);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::CoreEvent::{self, DiskPositionRead, PeerReplied, Tick};
+
+    /// Returns whether a master whose own checkpoint is at offset 10 takes its disk for rolled back after `events`, which are five seconds
+    /// apart.
+    fn detects_rollback(events: &[(NodeObservation, CoreEvent)]) -> bool {
+        let mut core = FailoverCore::default();
+        core.persistent.checkpoint = Checkpoint { sequence: 1, position: position(10), replicated_offset: 10 };
+        for (now, (observed, event)) in (0..).step_by(5_000).zip(events) {
+            // The HA agent resets this to bring a failed resource up again.
+            core.runtime.drbd_was_up = false;
+            core.handle_event(now, observed, *event, &mut Vec::new());
+        }
+        core.persistent.rolled_back_offset.is_some()
+    }
+
+    fn position(offset: u64) -> DiskPosition {
+        DiskPosition { file_system: 7, offset }
+    }
+
+    #[test]
+    fn the_checkpoint_of_the_peer_counts_only_against_a_disk_that_was_not_attached_since_it_was_read() {
+        let down = NodeObservation::default();
+        let [diskless, attached] =
+            [DrbdDiskState::Diskless, DrbdDiskState::UpToDate].map(|disk| NodeObservation { role: DrbdRole::Secondary, disk, ..down });
+        let read = |offset| DiskPositionRead(Some(position(offset)));
+        let reply = PeerReplied(Some(PeerReply { replicated_position: position(30), ..PeerReply::default() }));
+        assert!(detects_rollback(&[Tick, read(20), reply].map(|event| (down, event))));
+        assert!(!detects_rollback(&[Tick, read(30), reply].map(|event| (down, event))));
+        let late_disk = [Tick, DiskPositionRead(None), Tick, read(20), reply];
+        assert!(detects_rollback(&late_disk.map(|event| (diskless, event))));
+        assert!(!detects_rollback(&[(down, Tick), (down, read(20)), (attached, Tick), (down, reply)]));
     }
 }

@@ -99,6 +99,7 @@ impl Simulation {
         if (0..2).any(|n| primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)) {
             self.record_limitation(Limitation::PrimaryBesideDisklessHolder);
         }
+        let held_back_records = [0, 1].map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
         self.serial += 1;
         let session = self.serial;
         for n in [node, peer] {
@@ -128,11 +129,18 @@ impl Simulation {
         );
         for n in [node, peer] {
             // A pending write is sent again.
-            if let Some(record) = self.nodes[n].pending_write.as_ref().map(|write| write.record) {
+            if let Some(record) = self.nodes[n].pending_write.as_ref().map(|write| write.record).or(held_back_records[n]) {
                 self.schedule_at(self.now + 1, SimulationEvent::ReplicatedWriteArrives { from: n, session, record });
             }
             self.try_complete_write(n);
         }
+    }
+    /// Returns the unacknowledged record that a frozen Primary has written to its own disk only. DRBD keeps that request in its transfer
+    /// log, even if mfsmaster has been killed since.
+    fn held_back_record(&self, node: usize) -> Option<u32> {
+        let record = self.nodes[node].backing_disk.records.last();
+        let is_unreplicated = record > self.nodes[1 - node].backing_disk.records.last() && !self.client.acknowledged.contains(record);
+        u32::try_from(record).ok().filter(|_| self.nodes[node].io_frozen && is_unreplicated)
     }
     /// Starts a resync from the master `source`, which makes the target's disk inconsistent, and schedules its end.
     fn start_resync(&mut self, source: usize, session: u64, is_full: bool) {

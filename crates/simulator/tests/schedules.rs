@@ -37,9 +37,10 @@ fn random_schedules_violate_no_invariant() {
 /// Each of these seeds has shown a defect that occurs less than once in 100,000 schedules.
 #[test]
 fn rare_schedules_violate_no_invariant() {
-    for seed in
-        [187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992, 643_640, 645_397, 688_921, 764_852, 882_978, 905_605, 919_052]
-    {
+    for seed in [
+        161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992, 643_640, 645_397, 688_921, 764_852, 882_978, 905_605,
+        919_052,
+    ] {
         let violations = avoidable_violations(|| Simulation::new(seed));
         let violation = violations.first();
         assert!(violation.is_none(), "make simulate SEED={seed}: {violation:?}");
