@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     let has_flag = |name: &str| args.iter().any(|arg| arg == name);
     let create: SimulationFactory = if has_flag("--upgrade") { |seed| Simulation::during_upgrade(seed, false) } else { Simulation::new };
     match (number("--seed"), number("--runs")) {
-        (Some(seed), _) => run_one_seed(create, seed),
+        (Some(seed), _) => run_one_seed(create(seed)),
         (None, Some(runs)) => {
             run_many_seeds(create, number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), has_flag("--first"))
         }
@@ -35,22 +35,10 @@ fn main() -> ExitCode {
 }
 
 /// Runs the schedule of one seed, and prints its timeline and its violations. Fails if there is any violation.
-fn run_one_seed(create: SimulationFactory, seed: u64) -> ExitCode {
-    let with_timeline = || {
-        let mut simulation = create(seed);
-        simulation.timeline = Some(Vec::new());
-        simulation
-    };
-    let runs: Vec<Simulation> = Simulation::run_with_replay(with_timeline).collect();
-    runs.iter().for_each(print_run);
-    if runs.iter().all(|run| run.outcome.violations.is_empty()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-/// Prints the timeline and the violations of a finished run.
-fn print_run(simulation: &Simulation) {
-    if simulation.runs_every_reconnect {
-        println!("\nthe same schedule, with agents that skip no reconnect:");
-    }
-    for line in simulation.timeline.iter().flatten() {
+fn run_one_seed(mut simulation: Simulation) -> ExitCode {
+    simulation.timeline = Some(Vec::new());
+    simulation.run();
+    for line in simulation.timeline.unwrap_or_default() {
         println!("{line}");
     }
     for violation in &simulation.outcome.violations {
@@ -59,6 +47,9 @@ fn print_run(simulation: &Simulation) {
     }
     if simulation.outcome.violations.is_empty() {
         println!("nothing went wrong");
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }
 /// Returns the description of a kind of violation.
@@ -78,16 +69,16 @@ fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: 
             if seed >= first_seed + runs {
                 return seeds_by_kind;
             }
-            for simulation in Simulation::run_with_replay(|| create(seed)) {
-                for violation in &simulation.outcome.violations {
-                    let excuse = simulation.outcome.excuse_for(violation);
-                    if excuse.is_none() {
-                        eprintln!("seed {seed}: {}", violation.message);
-                    }
-                    seeds_by_kind.entry(excuse.ok_or(violation.kind)).or_default().push(seed);
-                    if stop_at_first && excuse.is_none() {
-                        next.store(first_seed + runs, Ordering::Relaxed);
-                    }
+            let mut simulation = create(seed);
+            simulation.run();
+            for violation in &simulation.outcome.violations {
+                let excuse = simulation.outcome.excuse_for(violation);
+                if excuse.is_none() {
+                    eprintln!("seed {seed}: {}", violation.message);
+                }
+                seeds_by_kind.entry(excuse.ok_or(violation.kind)).or_default().push(seed);
+                if stop_at_first && excuse.is_none() {
+                    next.store(first_seed + runs, Ordering::Relaxed);
                 }
             }
         }

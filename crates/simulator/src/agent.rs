@@ -2,8 +2,8 @@
 //! entry point is [`Simulation::start_agent`].
 
 use failover_core::{
-    CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, MasterReport, Millis, Notification,
-    PeerReply, PersistentState, RequestedRole, VoteToken, WitnessSet,
+    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, MasterReport, Millis, Notification, PeerReply,
+    PersistentState, RequestedRole, VoteToken, WitnessSet,
 };
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline, probabilities};
@@ -169,21 +169,6 @@ impl Simulation {
             let journal_end = (compares_journals && !master.disk_hangs).then(|| master.backing_disk.position());
             self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report, journal_end));
         }
-    }
-    /// Runs the step `ReconnectDrbd`. Like the HA agent, it skips the step unless the master holds the votes and its peer accepts connections.
-    pub fn reconnect_drbd(&mut self, node: usize) {
-        let peer = &self.nodes[1 - node];
-        let is_peer_listening = peer.drbd_up && peer.link == DrbdLinkState::Connecting && self.is_replication_link_usable(node);
-        let master = &mut self.nodes[node];
-        if self.runs_every_reconnect || (is_peer_listening && master.core.persistent.held_votes.is_some()) {
-            (master.link, master.reconnect_attempts) = (DrbdLinkState::Connecting, master.reconnect_attempts.map(|attempts| attempts + 1));
-            log_timeline!(self, MACHINE_NAMES[node], "DRBD tries to connect again");
-            return self.start_drbd_polling();
-        }
-        self.reconnect_skipped_at[node] = Some(self.now);
-        let skipped = CoreEvent::StepFinished { step: FailoverStep::ReconnectDrbd, succeeded: false };
-        let agent = master.agent_start_number;
-        self.schedule_on_master(node, 1, MasterEvent::ForAgent(agent, skipped));
     }
     /// Answers the peer's report on the master `node`, and stores it.
     pub fn answer_peer(&mut self, node: usize, query: u64, report: MasterReport, journal_end: Option<DiskPosition>) {

@@ -268,10 +268,6 @@ pub struct Simulation {
     pub replicated_offsets: VecDeque<(Millis, u64)>,
     /// The last record after which the masters stayed in sync for 45 seconds.
     pub long_replicated_offset: u64,
-    /// When each master's HA agent last skipped a reconnect that its core had requested.
-    pub reconnect_skipped_at: [Option<Millis>; MASTER_COUNT],
-    /// Whether the HA agents skip no reconnect. See [`Self::run_with_replay`].
-    pub runs_every_reconnect: bool,
     /// Whether an operator looks after a rollback.
     pub is_operator_watching: bool,
     pub last_operator_action_at: Millis,
@@ -395,19 +391,6 @@ impl Simulation {
             }
         }
         self.check_final_state();
-    }
-
-    /// Runs the simulation that `create` returns. If an HA agent has skipped a reconnect, runs it a second time with agents that skip none,
-    /// as they do after their address was missing. Returns the finished runs, all of which must pass.
-    pub fn run_with_replay(create: impl Fn() -> Simulation) -> impl Iterator<Item = Simulation> {
-        let run = |runs_every_reconnect| {
-            let mut simulation = Simulation { runs_every_reconnect, ..create() };
-            simulation.run();
-            simulation
-        };
-        let first = run(false);
-        let replay = first.reconnect_skipped_at.iter().any(Option::is_some).then(|| run(true));
-        std::iter::once(first).chain(replay)
     }
 
     /// Queues `event` for the absolute time `at`.

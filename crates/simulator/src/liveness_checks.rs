@@ -121,8 +121,6 @@ impl Simulation {
             && master.healthy
             && observed.is_connected()
             && observed.peer_role == DrbdRole::Primary;
-        // A run with a skipped reconnect is replayed without any, so the core must pass the rule in both ways.
-        let has_just_skipped_reconnect = self.reconnect_skipped_at[node].is_some_and(|at| self.now < at + 1_000);
         let quick_majority =
             self.count_reachable_witnesses(node) * 2 > self.current_witnesses().count() && self.is_network_settled() && may_vote;
         [
@@ -186,10 +184,7 @@ impl Simulation {
             (master.healthy && master.unreadable_files > 0 && !observed.is_primary(), 4_000, "is healthy, and cannot read its state"),
             (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),
             (
-                master.drbd_up
-                    && observed.link == DrbdLinkState::StandAlone
-                    && master.reconnect_attempts.is_some_and(|tries| tries < 5)
-                    && !has_just_skipped_reconnect,
+                master.drbd_up && observed.link == DrbdLinkState::StandAlone && master.reconnect_attempts.is_some_and(|tries| tries < 5),
                 60_000,
                 "does not connect again",
             ),

@@ -273,7 +273,13 @@ impl Simulation {
     /// Starts a step on a master. The steps of a promotion or demotion end after a simulated duration; most others take effect at once.
     fn start_step(&mut self, node: usize, step: FailoverStep) {
         match step {
-            FailoverStep::ReconnectDrbd => return self.reconnect_drbd(node),
+            FailoverStep::ReconnectDrbd => {
+                log_timeline!(self, MACHINE_NAMES[node], "DRBD tries to connect again");
+                let master = &mut self.nodes[node];
+                (master.link, master.reconnect_attempts) =
+                    (DrbdLinkState::Connecting, master.reconnect_attempts.map(|attempts| attempts + 1));
+                return self.start_drbd_polling();
+            }
             FailoverStep::KillMaster => {
                 log_timeline!(self, MACHINE_NAMES[node], "mfsmaster is killed");
                 return self.end_mfsmaster(node);

@@ -134,15 +134,12 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
                 fault: fault.clone(),
                 duration: (duration * 1000.0) as u64,
             });
-            let runs = Vec::from_iter(Simulation::run_with_replay(|| {
-                let mut simulation = Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
-                // The lab's metadata are small.
-                simulation.metadata_load_time = 1_500;
-                schedule.clone().for_each(|scheduled| simulation.add_fault(scheduled));
-                simulation
-            }));
-            let simulation = &runs[0];
-            if let Some(violation) = runs.iter().find_map(|run| run.outcome.violations.first()) {
+            let mut simulation = Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
+            // The lab's metadata are small.
+            simulation.metadata_load_time = 1_500;
+            schedule.for_each(|scheduled| simulation.add_fault(scheduled));
+            simulation.run();
+            if let Some(violation) = simulation.outcome.violations.first() {
                 failures.push(format!("{name}, seed {seed}: {}", violation.message));
             }
             moved[usize::from(simulation.client.served_by != simulation.client.initial_master)] += 1;

@@ -13,7 +13,7 @@ type TimedFault = (Millis, InjectedFault, Millis);
 /// Runs `faults` with fifty seeds, asserts that each run ends without a violation and without a limitation, and returns the runs.
 #[track_caller]
 fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulation> {
-    let create = |seed: u64| {
+    let run = |seed: u64| {
         let mut simulation = Simulation::with_schedule(SeededRng(seed), witnesses, Vec::new());
         (simulation.metadata_load_time, simulation.timeline) = (1_500, Some(Vec::new()));
         // The offset moves the faults through a whole period of the checkpoints.
@@ -21,14 +21,12 @@ fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulat
         for (at, fault, duration) in faults {
             simulation.add_fault(ScheduledFault { at: start + at * 1_000, fault: fault.clone(), duration: duration * 1_000 });
         }
-        simulation
-    };
-    let assert_clean = |seed: u64, simulation: Simulation| {
+        simulation.run();
         let is_clean = simulation.outcome.violations.is_empty() && simulation.outcome.limitations.is_empty();
         assert!(is_clean, "seed {seed}:\n{}", simulation.timeline.unwrap().join("\n"));
         simulation
     };
-    (0..50).flat_map(|seed| Simulation::run_with_replay(move || create(seed)).map(move |run| assert_clean(seed, run))).collect()
+    (0..50).map(run).collect()
 }
 
 /// Returns whether a run's timeline shows a full resync.

@@ -11,19 +11,17 @@ use simulator::{INITIAL_WITNESSES, InvariantViolation, Limitation, Simulation, V
 
 const SCHEDULE_COUNT: u64 = 20_000;
 
-/// Runs a simulation, with its replay if it needs one, and returns the violations that no limitation excuses.
-fn avoidable_violations(create: impl Fn() -> Simulation) -> Vec<InvariantViolation> {
-    Simulation::run_with_replay(create).flat_map(|run| Vec::from_iter(run.outcome.avoidable_violations().cloned())).collect()
-}
-
 #[test]
 fn random_schedules_violate_no_invariant() {
     let cores = thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let run_share = |first_seed: u64| {
         let mut failures = Vec::new();
         for seed in (first_seed..SCHEDULE_COUNT).step_by(cores as usize) {
-            let violations = avoidable_violations(|| Simulation::new(seed));
-            failures.extend(violations.iter().map(|violation| format!("make simulate SEED={seed}: {}", violation.message)));
+            let mut simulation = Simulation::new(seed);
+            simulation.run();
+            failures.extend(
+                simulation.outcome.avoidable_violations().map(|violation| format!("make simulate SEED={seed}: {}", violation.message)),
+            );
         }
         failures
     };
@@ -41,8 +39,9 @@ fn rare_schedules_violate_no_invariant() {
         161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992, 643_640, 645_397, 688_921, 764_852, 882_978, 905_605,
         919_052,
     ] {
-        let violations = avoidable_violations(|| Simulation::new(seed));
-        let violation = violations.first();
+        let mut simulation = Simulation::new(seed);
+        simulation.run();
+        let violation = simulation.outcome.avoidable_violations().next();
         assert!(violation.is_none(), "make simulate SEED={seed}: {violation:?}");
     }
 }
@@ -93,9 +92,10 @@ fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
 #[test]
 fn a_pair_with_one_shell_master_has_one_writer_and_recovers() {
     for seed in 0..4_000 {
-        let violations = avoidable_violations(|| Simulation::during_upgrade(seed, true));
+        let mut simulation = Simulation::during_upgrade(seed, true);
+        simulation.run();
         let is_severe = |violation: &&InvariantViolation| matches!(violation.kind, ViolationKind::TwoWriters | ViolationKind::NobodyServes);
-        let severe_violation = violations.iter().find(is_severe);
+        let severe_violation = simulation.outcome.avoidable_violations().find(is_severe);
         assert!(severe_violation.is_none(), "{seed}: {severe_violation:?}");
     }
 }
@@ -105,8 +105,9 @@ fn a_pair_with_one_shell_master_has_one_writer_and_recovers() {
 fn a_mixture_with_the_previous_protocol_violates_no_invariant() {
     let mut failures = Vec::new();
     for seed in 0..4_000 {
-        let violations = avoidable_violations(|| Simulation::during_upgrade(seed, false));
-        failures.extend(violations.iter().map(|violation| format!("{seed}: {}", violation.message)));
+        let mut simulation = Simulation::during_upgrade(seed, false);
+        simulation.run();
+        failures.extend(simulation.outcome.avoidable_violations().map(|violation| format!("{seed}: {}", violation.message)));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
