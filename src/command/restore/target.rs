@@ -1,35 +1,47 @@
 //! Selects the master that performs a restore, and plans for it and for the other participating nodes. The entry point is
 //! [`select_target_master`].
 
+use std::cmp::Reverse;
+
 use super::sources::RestoreSnapshot;
 use crate::error::{Error, ErrorKind, Result};
+use crate::fact::drbd::BackingContent;
+use crate::fact::drbd_status::DrbdDataState;
 use crate::health::preflight::CheckContext;
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook::Playbook;
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::step::lifecycle::restore::{MetadataRestore, takes_part_in_restore};
-use crate::step::{self, RunOptions};
+use crate::step::storage::drbd::volume::is_disk_attached;
+use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::operation;
 
-/// Returns the reachable master that performs the restore: the DRBD Primary, else one whose disk is UpToDate, else any, in order of
-/// preference. Refuses if no master is reachable.
+/// Returns the reachable master that is best suited to perform the restore; see [`preferred_master`]. Refuses if no master is reachable.
 pub fn select_target_master<'a>(cluster: &'a Cluster, snapshot: &RestoreSnapshot) -> Result<&'a Node> {
-    let masters = cluster.masters();
-    let mut reachable: Vec<&&Node> = masters.iter().filter(|n| snapshot.restore_facts.contains_key(&n.name)).collect();
-    // A master whose disk was rolled back cannot perform a restore, so it comes last.
-    reachable.sort_by_key(|n| step::facts_of(&snapshot.state, &n.name).is_some_and(|facts| facts.ha_agent.is_disk_rolled_back));
-    let up_to_date = |n: &&&&Node| {
-        let resource = step::facts_of(&snapshot.state, &n.name).and_then(|f| f.drbd.resource(cluster));
-        resource.is_some_and(|r| r.disk == crate::fact::drbd_status::DrbdDataState::UpToDate)
-    };
-    let primary = reachable.iter().find(|n| step::is_primary(cluster, &snapshot.state, &n.name));
-    let best = primary.or_else(|| reachable.iter().find(up_to_date)).or_else(|| reachable.first());
-    best.map(|n| **n).ok_or_else(|| {
+    let reachable = cluster.masters().into_iter().filter(|n| snapshot.restore_facts.contains_key(&n.name));
+    preferred_master(cluster, &snapshot.state, reachable).ok_or_else(|| {
         let lines: Vec<String> = snapshot.unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
         Error::new(ErrorKind::Refused, "no master can be reached")
             .nothing_changed()
             .with_details(&format!("\n{}", lines.join("\n")))
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")
+    })
+}
+
+/// Returns the DRBD Primary among `masters`, else one whose disk is UpToDate, else one with an attached disk, else one whose backing device
+/// has DRBD metadata, else the first. A master whose disk was rolled back cannot perform a restore, so it comes last unless it is Primary
+/// or UpToDate.
+fn preferred_master<'a>(cluster: &Cluster, state: &ClusterState, masters: impl Iterator<Item = &'a Node>) -> Option<&'a Node> {
+    masters.min_by_key(|master| {
+        let facts = step::facts_of(state, &master.name);
+        let is_up_to_date = facts.and_then(|f| f.drbd.resource(cluster)).is_some_and(|r| r.disk == DrbdDataState::UpToDate);
+        Reverse((
+            step::is_primary(cluster, state, &master.name),
+            is_up_to_date,
+            !facts.is_some_and(|f| f.ha_agent.is_disk_rolled_back),
+            facts.is_some_and(|f| is_disk_attached(cluster, f)),
+            facts.is_some_and(|f| f.drbd.backing == BackingContent::Drbd),
+        ))
     })
 }
 
@@ -51,4 +63,48 @@ pub fn plan_on_reachable_nodes(
     let scope = PlanScope::for_hosts(cluster.nodes.iter().filter(is_participant).map(|n| n.name.clone()), stages);
     let options = RunOptions { restore: Some(restoring.clone()), operator: operation::operator_identity(), ..RunOptions::default() };
     plan::build_plan(playbook, cluster, &snapshot.state, &scope, &options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::StepFixture;
+
+    /// A master's line in `/proc/drbd`, the content of its backing device, and whether its disk was rolled back.
+    type MasterDisk = (&'static str, BackingContent, bool);
+
+    const DOWN: &str = "cs:Unconfigured";
+    const DISKLESS: &str = "cs:WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown C r-----";
+    const OUTDATED: &str = "cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----";
+    const UP_TO_DATE: &str = "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----";
+    const PRIMARY: &str = "cs:WFConnection ro:Primary/Unknown ds:Diskless/DUnknown C r-----";
+
+    fn chosen_master(node1: &MasterDisk, node2: &MasterDisk) -> String {
+        let mut world = StepFixture::new();
+        for (node, (status, backing, is_rolled_back)) in [("node1", node1), ("node2", node2)] {
+            let minor = world.cluster.drbd.minor();
+            world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n {minor}: {status}\n"));
+            let facts = world.facts_mut(node);
+            (facts.drbd.backing, facts.ha_agent.is_disk_rolled_back) = (backing.clone(), *is_rolled_back);
+        }
+        preferred_master(&world.cluster, &world.state, world.cluster.masters().into_iter()).unwrap().name.clone()
+    }
+
+    #[test]
+    fn the_master_with_the_better_disk_is_chosen_in_both_orders() {
+        let best_first: [MasterDisk; 6] = [
+            (PRIMARY, BackingContent::Drbd, false),
+            (UP_TO_DATE, BackingContent::Drbd, false),
+            (OUTDATED, BackingContent::Drbd, false),
+            (DISKLESS, BackingContent::Drbd, false),
+            (DOWN, BackingContent::Absent, false),
+            (OUTDATED, BackingContent::Drbd, true),
+        ];
+        for (rank, better) in best_first.iter().enumerate() {
+            assert_eq!(chosen_master(better, better), "node1", "{better:?} on both");
+            for worse in &best_first[rank + 1..] {
+                assert_eq!([chosen_master(better, worse), chosen_master(worse, better)], ["node1", "node2"], "{better:?}, {worse:?}");
+            }
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 mod convert;
 mod sync;
-mod volume;
+pub mod volume;
 
 use std::collections::{BTreeMap, BTreeSet};
 

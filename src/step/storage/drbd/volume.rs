@@ -169,7 +169,7 @@ fn has_lost_authoritative_data(view: &StepView) -> bool {
 }
 
 /// Returns whether DRBD has the backing volume attached, which proves that it found its metadata there.
-pub(super) fn is_disk_attached(cluster: &Cluster, facts: &HostFacts) -> bool {
+pub fn is_disk_attached(cluster: &Cluster, facts: &HostFacts) -> bool {
     let resource = facts.drbd.resource(cluster);
     resource.is_some_and(|r| {
         !matches!(
