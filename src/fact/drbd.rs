@@ -70,6 +70,12 @@ impl DrbdFacts {
         }
     }
 
+    /// Returns whether DRBD refused its last connection because of a split brain or unrelated data. The connection state does not show
+    /// that, because the HA agent keeps reconnecting.
+    pub fn has_refused_diverged_peer(&self) -> bool {
+        self.kernel_log.last().is_some_and(|line| line.contains("Split-Brain detected") || line.contains("nrelated data"))
+    }
+
     /// Returns whether the loaded module, or else the one on disk, is DRBD 9 rather than 8. Returns `None` if neither version is known.
     pub fn is_drbd9(&self) -> Option<bool> {
         Some(!self.module_version()?.starts_with("8."))

@@ -646,4 +646,27 @@ mod tests {
         assert!(failure_message(Some("torn metadata.mfs is missing or incomplete")).contains("metadata.mfs is missing or incomplete"));
         assert!(failure_message(None).contains("not known"));
     }
+
+    #[test]
+    fn a_split_brain_blocks_a_restore_while_the_masters_reconnect() {
+        use crate::fact::drbd::BackingContent::{Blank, Drbd};
+        const SPLIT_BRAIN: &[&str] = &["block drbd0: Split-Brain detected but unresolved, dropping connection!"];
+        for (connection, log, peer_backing, passes) in [
+            ("StandAlone", &[][..], Drbd, false),
+            ("WFConnection", SPLIT_BRAIN, Drbd, false),
+            ("WFConnection", &["block drbd0: Unrelated data, aborting!"], Drbd, false),
+            ("WFConnection", &[], Drbd, true),
+            ("WFConnection", SPLIT_BRAIN, Blank, true),
+            ("Connected", SPLIT_BRAIN, Drbd, true),
+        ] {
+            let mut fixture = SwitchoverFixture::healthy();
+            let state = format!("cs:{connection} ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----");
+            for (node, backing) in [("node1", peer_backing), ("node2", Drbd)] {
+                fixture.world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"));
+                fixture.world.facts_mut(node).drbd.backing = backing;
+            }
+            fixture.world.facts_mut("node2").drbd.kernel_log = log.iter().map(|line| (*line).to_owned()).collect();
+            assert_eq!(fixture.preflight_result("restore-no-split-brain").passed, passes, "{connection}, {log:?}");
+        }
+    }
 }

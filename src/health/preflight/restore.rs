@@ -25,17 +25,29 @@ pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult
     CheckResult::new(passed, measured, expected, fix)
 }
 
-/// Checks that neither master is StandAlone, which may indicate a split brain. It passes if the other master is unreachable.
+/// Checks that neither master is StandAlone, which may indicate a split brain, and that neither is reconnecting after DRBD has found one.
+/// It passes if the other master is unreachable.
 pub(super) fn check_no_split_brain(context: &CheckContext) -> CheckResult {
     let expected = "connected, or the other side away";
     let is_standalone = |node| {
         context.facts(node).and_then(|f| f.drbd.resource(context.cluster)).is_some_and(|r| r.connection == DrbdConnectionState::StandAlone)
     };
-    let refuse_each_other = context.facts(context.from).is_some() && (is_standalone(context.to) || is_standalone(context.from));
-    let measured = if refuse_each_other { "one master is StandAlone: they refuse each other" } else { "they do not refuse each other" };
+    let masters = [context.to, context.from].map(|node| context.facts(node).map(|facts| &facts.drbd));
+    let is_connected = masters.iter().flatten().any(|drbd| drbd.resource(context.cluster).is_some_and(|r| r.connection.is_connected()));
+    // A logged refusal is obsolete once one of the volumes has been replaced.
+    let has_diverged = !is_connected
+        && masters.iter().flatten().any(|drbd| drbd.has_refused_diverged_peer())
+        && !masters.iter().flatten().any(|drbd| drbd.is_fresh());
+    let problem = if context.facts(context.from).is_none() {
+        None
+    } else if is_standalone(context.to) || is_standalone(context.from) {
+        Some("one master is StandAlone: they refuse each other")
+    } else {
+        has_diverged.then_some("DRBD refused their last connection: their data differ")
+    };
     CheckResult::new(
-        !refuse_each_other,
-        measured,
+        problem.is_none(),
+        problem.unwrap_or("they do not refuse each other"),
         expected,
         "first run `mfsctl split-brain show`: compare both sides before you restore anything",
     )

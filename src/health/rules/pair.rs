@@ -130,7 +130,8 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             continue;
         }
         // Only the side that refuses logs the reason. The other side may give up without a message.
-        let any_kernel_message = reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| standalone_count > 1);
+        let has_given_up = drbd.connection == DrbdConnectionState::StandAlone;
+        let any_kernel_message = reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| has_given_up);
         let refusal = diagnose_refused_connection(
             drbd,
             node.drbd_log.as_deref().or(any_kernel_message),
@@ -180,7 +181,8 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
 /// Returns the finding that explains a refused DRBD connection, based on the kernel's last message. Returns `None` if DRBD is connected or
 /// the cause is unknown.
 ///
-/// If both sides are StandAlone and there is no message, it assumes a split brain.
+/// The message also counts while DRBD waits for its peer, because the HA agent reconnects after a refusal. If both sides are StandAlone and
+/// there is no message, it assumes a split brain.
 fn diagnose_refused_connection(
     drbd: &DrbdResource,
     log: Option<&str>,
@@ -191,16 +193,15 @@ fn diagnose_refused_connection(
         return None;
     }
     let log_contains = |patterns: &[&str]| log.is_some_and(|log| patterns.iter().any(|w| log.contains(w)));
-    let is_standalone = drbd.connection == DrbdConnectionState::StandAlone;
     if log_contains(&["Authentication of peer failed", "cram-hmac", "expected AuthChallenge"]) {
         Some(&pair::DRBD_SECRET_DIFFERS)
     } else if modules_incompatible || log_contains(&["incompatible DRBD"]) {
         Some(&pair::DRBD_VERSIONS_REFUSE)
     } else if log_contains(&["size is too small"]) {
         Some(&pair::DRBD_PEER_TOO_SMALL)
-    } else if is_standalone && log_contains(&["nrelated data"]) {
+    } else if log_contains(&["nrelated data"]) {
         Some(&pair::DRBD_UNRELATED)
-    } else if is_standalone && ((both_standalone && log.is_none()) || log_contains(&["Split-Brain detected"])) {
+    } else if (both_standalone && log.is_none()) || log_contains(&["Split-Brain detected"]) {
         Some(&pair::SPLIT_BRAIN)
     } else {
         None
@@ -526,6 +527,22 @@ mod tests {
             for findings in [drbd_problems(&report, "node1"), drbd_problems(&report, "node2")] {
                 assert_eq!(findings[0].id, Some(expected), "{log}");
                 assert_eq!(findings[0].message.contains("may be a split brain"), expected == "split-brain", "{findings:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_refusal_is_reported_while_the_masters_reconnect() {
+        for (log, expected) in [("Split-Brain detected but unresolved", "split-brain"), ("Unrelated data, aborting!", "drbd-unrelated")] {
+            for peer_state in ["StandAlone", "Connecting"] {
+                let mut report = healthy_report();
+                for (node, state) in [("node1", "Connecting"), ("node2", peer_state)] {
+                    report.node_mut(node).drbd = Some(drbd9_resource(&format!("connection-state={state} replication-state=Off")));
+                }
+                report.node_mut("node1").drbd_log = Some(log.to_owned());
+                assert_eq!(drbd_problems(&report, "node1")[0].id, Some(expected), "{peer_state}");
+                let peer_finding = if peer_state == "StandAlone" { expected } else { "drbd-waiting" };
+                assert_eq!(drbd_problems(&report, "node2")[0].id, Some(peer_finding));
             }
         }
     }

@@ -872,6 +872,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_split_brain_is_refused_while_the_master_reconnects() {
+        let waiting = "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----";
+        let mut world = pair_in_states(waiting, SYNCED[1], [Some(USED_GENERATION), None]);
+        assert!(!matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)));
+        world.facts_mut("node1").drbd.kernel_log =
+            vec!["block drbd0: Split-Brain detected but unresolved, dropping connection!".to_owned()];
+        assert!(expect_refusal(&world.plan("node1", volume::plan_up)).found.starts_with("replication is WFConnection: SPLIT BRAIN"));
+    }
+
     /// After a split brain a machine or disk may have been replaced, or a repair that recreates one side was interrupted. `provision` must be
     /// able to continue from there.
     #[test]

@@ -218,9 +218,9 @@ pub fn plan_up(view: &StepView) -> StepOutcome {
         if is_settled {
             return StepOutcome::Unchanged(format!("{}, {}/{}", resource.connection, resource.disk, resource.peer_disk));
         }
-        if resource.connection == DrbdConnectionState::StandAlone
+        if (resource.connection == DrbdConnectionState::StandAlone || (is_disconnected && view.facts.drbd.has_refused_diverged_peer()))
             && !needs_adjust
-            && let Some(outcome) = standalone_refusal(view)
+            && let Some(outcome) = logged_refusal(view, &resource.connection)
         {
             return outcome;
         }
@@ -259,7 +259,7 @@ pub fn plan_wait_connected(view: &StepView) -> StepOutcome {
 /// or connecting again can succeed.
 ///
 /// Differing secrets are no obstacle while the peer is reachable, because this run writes the same secret on both sides.
-fn standalone_refusal(view: &StepView) -> Option<StepOutcome> {
+fn logged_refusal(view: &StepView, connection: &DrbdConnectionState) -> Option<StepOutcome> {
     let last_log_line = view.facts.drbd.kernel_log.last()?;
     let peer = view.peer_facts();
     // A side whose volume or metadata are new since then is never rejected: DRBD gives it a full copy of the other side. If a volume with
@@ -293,5 +293,5 @@ fn standalone_refusal(view: &StepView) -> Option<StepOutcome> {
         } else {
             return None;
         };
-    Some(StepOutcome::refused(format!("replication is StandAlone: {cause} (kernel: {})", last_log_line.trim()), fix))
+    Some(StepOutcome::refused(format!("replication is {connection}: {cause} (kernel: {})", last_log_line.trim()), fix))
 }
