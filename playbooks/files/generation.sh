@@ -1,1 +1,1 @@
-# Generation of these scripts: 48
+# Generation of these scripts: 49

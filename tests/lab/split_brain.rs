@@ -55,6 +55,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["split-brain", "show"], 180).assert_exit(1).assert_output(&["no split brain: the sides are not connected"]);
         w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(3).assert_output(&["no split brain", "nothing was changed"]);
     }),
+    ("an_operators_disconnect_is_not_overridden", |w| {
+        w.wait_until("m1", "drbd | grep -q cs:WFConnection", 60);
+        w.sh("m1", "drbdadm disconnect mfs");
+        // The HA agent would have reconnected twice by then.
+        std::thread::sleep(Duration::from_secs(60));
+        w.sh("m1", "drbd | grep -q cs:StandAlone && grep -qx disconnected /run/mfs-ha/gave-up && drbdadm connect mfs");
+    }),
     ("both_masters_serve_independently", |w| {
         w.sh("cl", "for i in $(seq 20); do echo one$i >/mnt/mfs/one$i; done; sync");
         w.lab().disconnect("m1", &[]).unwrap();
@@ -66,6 +73,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("m2", "drbd | grep -q cs:StandAlone", 60);
         // Once the masters are reconnected, the one whose votes were seized demotes itself.
         w.wait_until("m1", "drbd | grep -q ro:Secondary && ! mountpoint -q /data/drbd", 60);
+    }),
+    ("both_masters_reconnect_and_are_refused_again", |w| {
+        for node in ["m1", "m2"] {
+            w.wait_until(node, "journalctl -t mfs-ha --no-pager | grep -q 'is StandAlone: trying again'", 120);
+        }
+        w.wait_until("m2", "[ $(dmesg | grep -c 'Split-Brain detected') -ge 2 ]", 120);
     }),
     ("split_brain_is_diagnosed", |w| {
         let shown = w.mfsctl(&["split-brain", "show", "--format", "json"], 180).assert_exit(1).json();
@@ -94,7 +107,8 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&["contradict each other"]);
         w.mfsctl(&["split-brain", "resolve", "--keep", "cs"], 60).assert_exit(2).assert_output(&["no master of that name"]);
         w.mfsctl(&["split-brain", "resolve", "--keep", "m1", "--dry-run"], 180).assert_exit(0).assert_output(&["discard its own changes"]);
-        w.sh("m2", "drbd | grep -q cs:StandAlone && ! test -e /var/lib/mfs-ha/split-brain");
+        w.wait_until("m2", "drbd | grep -qE 'cs:(StandAlone|WFConnection)'", 10);
+        w.sh("m2", "! test -e /var/lib/mfs-ha/split-brain");
     }),
     ("failed_download_of_the_copy_releases_the_hold_and_discards_nothing", |w| {
         let place = w.state_dir().join("mfsctl/split-brain");

@@ -30,7 +30,7 @@ pub use fault::FaultCategory;
 pub use messages::{
     CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext, RequestedRole, WitnessReply, WitnessVerb,
 };
-pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation};
+pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause};
 pub use peer::LocalDataState;
 pub use rollback::RollbackCheck;
 pub use timeouts::FailoverTimeouts;
@@ -93,8 +93,6 @@ pub struct RuntimeState {
     pub keep_serving_until: Millis,
     /// Until when a standby may use votes that an operator has forced without the witnesses.
     pub forced_votes_until: Millis,
-    /// Whether DRBD was waiting for the peer before it became `StandAlone`, which shows that no operator disconnected it.
-    pub may_reconnect: bool,
     pub rollback_check: RollbackCheck,
     /// The state of the local data at the last observation.
     pub data_state: LocalDataState,
@@ -190,6 +188,7 @@ impl FailoverCore {
             CoreEvent::WitnessReplied { query_id, witness, reply } => self.on_witness_reply(query_id, witness, reply),
             CoreEvent::PeerReplied(reply) => self.on_peer_reply(reply),
             CoreEvent::DiskPositionRead(position) => self.on_disk_position_read(position),
+            CoreEvent::StandAloneCauseRead(cause) => self.on_standalone_cause_read(cause),
             CoreEvent::StepFinished { step, succeeded } => self.on_step_finished(step, succeeded),
             CoreEvent::Operator(command) => self.on_operator_command(command),
         }
@@ -239,7 +238,6 @@ impl FailoverCore {
             Notification::MasterStopped => self.master_was_running = false,
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
             Notification::SelfFenceSkipped => self.abandon_demotion(),
-            Notification::DrbdBindFailed => (self.runtime.may_reconnect, self.peer.has_bind_failed) = (true, true),
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
 use crate::events::{RebootCause, StatusEvent};
-use crate::observation::Millis;
+use crate::observation::{Millis, StandAloneCause};
 use crate::witness_set::VoteToken;
 
 /// The role that keepalived has requested for this node with its latest notification.
@@ -114,8 +114,6 @@ pub enum Notification {
     PeerSavingMetadata,
     /// The volume cannot be released, and the node was not rebooted because the settings do not allow it.
     SelfFenceSkipped,
-    /// DRBD is `StandAlone` because it could not bind to the node's address, and not because an operator disconnected it.
-    DrbdBindFailed,
     /// The persistent state is on the system disk, with the checkpoint of this sequence.
     CheckpointSaved(u64),
 }
@@ -141,6 +139,8 @@ pub enum CoreEvent {
     PeerReplied(Option<PeerReply>),
     /// The outcome of one [`CoreAction::ReadDiskPosition`]. `None` means that the disk could not be read.
     DiskPositionRead(Option<DiskPosition>),
+    /// The outcome of one [`CoreAction::ReadStandAloneCause`]. `None` means that the cause is unknown.
+    StandAloneCauseRead(Option<StandAloneCause>),
     /// The outcome of one [`CoreAction::RunStep`].
     StepFinished { step: FailoverStep, succeeded: bool },
     /// An operator has issued a command.
@@ -242,6 +242,8 @@ pub enum CoreAction {
     /// Reads a position that DRBD's backing disk has reached, and would keep after a power cut. The caller answers with
     /// [`CoreEvent::DiskPositionRead`].
     ReadDiskPosition,
+    /// Find out why DRBD is `StandAlone`, and answer with [`CoreEvent::StandAloneCauseRead`].
+    ReadStandAloneCause,
     /// Answers DRBD's fence request. `true` lets this node stay or become Primary without its peer.
     AnswerFence(bool),
     /// Runs a step. The caller reports its end with [`CoreEvent::StepFinished`].

@@ -40,6 +40,17 @@ pub enum DrbdLinkState {
     Syncing,
 }
 
+/// Why a DRBD resource is `StandAlone`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StandAloneCause {
+    /// One of the masters refused the connection, for example because both were Primary or after a split brain.
+    Refused,
+    /// DRBD could not bind to the node's address.
+    BindFailed,
+    /// Nothing shows that DRBD gave up by itself, so an operator is assumed to have disconnected it.
+    Disconnected,
+}
+
 /// A snapshot of DRBD, the virtual IP, the metadata volume and mfsmaster on this node.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct NodeObservation {

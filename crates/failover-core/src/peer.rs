@@ -3,8 +3,11 @@
 
 use crate::FailoverCore;
 use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
-use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis};
+use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, StandAloneCause};
 use crate::votes::QueryPurpose;
+
+/// For how long after its request the cause of `StandAlone` is used. An older one may no longer be true.
+const STANDALONE_CAUSE_TIMEOUT_MS: Millis = 12_000;
 
 /// The state of this node's data relative to its peer's, as last observed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -18,6 +21,14 @@ pub enum LocalDataState {
     Unreplicated,
     /// The node has no disk.
     Diskless,
+}
+
+/// The core's request for the cause of `StandAlone`, and its answer.
+#[derive(Clone, Copy)]
+struct StandAloneQuery {
+    expires_at: Millis,
+    /// `None` before the answer, and if the cause is unknown.
+    cause: Option<StandAloneCause>,
 }
 
 /// The flags and timers with which the core follows the connection to its peer.
@@ -36,9 +47,9 @@ pub(crate) struct PeerTracker {
     contested_checks: u32,
     next_newest_data_claim_at: Millis,
     next_reconnect_at: Option<Millis>,
-    reconnect_attempts: u32,
-    /// Whether DRBD has given up because this node's address was missing, and has not connected since.
-    pub has_bind_failed: bool,
+    /// The number of reconnects since DRBD was first seen waiting for its lost peer. `None` before that.
+    reconnect_attempts: Option<u32>,
+    standalone_query: Option<StandAloneQuery>,
     /// Whether the peer's HA agent has not answered the last report although DRBD was connected. An older release never answers.
     is_agent_silent: bool,
 }
@@ -52,6 +63,8 @@ impl FailoverCore {
         let (now, observed) = (self.now, self.observed);
         self.track_data_state();
         self.runtime.drbd_was_up = true;
+        // Once DRBD has left `StandAlone`, the answer would be about an earlier disconnection.
+        self.peer.standalone_query.take_if(|query| observed.link != DrbdLinkState::StandAlone || now > query.expires_at);
         // The newest data may be on the failed disk. A peer whose I/O was frozen would continue with its older data as soon as it connected
         // to this node. Without witnesses, nothing would keep a connected peer from being promoted either.
         let holds_votes_alone = self.persistent.held_votes.is_some() && !observed.is_connected();
@@ -66,8 +79,7 @@ impl FailoverCore {
                 self.repeat_checkpoint_report();
             }
             (self.peer.contested_checks, self.peer.was_in_sync) = (0, observed.is_in_sync());
-            self.runtime.may_reconnect = false;
-            (self.peer.reconnect_attempts, self.peer.has_bind_failed) = (0, false);
+            self.peer.reconnect_attempts = None;
             (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
             if core::mem::take(&mut self.persistent.votes_forced) {
                 // The operator declared the peer dead, which is no longer true.
@@ -94,7 +106,7 @@ impl FailoverCore {
         if observed.link == DrbdLinkState::StandAlone {
             self.retry_connection();
         } else {
-            self.runtime.may_reconnect = true;
+            self.peer.reconnect_attempts.get_or_insert(0);
         }
         self.runtime.peer_lost_at.get_or_insert(now);
         if goes_down {
@@ -257,27 +269,90 @@ impl FailoverCore {
             || (newer_elsewhere && !matches!(self.observed.peer_disk, DrbdDiskState::UpToDate | DrbdDiskState::Inconsistent))
     }
 
-    /// Reconnects a resource that is `StandAlone` after a refused connection, for example while both nodes were Primary: five times at
-    /// intervals of 30 seconds, then every ten minutes. A node whose votes are contested stops after five refusals: both masters have
-    /// served, and each further attempt would only repeat the alert about the split brain.
+    /// Reconnects a `StandAlone` resource if DRBD gave up by itself, for example while both nodes were Primary: five times at intervals of
+    /// about 30 seconds, then every ten minutes. This is safe because DRBD's handshake decides, and discards no changes of either master.
     ///
-    /// This is safe because DRBD's handshake decides, and overwrites nothing by itself. A resource that an operator has disconnected is
-    /// left alone. It is recognised by not having waited for its peer before.
+    /// The cause is requested anew before each attempt, because an operator may have disconnected the resource since the last one.
     fn retry_connection(&mut self) {
         let due_at = *self.peer.next_reconnect_at.get_or_insert(self.now + 20_000);
-        if self.is_paused() || self.now < due_at || (self.peer.reconnect_attempts >= 5 && self.now < due_at + 570_000) {
-            return;
-        }
-        self.peer.next_reconnect_at = Some(self.now + 30_000);
-        let has_given_up = self.peer.reconnect_attempts >= 5 && self.are_votes_contested() && !self.peer.has_bind_failed;
-        if self.runtime.may_reconnect && !has_given_up {
-            self.peer.reconnect_attempts += 1;
-            self.emit(CoreAction::RunStep(FailoverStep::ReconnectDrbd));
+        if self.is_paused() {
+            self.peer.standalone_query = None;
+        } else if let Some(cause) = self.peer.standalone_query.and_then(|query| query.cause) {
+            self.peer.standalone_query = None;
+            if self.should_reconnect(cause) {
+                self.peer.next_reconnect_at = Some(self.now + 30_000);
+                self.peer.reconnect_attempts = self.peer.reconnect_attempts.map(|attempts| attempts + 1);
+                self.emit(CoreAction::RunStep(FailoverStep::ReconnectDrbd));
+            }
+        } else if self.now >= due_at + if self.peer.reconnect_attempts >= Some(5) { 570_000 } else { 0 } {
+            self.peer.next_reconnect_at = Some(self.now + 30_000);
+            self.peer.standalone_query = Some(StandAloneQuery { expires_at: self.now + STANDALONE_CAUSE_TIMEOUT_MS, cause: None });
+            self.emit(CoreAction::ReadStandAloneCause);
         }
     }
-    /// Stops counting the last attempt to reconnect, because the caller did not make it, for example as the peer accepts no connections
-    /// yet.
-    pub(crate) fn discount_reconnect_attempt(&mut self) {
-        self.peer.reconnect_attempts = self.peer.reconnect_attempts.saturating_sub(1);
+    /// Returns whether a resource that is `StandAlone` for this cause should be reconnected. A node whose votes are contested stops after
+    /// five refusals, because both masters have served and only an operator can choose between them.
+    fn should_reconnect(&self, cause: StandAloneCause) -> bool {
+        match cause {
+            StandAloneCause::Refused => self.peer.reconnect_attempts < Some(5) || !self.are_votes_contested(),
+            StandAloneCause::BindFailed => true,
+            StandAloneCause::Disconnected => false,
+        }
+    }
+    /// Records the result of [`CoreAction::ReadStandAloneCause`] for the next check of the peer, unless the request is obsolete.
+    pub(crate) fn on_standalone_cause_read(&mut self, cause: Option<StandAloneCause>) {
+        if let Some(query) = &mut self.peer.standalone_query {
+            query.cause = cause;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::*;
+    use crate::{CoreEvent, NodeObservation};
+    use StandAloneCause::{BindFailed, Disconnected, Refused};
+
+    /// Runs a standby without votes for 15 minutes, and returns the seconds at which it reconnects. DRBD is `StandAlone` except at the
+    /// second `connecting_at`. A request for the cause is answered after `delay` seconds, with `cause_at` the second of the request.
+    fn reconnect_times(delay: u64, connecting_at: Option<u64>, cause_at: impl Fn(u64) -> Option<StandAloneCause>) -> Vec<u64> {
+        let (mut core, mut requested_at, mut times) = (FailoverCore::default(), None, Vec::new());
+        for second in 0..900 {
+            let link = if connecting_at == Some(second) { DrbdLinkState::Connecting } else { DrbdLinkState::StandAlone };
+            let observed = NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, link, ..NodeObservation::default() };
+            let mut actions = Vec::new();
+            if let Some(at) = requested_at.take_if(|at| second == *at + delay) {
+                core.handle_event(second * 1_000, &observed, CoreEvent::StandAloneCauseRead(cause_at(at)), &mut actions);
+            }
+            core.handle_event(second * 1_000, &observed, CoreEvent::Tick, &mut actions);
+            requested_at = actions.contains(&CoreAction::ReadStandAloneCause).then_some(second).or(requested_at);
+            times.extend(actions.contains(&CoreAction::RunStep(FailoverStep::ReconnectDrbd)).then_some(second));
+        }
+        times
+    }
+
+    #[test]
+    fn drbd_is_reconnected_only_if_it_gave_up_by_itself() {
+        for cause in [Refused, BindFailed] {
+            assert_eq!(reconnect_times(1, Some(0), |_| Some(cause)), [22, 53, 84, 115, 146, 747]);
+        }
+        for cause in [Some(Disconnected), None] {
+            assert_eq!(reconnect_times(1, Some(0), |_| cause), []);
+        }
+    }
+
+    #[test]
+    fn a_disconnect_between_two_attempts_ends_them() {
+        assert_eq!(reconnect_times(1, None, |second| Some(if second < 60 { Refused } else { Disconnected })), [21, 52]);
+    }
+
+    #[test]
+    fn an_obsolete_cause_is_ignored() {
+        let refused_at_first = |second| Some(if second == 20 { Refused } else { Disconnected });
+        assert_eq!(reconnect_times(5, None, refused_at_first), [25]);
+        assert_eq!(reconnect_times(5, Some(22), refused_at_first), []);
+        assert_eq!(reconnect_times(20, None, refused_at_first), []);
     }
 }

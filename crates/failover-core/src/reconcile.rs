@@ -271,7 +271,6 @@ impl FailoverCore {
             _ if matches!(step, FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk) => {
                 self.on_rollback_repair_finished(step, succeeded)
             }
-            _ if step == FailoverStep::ReconnectDrbd && !succeeded => self.discount_reconnect_attempt(),
             Some(RoleJob::Promote(current, true)) if current == step => self.on_promotion_step_finished(step, succeeded),
             Some(RoleJob::Demote(current)) if current == step => {
                 if !succeeded {

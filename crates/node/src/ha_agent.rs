@@ -16,6 +16,7 @@ mod requests;
 mod retry;
 mod rollback;
 mod self_fence;
+mod standalone_cause;
 mod startup;
 mod step_runner;
 mod stop_marker;
@@ -167,7 +168,7 @@ impl HaAgent {
             if self.core.externally_controlled {
                 readers::interrupt_all_readers();
             }
-            self.check_standalone_cause();
+            self.save_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
             self.restart_master_if_changes_missing();
             // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog is needed most.

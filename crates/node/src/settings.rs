@@ -37,7 +37,7 @@ pub struct HaSettings {
     pub vip_prefix: String,
     /// The next virtual IP with its prefix, while the virtual IP is being changed.
     pub next_vip: Option<String>,
-    /// The port on which the peer's DRBD listens.
+    /// The port on which the peer's DRBD listens. Only older releases use it.
     pub drbd_port: Option<u16>,
     /// The time allowed for a promotion. This and the next five settings are in seconds.
     pub promote_timeout: u64,

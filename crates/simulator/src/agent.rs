@@ -113,6 +113,13 @@ impl Simulation {
         }
     }
 
+    /// Reads why a master's DRBD is `StandAlone`, and tells its core a moment later. The real agent reads that from the kernel log.
+    pub fn start_standalone_cause_read(&mut self, node: usize) {
+        let (delay, master) = (self.random.range(5, 500), &self.nodes[node]);
+        let event = MasterEvent::ForAgent(master.agent_start_number, CoreEvent::StandAloneCauseRead(master.standalone_cause));
+        self.schedule_on_master(node, delay, event);
+    }
+
     /// Starts to write the core's persistent state to the system disk, or notes that another write must follow the current one.
     pub fn start_state_write(&mut self, node: usize) {
         let master = &mut self.nodes[node];

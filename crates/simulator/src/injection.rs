@@ -1,7 +1,9 @@
 //! Applies the beginning and the end of each fault, and simulates the operators. The entry points are [`Simulation::begin_fault`] and
 //! [`Simulation::end_fault`].
 
-use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RefusalReason, RequestedRole, WitnessSet};
+use failover_core::{
+    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RefusalReason, RequestedRole, StandAloneCause, WitnessSet,
+};
 
 use crate::drbd::SimulatedDisk;
 use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};
@@ -212,6 +214,7 @@ impl Simulation {
                 if !take_down {
                     self.start_drbd(node);
                     self.nodes[node].link = DrbdLinkState::StandAlone;
+                    self.nodes[node].standalone_cause = Some(StandAloneCause::Disconnected);
                 }
                 self.nodes[node].taken_down = true;
             }

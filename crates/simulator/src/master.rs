@@ -3,7 +3,7 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
-    PersistentState, RequestedRole, WitnessReply, WitnessSet,
+    PersistentState, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
@@ -76,6 +76,8 @@ pub struct SimulatedMaster {
     pub taken_down: bool,
     pub role: DrbdRole,
     pub link: DrbdLinkState,
+    /// Why DRBD last became `StandAlone` in this boot, as the kernel log would show it.
+    pub standalone_cause: Option<StandAloneCause>,
     pub disk: DrbdDiskState,
     pub peer_role: DrbdRole,
     pub peer_disk: DrbdDiskState,
@@ -266,6 +268,7 @@ impl Simulation {
             CoreAction::PersistState => self.start_state_write(node),
             CoreAction::QueryPeer { report, compares_journals, timeout } => self.query_peer(node, report, compares_journals, timeout),
             CoreAction::ReadDiskPosition => self.start_disk_read(node),
+            CoreAction::ReadStandAloneCause => self.start_standalone_cause_read(node),
             CoreAction::Report(event) => log_timeline!(self, MACHINE_NAMES[node], "{}", event.message()),
         }
     }

@@ -1,7 +1,7 @@
 //! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The entry point is
 //! [`Simulation::connect_drbd`].
 
-use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
+use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, StandAloneCause};
 
 use crate::drbd::SimulatedDisk;
 use crate::limitations::Limitation;
@@ -91,7 +91,7 @@ impl Simulation {
             log_timeline!(self, "DRBD", "refuses the connection: {reason}");
             for (node, refused) in self.nodes.iter_mut().zip(refused) {
                 if refused {
-                    node.link = DrbdLinkState::StandAlone;
+                    (node.link, node.standalone_cause) = (DrbdLinkState::StandAlone, Some(StandAloneCause::Refused));
                 }
             }
             return;

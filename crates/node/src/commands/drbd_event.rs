@@ -3,12 +3,15 @@
 use super::report::non_empty_or;
 use super::{CommandResult, usage_error};
 use crate::alert::{AlertSeverity, raise_alert};
-use crate::log_message;
 use crate::machine::LocalMachine;
 use crate::machine::drbd::DrbdResourceState;
+use crate::monitors::transitions::SPLIT_BRAIN_ALERT_FILE;
 use crate::settings::HaSettings;
+use crate::{files, log_message};
 
 /// Runs `drbd-event HANDLER`, which logs the event with DRBD's current state and raises a critical alert.
+///
+/// DRBD reports a split brain at every attempt to reconnect, so it is alerted only once until the masters are in sync again.
 pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandResult {
     let description = match handler {
         "split-brain" => "SPLIT BRAIN: both sides changed data, replication stays off until you choose one (mfsctl split-brain show)",
@@ -21,6 +24,14 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
     let DrbdResourceState { role, connection, disk, peer_disk, .. } = LocalMachine::new(&settings.proc).read_drbd_state(settings);
     let message = format!("{description} ({role}, {connection}, {disk}/{})", non_empty_or(&peer_disk, "DUnknown"));
     log_message(&format!("drbd: {message}"));
+    let (is_split_brain, record) = (handler == "split-brain", settings.run_dir.join(SPLIT_BRAIN_ALERT_FILE));
+    if is_split_brain && record.exists() {
+        return Ok(());
+    }
     raise_alert(AlertSeverity::Critical, handler, &message);
+    // Without installed alerts nothing is recorded, so that the split brain is alerted once they are installed.
+    if is_split_brain && settings.alert_inbox.is_dir() {
+        let _ = files::write_atomically(&record, "yes");
+    }
     Ok(())
 }

@@ -123,6 +123,7 @@ impl HaAgent {
             CoreAction::Report(event) => self.log_report(event),
             CoreAction::QueryPeer { report, compares_journals, timeout } => self.send_peer_report(report, compares_journals, timeout),
             CoreAction::ReadDiskPosition => self.start_disk_read(),
+            CoreAction::ReadStandAloneCause => self.start_standalone_cause_read(),
             CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}
         }
     }

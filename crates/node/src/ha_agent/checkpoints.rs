@@ -81,7 +81,11 @@ impl HaAgent {
     }
 
     /// Runs `work` in a new thread, and passes exactly one event with its result to the core. That is `None` if no thread can be started.
-    fn answer_in_background<T: 'static>(&mut self, event: fn(Option<T>) -> CoreEvent, work: impl FnOnce() -> Option<T> + Send + 'static) {
+    pub(super) fn answer_in_background<T: 'static>(
+        &mut self,
+        event: fn(Option<T>) -> CoreEvent,
+        work: impl FnOnce() -> Option<T> + Send + 'static,
+    ) {
         let sender = self.sender.clone();
         if try_spawn_thread(move || drop(sender.send(AgentMessage::ForCore(event(work()))))).is_err() {
             self.queued_events.push_back(event(None));

@@ -1,20 +1,16 @@
 //! Decides whether a retry or a longer wait that the core wants makes sense, in the cases in which only another program or the peer can
-//! tell. The entry points are [`HaAgent::is_step_due`] and [`HaAgent::guard_reconnect`].
+//! tell. The entry points are [`HaAgent::is_step_due`] and [`HaAgent::start_standalone_cause_read`].
 
-use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use failover_core::{CoreEvent, FailoverStep, Millis, Notification};
+use failover_core::{CoreEvent, DrbdRole, FailoverStep, Millis, Notification};
 
-use super::step_runner::StepFn;
+use super::standalone_cause::{SAVED_CAUSE_FILE, read_standalone_cause};
 use super::{AgentMessage, HaAgent};
 use crate::machine::{liveness, uptime_ms};
-use crate::settings::HaSettings;
-use crate::steps::StepError;
 use crate::tick::BackgroundTask;
-use crate::{files, log_message, subprocess, volume_view};
+use crate::volume_view;
 
 /// The timers and background tasks of the checks in this module.
 #[derive(Default)]
@@ -28,6 +24,13 @@ pub struct RetryState {
     peer_save_task: BackgroundTask,
     /// DRBD's counter of the data received from the peer, as of the last check.
     last_received: Arc<Mutex<Option<String>>>,
+}
+
+impl RetryState {
+    /// Makes the next tick save the cause of `StandAlone` again. A reconnect may be refused so fast that no tick sees another state.
+    pub(super) fn reset_kernel_log_timer(&mut self) {
+        self.next_kernel_log_check_at = 0;
+    }
 }
 
 /// An exponential backoff that starts at one minute and doubles up to an hour. It starts over after 15 quiet minutes, so that an old
@@ -64,52 +67,26 @@ impl HaAgent {
         }
     }
 
-    /// Wraps the steps `DrbdUp` and `ReconnectDrbd` with logging, and the latter with a check that reconnecting is appropriate. Returns any
-    /// other step unchanged. A skipped reconnect fails with an empty message.
-    ///
-    /// If the network returned while the peer was still Primary and about to self-fence, both sides refused the connection. The node with
-    /// the votes then reconnects once the peer accepts connections. Both nodes reconnect after their addresses were missing. A split brain,
-    /// and a resource that an operator has disconnected, are left to the operator.
-    pub(super) fn guard_reconnect(&self, step: FailoverStep, run_step: StepFn) -> StepFn {
-        if !matches!(step, FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd) {
-            return run_step;
-        }
-        let (settings, holds_votes) = (Arc::clone(&self.settings), self.core.persistent.held_votes.is_some());
-        let connection =
-            if self.drbd_state.connection.is_empty() { "not configured".to_owned() } else { self.drbd_state.connection.clone() };
-        Box::new(move || {
-            if step == FailoverStep::ReconnectDrbd
-                && !(holds_votes && is_peer_accepting_connections(&settings))
-                && !did_drbd_fail_to_bind(&settings)
-            {
-                return Err(StepError::Skipped);
-            }
-            log_message(&format!("resource {} is {connection}: trying again", settings.resource));
-            match run_step() {
-                Ok(()) => drop(files::remove_if_exists(&settings.run_dir.join("gave-up"))),
-                Err(error) => log_message(&error.to_string()),
-            }
-            Ok(())
-        })
+    /// Reads in the background why DRBD is `StandAlone`, and passes the result to the core.
+    pub(super) fn start_standalone_cause_read(&mut self) {
+        let settings = Arc::clone(&self.settings);
+        self.answer_in_background(CoreEvent::StandAloneCauseRead, move || read_standalone_cause(&settings));
     }
 
-    /// While DRBD is `StandAlone`, checks in the background whether it failed to bind to the node's address, and notifies the core if so.
-    /// The cause is recorded at once, because the kernel log may have lost it by the time the address is back.
-    pub(super) fn check_standalone_cause(&mut self) {
+    /// Saves the cause in the background as soon as DRBD is `StandAlone`, and forgets it when DRBD leaves that state. The core does not ask
+    /// for the cause during a hold or while the node's address is missing, and the kernel log may have lost it by then.
+    pub(super) fn save_standalone_cause(&mut self) {
         let now = uptime_ms();
         if self.drbd_state.connection != "StandAlone" {
             self.retries.next_kernel_log_check_at = 0;
-            if self.observed.is_connected() {
-                self.files.remove("gave-up");
+            if self.observed.role != DrbdRole::Unknown {
+                self.files.remove(SAVED_CAUSE_FILE);
             }
         } else if now >= self.retries.next_kernel_log_check_at {
             self.retries.next_kernel_log_check_at = now + 600_000;
-            let (settings, sender) = (Arc::clone(&self.settings), self.sender.clone());
+            let settings = Arc::clone(&self.settings);
             self.retries.kernel_log_task.spawn_if_idle(move || {
-                if did_drbd_fail_to_bind(&settings) {
-                    let _ = files::write_atomically(&settings.run_dir.join("gave-up"), "bind before connect failed");
-                    let _ = sender.send(AgentMessage::ForCore(CoreEvent::Notified(Notification::DrbdBindFailed)));
-                }
+                read_standalone_cause(&settings);
             });
         }
     }
@@ -136,29 +113,6 @@ impl HaAgent {
             });
         }
     }
-}
-
-/// Returns whether the peer's DRBD port accepts a connection, which it does not after a split brain.
-fn is_peer_accepting_connections(settings: &HaSettings) -> bool {
-    let peer = settings.peer_address.parse().ok().zip(settings.drbd_port).map(|(address, port)| SocketAddr::new(address, port));
-    peer.is_some_and(|peer| TcpStream::connect_timeout(&peer, Duration::from_secs(2)).is_ok())
-}
-
-/// Returns whether DRBD became `StandAlone` because it could not bind to the node's address, according to the kernel log or the saved
-/// cause. DRBD then gives up for good, and that is its last message. A disconnection by hand, or a refusal after a split brain, would be
-/// logged after it.
-fn did_drbd_fail_to_bind(settings: &HaSettings) -> bool {
-    let kernel_log = subprocess::run_with_timeout(Duration::from_secs(10), &mut Command::new("dmesg")).unwrap_or_default();
-    let is_relevant = |line: &&str| {
-        let is_connection_state =
-            |arrow: &str| ["Connected ", "WFConnection ", "Connecting "].iter().any(|state| arrow.trim_start().starts_with(state));
-        let patterns = ["bind before connect failed", "bind before listen failed", "Split-Brain detected", "nrelated data"];
-        line.contains("drbd")
-            && (patterns.iter().any(|pattern| line.contains(pattern)) || line.split("->").skip(1).any(is_connection_state))
-    };
-    let last =
-        kernel_log.lines().rfind(is_relevant).map(str::to_owned).or_else(|| files::read_first_line(&settings.run_dir.join("gave-up")));
-    last.is_some_and(|last| last.contains("bind before "))
 }
 
 #[cfg(test)]

@@ -19,7 +19,6 @@ const KILL_IF_IDLE_FOR_MS: Millis = 45_000;
 /// A step fails if no thread can be started for it within this time.
 const THREAD_SPAWN_TIMEOUT_MS: Millis = 20_000;
 
-pub type StepFn = Box<dyn FnOnce() -> Result<(), StepError> + Send>;
 /// A closure that runs one step and posts its result to the event loop.
 type StepThreadFn = Box<dyn FnOnce() + Send>;
 
@@ -93,8 +92,11 @@ impl HaAgent {
             (self.steps.vip_withdrawn || step == FailoverStep::RemoveVip) && self.observed.is_primary() && step != FailoverStep::AddVip;
         // Restoring a lost virtual IP is not a change of role either.
         let in_place = self.steps.repair_restart_running || (step == FailoverStep::AddVip && !self.core.has_job());
-        let run_step = Box::new(self.steps.role_change.prepare_step(step, in_place, &self.settings));
-        let (run_step, sender) = (self.guard_reconnect(step, run_step), self.sender.clone());
+        if matches!(step, FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd) {
+            let connection = if self.drbd_state.connection.is_empty() { "not configured" } else { &self.drbd_state.connection };
+            log_message(&format!("resource {} is {connection}: trying again", self.settings.resource));
+        }
+        let (run_step, sender) = (self.steps.role_change.prepare_step(step, in_place, &self.settings), self.sender.clone());
         self.steps.running.push(step);
         self.steps.awaiting_thread.push((
             step,
@@ -122,6 +124,9 @@ impl HaAgent {
             self.steps.running.remove(index);
         }
         let succeeded = result.is_ok();
+        if step == FailoverStep::ReconnectDrbd {
+            self.retries.reset_kernel_log_timer();
+        }
         self.steps.role_change.on_step_finished(step, succeeded, &self.settings);
         if self.steps.repair_restart_running && (step == FailoverStep::StartMaster || (step == FailoverStep::StopMaster && !succeeded)) {
             self.steps.repair_restart_running = false;
@@ -133,7 +138,6 @@ impl HaAgent {
         self.report_details.last_step_error = result.err();
         // A failed step of a role change is reported by the resulting fault or self-fence.
         if let Some(error) = &self.report_details.last_step_error
-            && !matches!(error, StepError::Skipped)
             && (!is_role_change_step(step)
                 || !self.core.has_job()
                 || (step == FailoverStep::StartMaster && !self.core.is_starting_master()))

@@ -45,6 +45,7 @@ impl AgentMonitors {
         self.readiness.on_tick(tick);
         self.trial.on_tick(tick);
         self.state_files.on_tick(tick);
+        transitions::report_end_of_refusals(tick);
     }
 
     /// Reports changes of the replication, of the node's role and of mfsmaster. Called after the core has handled an event.

@@ -4,7 +4,7 @@
 mod master;
 mod replication;
 
-use failover_core::{DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole};
+use failover_core::{DrbdLinkState, DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole};
 
 pub use self::master::{MasterFailureReporter, record_master_exit};
 pub use self::replication::ReplicationReporter;
@@ -17,6 +17,11 @@ use crate::monitors::vote_counts::VoteCount;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::tick::TickContext;
+
+/// The file in the run directory that records the alert about a split brain, until the masters are in sync again.
+pub const SPLIT_BRAIN_ALERT_FILE: &str = "told-split-brain";
+/// The file in the run directory that records that the last alert about the node's health was for a `StandAlone` standby.
+const STANDALONE_ALERT_FILE: &str = "told-standalone";
 
 /// Raises an alert when this node has become active or passive.
 #[derive(Default)]
@@ -112,12 +117,22 @@ pub fn report_fault(tick: &TickContext, count: u32, seconds: u64, reason: &str) 
 }
 
 /// Logs a change of the node's health, and raises an alert unless the node was stopped on purpose.
+///
+/// A standby that DRBD refuses is healthy during each attempt to reconnect, and unhealthy after it. Only the first refusal is alerted, and
+/// [`report_end_of_refusals`] alerts the recovery.
 pub fn report_health_change(tick: &TickContext) {
     let state = tick.format_drbd_state();
     log_message(&format!("health {}{}{} {state}", u8::from(!tick.healthy), if tick.problem.is_empty() { "" } else { ": " }, tick.problem));
     if tick.stopped_on_purpose {
         return;
     }
+    let (is_standby, link) = (tick.observation.role == DrbdRole::Secondary, tick.observation.link);
+    let is_refused = is_standby && !tick.healthy && link == DrbdLinkState::StandAlone;
+    let is_reconnecting = is_standby && tick.healthy && link == DrbdLinkState::Connecting;
+    if (is_refused || is_reconnecting) && tick.files.exists(STANDALONE_ALERT_FILE) {
+        return;
+    }
+    tick.files.update_value(STANDALONE_ALERT_FILE, is_refused.then_some("yes"));
     if !tick.healthy {
         let planned = tick.settings.run_dir.join("yield").exists();
         let severity = if planned { AlertSeverity::Notice } else { AlertSeverity::Warning };
@@ -127,6 +142,21 @@ pub fn report_health_change(tick: &TickContext) {
         tick.files.remove("untold-fault");
     } else {
         raise_alert(AlertSeverity::Notice, "healthy", &format!("healthy again {state}"));
+    }
+}
+
+/// Raises the alert `healthy` that [`report_health_change`] has held back, once the node is connected or Primary. Once the masters are in
+/// sync, it also lets the next split brain be alerted.
+pub fn report_end_of_refusals(tick: &TickContext) {
+    let observed = tick.observation;
+    if (observed.is_connected() || observed.is_primary()) && tick.files.exists(STANDALONE_ALERT_FILE) {
+        tick.files.remove(STANDALONE_ALERT_FILE);
+        if tick.healthy {
+            raise_alert(AlertSeverity::Notice, "healthy", &format!("healthy again {}", tick.format_drbd_state()));
+        }
+    }
+    if observed.is_in_sync() {
+        tick.files.remove(SPLIT_BRAIN_ALERT_FILE);
     }
 }
 

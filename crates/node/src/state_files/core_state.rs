@@ -42,7 +42,6 @@ impl StateFiles {
         runtime.last_quorum_check = (checked_at > 0).then_some((checked_at, quorate == "yes"));
         runtime.votes_lost_to_peer = self.read_value("taken").is_some_and(|taken| self.held_votes() == Some(taken));
         runtime.peer_may_hold_votes = self.exists("peer-named");
-        runtime.may_reconnect = self.exists("may-reconnect");
         runtime.rollback_check = self.rollback_check();
     }
 
@@ -157,6 +156,5 @@ impl StateFiles {
         self.update_value("quorum", quorum.as_deref());
         self.update_value("taken", self.writer.desired.votes.as_deref().filter(|_| runtime.votes_lost_to_peer));
         self.update_value("peer-named", runtime.peer_may_hold_votes.then_some(""));
-        self.update_value("may-reconnect", runtime.may_reconnect.then_some(""));
     }
 }

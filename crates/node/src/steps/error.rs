@@ -7,9 +7,6 @@ pub enum StepError {
     /// are in sync again.
     #[error("the peer is lost: {0}")]
     PeerLost(String),
-    /// The step was not attempted because its precondition does not hold. This is routine, and is not logged.
-    #[error("the step was skipped")]
-    Skipped,
     /// No thread could be started for the step.
     #[error("this machine starts no thread")]
     NoThread,

@@ -1,12 +1,18 @@
 //! Tests that the HA agent reconnects DRBD and restarts keepalived. It waits before either, so all cases of a test run at the same time.
 
-use std::net::TcpListener;
-
 use super::*;
+use crate::ha::monitors::alert_inbox::{raised_alerts, with_alert_inboxes};
 
 const STANDALONE_SECONDARY: &str = "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----";
 const BIND_FAILED_KERNEL_LOG: &str = "drbd mfs: conn( Unconnected -> WFConnection )\ndrbd mfs: bind before connect failed, err = -99\n\
     drbd mfs: conn( WFConnection -> Disconnecting )\n";
+const REFUSED_KERNEL_LOG: &str = "drbd mfs: conn( Unconnected -> WFConnection )\ndrbd mfs: conn( WFConnection -> WFReportParams )\n\
+    drbd mfs: conn( WFReportParams -> Disconnecting )\ndrbd mfs: error receiving ReportState, e: -5 l: 0!\n";
+const SPLIT_BRAIN_KERNEL_LOG: &str = "drbd mfs: conn( Unconnected -> WFConnection )\ndrbd mfs: conn( WFConnection -> WFReportParams )\n\
+    block drbd0: Split-Brain detected but unresolved, dropping connection!\ndrbd mfs: conn( WFReportParams -> Disconnecting )\n";
+const DISCONNECTED_KERNEL_LOG: &str = "drbd mfs: conn( WFReportParams -> Connected )\ndrbd mfs: conn( Connected -> Disconnecting )\n";
+const DISCONNECTED_WHILE_WAITING_KERNEL_LOG: &str = "drbd mfs: conn( Unconnected -> WFConnection )\n\
+    drbd mfs: conn( WFConnection -> Disconnecting )\ndrbd mfs: Discarding network configuration.\n";
 
 /// Returns a standby without witnesses whose `dmesg` prints the file `kernel`.
 fn standby_with_kernel_log() -> MasterSandbox {
@@ -32,19 +38,19 @@ fn assert_called_only_where_expected(call: &str, cases: &[(&str, bool, MasterSan
 
 /// If the link returns while the peer is still Primary and about to fence itself, both nodes refuse the connection.
 #[test]
-fn vote_holder_reconnects_drbd_if_its_peer_is_listening() {
-    let peer = TcpListener::bind("127.0.0.1:0").unwrap();
-    let listening_port = peer.local_addr().unwrap().port();
+fn drbd_is_reconnected_after_a_refusal_but_not_after_an_operators_disconnect() {
     let cases = [
-        ("without the votes", false, "", listening_port, true, ""),
-        ("somebody disconnected it", false, "token", listening_port, false, ""),
-        ("a split brain is a person's", false, "token", 1, true, ""),
-        ("on hold", false, "token", listening_port, true, "999999999 a person works"),
-        ("it connects", true, "token", listening_port, true, ""),
+        ("without the votes", true, "", REFUSED_KERNEL_LOG, true, ""),
+        ("somebody disconnected it", false, "token", DISCONNECTED_KERNEL_LOG, false, ""),
+        ("somebody disconnected it while it waited", false, "token", DISCONNECTED_WHILE_WAITING_KERNEL_LOG, true, ""),
+        ("the cause is unknown", false, "token", "", true, ""),
+        ("after a split brain", true, "token", SPLIT_BRAIN_KERNEL_LOG, true, ""),
+        ("on hold", false, "token", REFUSED_KERNEL_LOG, true, "999999999 a person works"),
+        ("it connects", true, "token", REFUSED_KERNEL_LOG, true, ""),
     ];
-    let cases = cases.map(|(description, connects, votes, port, waited, hold)| {
+    let cases = cases.map(|(description, connects, votes, kernel_log, waited, hold)| {
         let node = standby_with_kernel_log();
-        node.add_settings(&format!("PEER_ADDRESS=127.0.0.1 DRBD_PORT={port}"));
+        node.write("kernel", kernel_log);
         node.write("var/holding", votes);
         node.write("run/hold", hold);
         if waited {
@@ -62,17 +68,48 @@ fn vote_holder_reconnects_drbd_if_its_peer_is_listening() {
 
 #[test]
 fn a_restarted_agent_still_knows_that_no_operator_has_disconnected_drbd() {
-    let peer = TcpListener::bind("127.0.0.1:0").unwrap();
     let node = standby_with_kernel_log();
-    node.add_settings(&format!("PEER_ADDRESS=127.0.0.1 DRBD_PORT={}", peer.local_addr().unwrap().port()));
-    node.write("var/holding", "token");
-    node.set_peer_lost("Secondary");
-    let service = start_agent(&node);
-    wait_for_ticks(&node, 2);
-    drop(service);
+    node.write("kernel", REFUSED_KERNEL_LOG);
     node.set_drbd_state(STANDALONE_SECONDARY);
     let service = start_agent(&node);
+    node.wait_until("the cause is saved", |n| n.exists("run/gave-up"));
+    drop(service);
+    node.write("kernel", "");
+    let service = start_agent(&node);
     assert_called_only_where_expected("drbdadm adjust mfs", &[("it connects", true, node, service)]);
+}
+
+#[test]
+fn a_split_brain_is_alerted_once_while_the_standby_keeps_reconnecting() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = with_alert_inboxes(witnesses.create_master("node1"));
+    node.fake_program("dmesg", ":");
+    let wait_for_health = |health: &str| node.wait_until("the health changes", |n| n.read("run/health").trim() == health);
+    let count_alerts = |kind: &str| raised_alerts(&node).iter().filter(|alert| alert.split([' ', ':']).nth(1) == Some(kind)).count();
+    let refuse_and_reconnect = || {
+        assert_eq!(node.ha_exit_status(&["drbd-event", "split-brain"]), 0);
+        node.set_drbd_state(STANDALONE_SECONDARY);
+        wait_for_health("1");
+        node.set_peer_lost("Secondary");
+        wait_for_health("0");
+        wait_for_ticks(&node, 2);
+    };
+    node.set_in_sync("Secondary/Primary");
+    let _service = start_agent(&node);
+    wait_for_health("0");
+    wait_for_ticks(&node, 2);
+    let (unhealthy, healthy) = (count_alerts("unhealthy"), count_alerts("healthy"));
+    let new_alerts = || [count_alerts("split-brain"), count_alerts("unhealthy") - unhealthy, count_alerts("healthy") - healthy];
+
+    node.set_drbd_state(STANDALONE_SECONDARY);
+    wait_for_health("1");
+    (0..3).for_each(|_| refuse_and_reconnect());
+    assert_eq!(new_alerts(), [1, 1, 0], "{:?}", raised_alerts(&node));
+    node.set_in_sync("Secondary/Primary");
+    node.wait_until("the recovery is alerted", |_| new_alerts()[2] > 0);
+    wait_for_ticks(&node, 2);
+    refuse_and_reconnect();
+    assert_eq!(count_alerts("split-brain"), 2, "{:?}", raised_alerts(&node));
 }
 
 /// On some systems a powered-off switch removes the addresses of both masters, and DRBD 8 then gives up connecting on both.
