@@ -4,6 +4,7 @@
 //! runs. Clients wait meanwhile and every process takes time, so no program is run for what the kernel's files show.
 
 mod blocking_processes;
+mod client_hold;
 mod context;
 mod deadline;
 mod error;
@@ -185,12 +186,12 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
         // The active master passes this step when it restarts mfsmaster.
         FailoverStep::MountVolume if context.is_mounted() => volume::mount_volume(context),
         FailoverStep::MountVolume => replication::require_readable_state(context).and_then(|()| volume::mount_volume(context)),
-        FailoverStep::StartMaster if context.in_place => master_start::start_master(context),
-        FailoverStep::StartMaster => master_start::start_master(context).map(|()| {
+        FailoverStep::StartMaster if context.in_place => master_start::start_master(context, drop),
+        FailoverStep::StartMaster => master_start::start_master(context, |peers| {
             for marker in ["silence", "mute", "hung"] {
                 context.remove_marker(marker);
             }
-            vip::announce_vips(context, 5);
+            vip::announce_vips(context, 5, peers);
         }),
         FailoverStep::StopMaster => master_stop::stop_master(context).map(|()| master_stop::record_saved_metadata_state(context)),
         FailoverStep::RemoveVip => {

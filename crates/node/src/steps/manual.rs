@@ -139,7 +139,7 @@ fn restart_master(mut context: StepContext) -> Result<(), String> {
     context.in_place = true;
     context.set_timer("restarting", context.settings.stop_timeout + 330, MANUAL_RESTART_REASON);
     master_stop::stop_master(&context)?;
-    master_start::start_master(&context)?;
+    master_start::start_master(&context, drop)?;
     print_line_ignoring_errors("mfsmaster restarted");
     Ok(())
 }

@@ -8,7 +8,9 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::client_hold::{self, ClientHold};
 use super::context::{StepContext, UptimeStopwatch};
+use super::vip::MasterPeers;
 use super::{master_stop, master_unit};
 use crate::machine::ActivityMonitor;
 use crate::settings::{HaSettings, REFUSED_CHANGES_FILE};
@@ -21,11 +23,28 @@ const CANCELLED_MESSAGE: &str = "promote: no longer requested";
 /// How long the diagnosis of a failed start may take on the volume.
 const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Starts mfsmaster, and waits until it listens and its chunkservers have registered. Clients are held back all that time.
+///
+/// `invite` is called with the peers that may connect from then on.
+pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Result<(), String> {
+    let hold = if context.is_master_port_listening() { None } else { ClientHold::begin(context) };
+    start_with_huge_pages(context)?;
+    let Some(hold) = hold else {
+        invite(MasterPeers::All);
+        return Ok(());
+    };
+    invite(MasterPeers::AllButClients);
+    let outcome = client_hold::wait_for_chunkservers(context);
+    hold.admit(context, &outcome);
+    invite(MasterPeers::Clients);
+    Ok(())
+}
+
 /// Starts mfsmaster and waits until it listens, with transparent huge pages enabled meanwhile.
 ///
 /// mfsmaster loads its metadata up to a fifth faster in huge pages, but does not request them. So the mode `madvise` is changed to `always`
 /// until it has started. The mode `never` is left alone, because somebody chose it on purpose.
-pub fn start_master(context: &StepContext) -> Result<(), String> {
+fn start_with_huge_pages(context: &StepContext) -> Result<(), String> {
     let (settings, setting) = (&context.settings, context.settings.sys.join(HUGE_PAGES_SETTING));
     if files::read_first_line(&setting).is_some_and(|value| value.contains("[madvise]"))
         && File::create(settings.run_dir.join("huge-pages")).is_ok()
@@ -37,7 +56,7 @@ pub fn start_master(context: &StepContext) -> Result<(), String> {
     result
 }
 
-/// Sets transparent huge pages back to `madvise` if [`start_master`] has changed them.
+/// Sets transparent huge pages back to `madvise` if a start has changed them.
 pub fn restore_huge_pages_setting(settings: &HaSettings) {
     let marker = settings.run_dir.join("huge-pages");
     if marker.exists() && fs::write(settings.sys.join(HUGE_PAGES_SETTING), "madvise\n").is_ok() {

@@ -1,6 +1,7 @@
 //! Adds, announces and removes the virtual IP and, while that is being changed, the next one. The entry points are
 //! [`add_vip_for_promotion`] and [`remove_vips`].
 
+use std::net::SocketAddrV4;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -78,7 +79,7 @@ fn find_vip_interface(context: &StepContext) -> Option<String> {
 pub fn add_vip_for_promotion(context: &StepContext) -> Result<(), String> {
     add_vips_with_retry(context)?;
     if context.read_drbd_state().is_connected() {
-        announce_vips(context, 2);
+        announce_vips(context, 2, MasterPeers::All);
     }
     Ok(())
 }
@@ -104,7 +105,7 @@ pub fn restore_missing_vip(context: &StepContext) -> Result<(), String> {
         return Ok(());
     }
     context.log(&format!("the address {} is missing on this active node: adding it", context.settings.vip));
-    add_vips(context).map(|()| announce_vips(context, 2))
+    add_vips(context).map(|()| announce_vips(context, 2, MasterPeers::All))
 }
 
 /// Adds the virtual IP, and the next one if configured, to the node's interface and records them. Only a failure to add the first is an
@@ -126,22 +127,33 @@ fn add_vips(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Announces the virtual IPs by ARP and resets the clients' connections to the previous master, `repetitions` times at intervals of a
+/// A selection of the programs that connect to mfsmaster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum MasterPeers {
+    All,
+    /// A client that is held back keeps its dead connection until it is admitted, and then reconnects without any delay.
+    AllButClients,
+    /// The clients, after an announcement to the others. ARP has reached them too, and is not repeated.
+    Clients,
+}
+
+/// Announces the virtual IPs by ARP and resets the connections of `peers` to the previous master, `repetitions` times at intervals of a
 /// second, in the background. A manual command does it once, in the foreground.
-pub fn announce_vips(context: &StepContext, repetitions: u32) {
+pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers) {
     let (manual, context) = (context.manual, context.clone());
     let send_announcements = move |repetitions| {
         let (Some(interface), settings) = (find_vip_interface(&context), Arc::clone(&context.settings)) else { return };
-        let old_connections =
+        let mut old_connections =
             subprocess::run_in_thread_with_timeout(Duration::from_secs(1), move || connections::read_recorded_connections(&settings))
                 .unwrap_or_default();
+        let is_client = |local: &SocketAddrV4| local.port() == context.settings.master_port;
+        old_connections.retain(|(local, _)| peers == MasterPeers::All || is_client(local) == (peers == MasterPeers::Clients));
+        let announced = if peers == MasterPeers::Clients { Vec::new() } else { configured_vips(&context) };
         for round in 0..repetitions {
             if round > 0 {
                 thread::sleep(Duration::from_secs(1));
             }
-            configured_vips(&context)
-                .iter()
-                .for_each(|address| neighbours::announce_address(&context.settings, &interface, strip_prefix_length(address)));
+            announced.iter().for_each(|address| neighbours::announce_address(&context.settings, &interface, strip_prefix_length(address)));
             connections::reset_connections(&old_connections);
         }
     };

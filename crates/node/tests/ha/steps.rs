@@ -1,5 +1,6 @@
 //! Tests the steps of a promotion and a demotion, run by an operator's command and by the HA agent. This file holds their shared helpers.
 
+mod client_hold;
 mod connections;
 mod deadline;
 mod demotion;

@@ -129,5 +129,5 @@ fn interface_lookup_and_arp_announcement_start_no_process_on_a_real_kernel() {
     node.fake_program("ip", "PATH=${PATH#*:} exec ip \"$@\"");
     let out = node.command("unshare").args(["--net", "sh", "-c", script]).env("S", node.dir.path()).output().unwrap();
     assert_eq!(lossy_text(&out.stdout), "10.0.0.1/24 10.0.0.9/24\n10.0.0.1/24\n4\n", "{}{}", lossy_text(&out.stderr), node.read("log"));
-    assert_eq!(["ip", "arping"].map(|program| count_calls(&node, program)), [2, 0], "{}", node.read("calls"));
+    assert_eq!(["ip", "ip xfrm", "arping"].map(|program| count_calls(&node, program)), [4, 2, 0], "{}", node.read("calls"));
 }
