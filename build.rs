@@ -9,9 +9,11 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// The files and directories from which the node program is built.
-const NODE_PROGRAM_SOURCES: [&str; 8] = [
+const NODE_PROGRAM_SOURCES: [&str; 10] = [
     "crates/agent-status/src",
     "crates/agent-status/Cargo.toml",
+    "crates/launcher/src",
+    "crates/launcher/Cargo.toml",
     "crates/moosefs/src",
     "crates/moosefs/Cargo.toml",
     "crates/node/src",

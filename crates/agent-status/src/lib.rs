@@ -16,10 +16,12 @@ mod answers;
 mod codes;
 pub mod legacy;
 mod message_codes;
+mod warm_standby;
 
 pub use answers::{TrialOutcome, VoteHolder};
 pub use codes::{ConfigProblem, FaultKind, StatusCode, UnhealthyReason, VolumeProblem};
 pub use message_codes::{MessageCodes, code_line};
+pub use warm_standby::{WARM_STANDBY_PROTOCOL_VERSION, WARM_STATUS_MAX_AGE_SECONDS, WarmStandbyState, WarmStandbyStatus};
 
 /// Why a master is unhealthy whose HA agent has not renewed its lease.
 pub const LEASE_EXPIRED_MESSAGE: &str = "mfs-ha.service is frozen or stopped: its health lease has expired";

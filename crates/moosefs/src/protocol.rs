@@ -27,6 +27,7 @@ mod matrix;
 mod metaloggers;
 mod missing;
 mod quotas;
+pub mod replication;
 mod resolve;
 mod sessions;
 #[cfg(test)]

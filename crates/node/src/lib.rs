@@ -34,6 +34,7 @@ mod subprocess;
 mod supervision;
 mod tick;
 mod volume_view;
+mod warm;
 mod witness_client;
 mod witness_protocol;
 mod witness_server;
@@ -130,7 +131,7 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
         }
     };
     alert::init_inbox_directories(&settings);
-    let started_by_systemd = matches!(command, "worker" | "agent" | "before-master" | "exec-master" | "bring-up");
+    let started_by_systemd = matches!(command, "worker" | "agent" | "before-master" | "exec-master" | "bring-up" | "warm-standby");
     LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
     let _ = std::fs::create_dir_all(&settings.run_dir);
     if !settings.var_dir.is_dir() {
@@ -138,7 +139,15 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
     }
     match command {
         "before-master" => exit_code_for(start::run_before_master(&settings), "mfsmaster not started"),
-        "exec-master" => exit_code_for(Err(start::exec_master(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
+        "exec-master" => match warm::promote_warm_master(&settings) {
+            Ok(true) => ExitCode::SUCCESS,
+            Ok(false) => exit_code_for(Err(start::exec_master(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
+            Err(reason) => exit_code_for(Err(reason), "mfsmaster not started"),
+        },
+        "warm-standby" => {
+            warm::run_warm_standby(&settings, conf.as_ref());
+            ExitCode::SUCCESS
+        }
         // The worker of earlier scripts calls these two until `provision` has restarted it.
         "note-start" => {
             start::record_running_master(&settings, argv.get(1).map_or("", String::as_str));

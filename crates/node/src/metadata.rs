@@ -57,6 +57,8 @@ pub struct StartDecision {
     /// What mfsmaster starts from, as text for the log.
     pub description: String,
     pub files: StartFiles,
+    /// The metadata version that the start reaches, unless it uses emergency metadata.
+    pub version: u64,
     /// Whether mfsmaster starts from emergency metadata that were left outside the volume.
     pub uses_emergency_metadata: bool,
 }
@@ -140,6 +142,7 @@ pub fn prepare_metadata_for_start(
         needs_recovery: recovers,
         description: from,
         files: StartFiles::new(&best, &changes),
+        version: changes.next_id,
         uses_emergency_metadata: !emergency_files.is_empty(),
     })
 }
@@ -203,7 +206,7 @@ fn quarantine_metadata_from_version(
 
 /// Appends `new`, pairs of a time and a change, to `changelog.0.mfs`, and updates `changes`. It appends all of them or none. The changelog
 /// gets the owner of the metadata file `base`.
-fn append_changes(data: &Path, base: &str, changes: &mut ChangeSequence, new: &[(u64, String)]) -> Result<(), String> {
+pub(crate) fn append_changes(data: &Path, base: &str, changes: &mut ChangeSequence, new: &[(u64, String)]) -> Result<(), String> {
     let text: String = (changes.next_id..).zip(new).map(|(id, (time, change))| format!("{id}: {time}|{change}\n")).collect();
     let path = ChangelogFile::current(data).path;
     edit::append_all_or_nothing(&path, &data.join(base), text.as_bytes())

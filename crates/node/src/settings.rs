@@ -15,6 +15,17 @@ pub const AGENT_DIRECTORY: &str = ".mfs-ha";
 pub const RESERVE_FILE: &str = "reserve";
 /// The file in [`AGENT_DIRECTORY`] that lists the changes at which mfsmaster has refused to start.
 pub const REFUSED_CHANGES_FILE: &str = "unreadable";
+/// The file in [`AGENT_DIRECTORY`] with the metadata version at the last start that has corrected the changelogs.
+pub const LAST_CORRECTION_FILE: &str = "last-correction";
+
+/// Whether the standby keeps the metadata in memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WarmStandbyMode {
+    /// Only if loading them is slow.
+    Auto,
+    Yes,
+    No,
+}
 
 /// The settings of `mfs-ha`: what it has to know about this node and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +64,7 @@ pub struct HaSettings {
     pub lease_time: u64,
     /// The watchdog device that is armed while this node is Primary.
     pub watchdog_device: Option<PathBuf>,
+    pub warm_standby: WarmStandbyMode,
     /// The address that keepalived adds when it elects this node.
     pub election_address: String,
     pub address: String,
@@ -135,6 +147,12 @@ impl HaSettings {
             self_fence: value_or("SELF_FENCE", "yes") == "yes",
             lease_time: number("LEASE", "30")?,
             watchdog_device: value_of("WATCHDOG").map(PathBuf::from),
+            warm_standby: match value_or("WARM_STANDBY", "auto").as_str() {
+                "auto" => WarmStandbyMode::Auto,
+                "yes" => WarmStandbyMode::Yes,
+                // An unknown value must not keep the agent from starting.
+                _ => WarmStandbyMode::No,
+            },
             election_address: value_or("ELECTED", ""),
             address: value_or("ADDRESS", ""),
             peer_address: value_or("PEER_ADDRESS", ""),

@@ -19,7 +19,7 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};
 use crate::metadata::new_chunks::{self, CreatedChunk};
 use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
-use crate::settings::HaSettings;
+use crate::settings::{HaSettings, LAST_CORRECTION_FILE, REFUSED_CHANGES_FILE};
 use crate::witness_client::{self, WitnessRequest};
 use crate::{files, log_message, space, tick};
 
@@ -37,7 +37,7 @@ const MIB: u64 = 1 << 20;
 /// Why mfsmaster must not start. The reason is also written to the file `refused` and raised as an alert.
 pub fn run_before_master(settings: &HaSettings) -> Result<(), String> {
     let run_file = |name: &str| settings.run_dir.join(name);
-    for name in ["refused", "start-option", RECOVERY_FALLBACK_MARKER] {
+    for name in ["refused", "start-option", START_VERSION_FILE, RECOVERY_FALLBACK_MARKER] {
         let _ = files::remove_if_exists(&run_file(name));
     }
     match check_and_prepare_start(settings) {
@@ -66,6 +66,26 @@ pub fn run_before_master(settings: &HaSettings) -> Result<(), String> {
             Err(reason)
         }
     }
+}
+
+/// The file in the run directory with the metadata version that the prepared start reaches.
+const START_VERSION_FILE: &str = "start-version";
+
+/// Returns the metadata version that the start which [`run_before_master`] has prepared will reach. Returns `None` if that is unknown, or if
+/// it does not follow from the volume alone.
+pub fn read_start_version(settings: &HaSettings) -> Option<u64> {
+    files::read_first_line(&settings.run_dir.join(START_VERSION_FILE))?.parse().ok()
+}
+
+/// Records the `version` that this start reaches, and whether it has corrected changes. A warm standby is checked against both records.
+fn record_start_version(settings: &HaSettings, version: u64) {
+    let agent_dir = settings.agent_directory();
+    let is_corrected = files::may_exist(&agent_dir.join(REFUSED_CHANGES_FILE));
+    if is_corrected && let Err(error) = files::write_durably(&agent_dir.join(LAST_CORRECTION_FILE), &version.to_string()) {
+        return log_message(&format!("metadata: the correction of the changelogs cannot be recorded: {error}"));
+    }
+    // Without this file the start is cold.
+    let _ = files::write_atomically(&settings.run_dir.join(START_VERSION_FILE), &version.to_string());
 }
 
 /// The name of the empty file that stands for the start option `-a` when `/run` is full.
@@ -126,6 +146,7 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
     release::handle_release_change(settings, &version_output, &start.files);
     if !start.uses_emergency_metadata {
         emergency::record_start(settings);
+        record_start_version(settings, start.version);
     }
     log_message(&format!("metadata: {}; start option: {}", start.description, if start.needs_recovery { "-a" } else { "none" }));
     Ok(start.needs_recovery)

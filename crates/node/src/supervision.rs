@@ -12,6 +12,7 @@ mod watchdog_device;
 use failover_core::Millis;
 
 use self::lease::HealthLease;
+pub use self::systemd_watchdog::SystemdNotifier;
 use self::systemd_watchdog::SystemdWatchdog;
 use self::watchdog_device::WatchdogDevice;
 use crate::machine::uptime_ms;

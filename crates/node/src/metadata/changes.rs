@@ -74,6 +74,18 @@ pub fn try_list_changelogs(data: &Path) -> io::Result<Vec<ChangelogFile>> {
     Ok(logs)
 }
 
+/// Reverses the rotation with which mfsmaster has begun a save that it did not finish.
+///
+/// Metaloggers and the warm standby can download only the last two changelogs, so those must reach back to the last complete save. An
+/// interruption leaves a gap in the numbers, and the changelogs in their order.
+pub fn undo_rotation(data: &Path) -> io::Result<()> {
+    let logs = try_list_changelogs(data)?;
+    if logs.first().is_none_or(|newest| newest.number == 0) {
+        return Ok(());
+    }
+    logs.iter().try_for_each(|log| fs::rename(&log.path, data.join(format!("changelog.{}.mfs", log.number - 1))))
+}
+
 /// Returns the offset and the content of the last line of a file, including its newline if it has one.
 pub fn read_last_line(path: &Path) -> io::Result<(u64, Vec<u8>)> {
     read_line_before(path, fs::metadata(path)?.len())

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use moosefs::metadata::{ChangelogLine, ChangelogReader};
+use moosefs::protocol::ReleaseVersion;
 
 use super::edit::ByteRangeEdit;
 use crate::readers::InterruptibleFile;
@@ -56,6 +57,20 @@ pub fn known_corrections(path: &Path, version_output: &str) -> io::Result<Vec<By
 /// cannot be read.
 pub fn may_need_corrections(log: &Path, version_output: &str) -> bool {
     !known_corrections(log, version_output).is_ok_and(|edits| edits.is_empty())
+}
+
+/// The releases of MooseFS 3.0 whose replay drops the first digit of each group ID in a SNAPSHOT (`GETARRAYU32`).
+const MISREADS_GROUP_IDS: std::ops::RangeInclusive<u32> = 98..=118;
+
+/// Returns a replacement for a changelog line that `release` would replay wrongly without refusing it.
+pub fn correct_silent_misreading(line: &[u8], release: ReleaseVersion) -> Option<String> {
+    let bar = line.iter().position(|byte| *byte == b'|')?;
+    let (head, change) = line.split_at(bar + 1);
+    let is_affected = (release.major, release.minor) == (3, 0) && MISREADS_GROUP_IDS.contains(&release.patch.into());
+    if !is_affected || !change.starts_with(b"SNAPSHOT(") {
+        return None;
+    }
+    Some(format!("{}{}", std::str::from_utf8(head).ok()?, prefix_group_ids_with_zero(std::str::from_utf8(change).ok()?)?))
 }
 
 /// Returns the patch level of MooseFS 3.0 in the output of `mfsmaster -v`. MooseFS 2 gives 0. Any other version gives 9999, for which no
@@ -162,8 +177,8 @@ impl ChangelogCorrector {
             "CHUNKADD" if within(0..=103) && (field(2), field(3)) == ("0", "0") => {
                 Some((time - 1, format!("CHUNKADD({},0,{})", field(1), time - 1)))
             }
-            // A replay drops the first digit of each group ID (`GETARRAYU32`), which changes what the user may copy.
-            "SNAPSHOT" if within(98..=118) => prefix_group_ids_with_zero(change).map(|new| (time, new)),
+            // Wrong group IDs change what the user may copy.
+            "SNAPSHOT" if within(MISREADS_GROUP_IDS) => prefix_group_ids_with_zero(change).map(|new| (time, new)),
             // A replay does not count this change (`fs_mr_set_file_chunk`). A REPAIR to version 0 has the same effect.
             "SETFILECHUNK" if within(0..=105) && field(3) == "0" => Some((time, format!("REPAIR({},{}):0", field(1), field(2)))),
             // The master skips a file's missing chunks when it archives the others, but a replay archives them too (`chunk_fileloop_task`).

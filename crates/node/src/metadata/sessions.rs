@@ -24,7 +24,7 @@ use super::{MetadataEnvironment, append_changes};
 use crate::log_message;
 
 /// mfsmaster's own grace period for clients, in seconds.
-const RECONNECT_GRACE: u64 = 120;
+pub const RECONNECT_GRACE: u64 = 120;
 /// The time allowed for a load is this many seconds, and one more for each `LOAD_BYTES_PER_SECOND`.
 const LOAD_BASE_SECONDS: u64 = 600;
 /// Far less than any disk delivers. The only cost of a low value is that a dead client's locks are released later.
@@ -153,23 +153,39 @@ fn has_stored_locks(path: &Path) -> io::Result<bool> {
 /// evaluated.
 fn raise_disconnection_times(path: &Path, earliest: u32) -> io::Result<()> {
     let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-    let Some(section) = find_section(&file, b"SESS")? else { return Ok(()) };
-    let mut content = vec![0; usize::try_from(section.length.min(MAX_SECTION_BYTES)).unwrap_or(0)];
-    file.read_exact_at(&mut content, section.offset)?;
-    let times =
-        find_disconnection_times(section.version, &content).ok_or_else(|| io::Error::other("its sessions have an unknown format"))?;
     let modified = file.metadata()?.modified()?;
-    for (offset, _) in times.into_iter().filter(|(_, time)| *time < earliest) {
-        file.write_all_at(&earliest.to_be_bytes(), section.offset + offset as u64)?;
+    for session in read_saved_sessions(&file)?.into_iter().filter(|session| session.disconnected_at < earliest) {
+        file.write_all_at(&earliest.to_be_bytes(), session.time_offset)?;
     }
     file.set_modified(modified)
 }
 
-/// Returns the offset and value of each disconnection time in a `SESS` section, or `None` unless its records fill the section exactly.
+/// Returns the disconnection time of each session in a metadata file of MooseFS 3.0.
+pub fn read_disconnection_times(path: &Path) -> io::Result<BTreeMap<u32, u64>> {
+    Ok(read_saved_sessions(&File::open(path)?)?.into_iter().map(|session| (session.id, session.disconnected_at.into())).collect())
+}
+
+/// A session in a metadata file.
+#[derive(Debug, PartialEq, Eq)]
+struct SavedSession {
+    id: u32,
+    disconnected_at: u32,
+    /// The position of the disconnection time in the file.
+    time_offset: u64,
+}
+
+fn read_saved_sessions(file: &File) -> io::Result<Vec<SavedSession>> {
+    let Some(section) = find_section(file, b"SESS")? else { return Ok(Vec::new()) };
+    let mut content = vec![0; usize::try_from(section.length.min(MAX_SECTION_BYTES)).unwrap_or(0)];
+    file.read_exact_at(&mut content, section.offset)?;
+    parse_sessions(section.version, &content, section.offset).ok_or_else(|| io::Error::other("its sessions have an unknown format"))
+}
+
+/// Parses the `content` of a `SESS` section, which begins at `section_offset`. Returns `None` unless its records fill the section exactly.
 ///
 /// The section begins with the next session id and the number of counters. A record has fixed fields that begin with the session id and end
 /// with the disconnection time, then two sets of counters, then a text. A record with the id 0 ends the list.
-fn find_disconnection_times(version: [u8; 3], content: &[u8]) -> Option<Vec<(usize, u32)>> {
+fn parse_sessions(version: [u8; 3], content: &[u8], section_offset: u64) -> Option<Vec<SavedSession>> {
     let (fixed_size, text_length_at) = match &version {
         b"1.2" => (47, 4),
         b"1.3" => (55, 12),
@@ -179,13 +195,17 @@ fn find_disconnection_times(version: [u8; 3], content: &[u8]) -> Option<Vec<(usi
     };
     let number_at = |offset: usize| Some(u32::from_be_bytes(*content.get(offset..)?.first_chunk()?));
     let record_size = fixed_size + 8 * usize::from(u16::from_be_bytes(*content.get(4..)?.first_chunk()?));
-    let (mut record, mut times) = (6, Vec::new());
+    let (mut record, mut sessions) = (6, Vec::new());
     while number_at(record)? != 0 {
         let offset = record + fixed_size - 4;
-        times.push((offset, number_at(offset)?));
+        sessions.push(SavedSession {
+            id: number_at(record)?,
+            disconnected_at: number_at(offset)?,
+            time_offset: section_offset + offset as u64,
+        });
         record += record_size + usize::try_from(number_at(record + text_length_at)?).ok()?;
     }
-    (record + record_size == content.len()).then_some(times)
+    (record + record_size == content.len()).then_some(sessions)
 }
 
 #[cfg(test)]
@@ -203,9 +223,9 @@ mod tests {
         let mut session = [0; 61];
         (session[3], session[15], session[60]) = (1, 2, 9);
         let section = [&[0, 0, 0, 2, 0, 0][..], &session, b"/m", &[0; 61]].concat();
-        assert_eq!(find_disconnection_times(*b"1.5", &section), Some(vec![(63, 9)]));
-        assert_eq!(find_disconnection_times(*b"1.4", &section), None);
-        assert_eq!(find_disconnection_times(*b"1.6", &section), None);
-        assert_eq!(find_disconnection_times(*b"1.5", &section[..section.len() - 1]), None);
+        assert_eq!(parse_sessions(*b"1.5", &section, 100), Some(vec![SavedSession { id: 1, disconnected_at: 9, time_offset: 163 }]));
+        assert_eq!(parse_sessions(*b"1.4", &section, 100), None);
+        assert_eq!(parse_sessions(*b"1.6", &section, 100), None);
+        assert_eq!(parse_sessions(*b"1.5", &section[..section.len() - 1], 100), None);
     }
 }

@@ -122,9 +122,10 @@ pub fn hide_files_in_mount_namespace(files: &[PathBuf]) -> RestoreResult<()> {
     hidden().map_err(io::Error::from).with_path(first, "cannot be hidden")
 }
 
-/// Returns whether any process on this node is named `mfsmaster`. Fails if the processes cannot be listed.
+/// Returns whether any process on this node is named `mfsmaster`, except that of a warm standby. Fails if the processes cannot be listed.
 pub fn is_mfsmaster_running() -> RestoreResult<bool> {
     let proc = std::env::var_os("MFS_RESTORE_PROC").map_or_else(|| PathBuf::from("/proc"), PathBuf::from);
-    let is_master = |process: &String| fs::read(proc.join(process).join("comm")).is_ok_and(|name| name == b"mfsmaster\n");
+    let read = |process: &str, name: &str| fs::read_to_string(proc.join(process).join(name)).unwrap_or_default();
+    let is_master = |process: &String| read(process, "comm") == "mfsmaster\n" && !read(process, "cgroup").contains("/mfs-warm.service");
     Ok(disk::list_entry_names(&proc)?.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_digit())).any(is_master))
 }

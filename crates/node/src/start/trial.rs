@@ -213,26 +213,38 @@ pub fn resolve_ipv4_address(name: &str) -> Option<String> {
     output.split_whitespace().next().map(str::to_owned)
 }
 
-/// Creates the directory of a trial, with an adapted copy of mfsmaster's configuration, an empty file system, and a link to mfsmaster named
-/// `mfs-trial`.
-fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
-    let (trial_dir, cfg) = (trial_directory(settings), &settings.master_cfg);
-    let data = trial_dir.join("data");
-    fs::create_dir_all(&data)?;
+/// Returns mfsmaster's configuration without the [`OVERRIDDEN_KEYS`], and with addresses in place of the names at which it listens.
+pub fn render_trial_config(settings: &HaSettings) -> String {
+    let cfg = &settings.master_cfg;
     let is_overridden = |line: &&str| {
         let key = line.split('=').next().unwrap_or_default().trim();
         line.contains('=') && OVERRIDDEN_KEYS.contains(&key)
     };
     let text = String::from_utf8_lossy(&fs::read(cfg).unwrap_or_default()).into_owned();
     let mut lines: Vec<String> = text.lines().filter(|line| !is_overridden(line)).map(str::to_owned).collect();
-    lines.push(format!("DATA_PATH = {}", data.display()));
-    lines.extend(["SYSLOG_IDENT = mfs-trial", "NICE_LEVEL = 19", "LOCK_MEMORY = 0", "DISABLE_OOM_KILLER = 0"].map(str::to_owned));
     for key in ["MATOML_LISTEN_HOST", "MATOCS_LISTEN_HOST", "MATOCL_LISTEN_HOST"] {
         // No name server is reachable in the trial's network. A name that does not resolve here either is passed on unchanged.
         let name = config::read_config_value(cfg, key).filter(|host| host.contains(|character: char| character.is_ascii_alphabetic()));
         lines.extend(name.and_then(|name| resolve_ipv4_address(&name)).map(|address| format!("{key} = {address}")));
     }
-    create_private_file(&trial_dir.join("cfg"))?.write_all((lines.join("\n") + "\n").as_bytes())?;
+    lines.join("\n") + "\n"
+}
+
+/// Returns the addresses that mfsmaster would have on the active master.
+pub fn trial_addresses(settings: &HaSettings) -> Vec<String> {
+    let next = settings.next_vip.as_deref().and_then(|next| next.split('/').next()).map(str::to_owned);
+    neighbours::local_address_strings().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect()
+}
+
+/// Creates the directory of a trial, with an adapted copy of mfsmaster's configuration, an empty file system, and a link to mfsmaster named
+/// `mfs-trial`.
+fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
+    let (trial_dir, cfg) = (trial_directory(settings), &settings.master_cfg);
+    let data = trial_dir.join("data");
+    fs::create_dir_all(&data)?;
+    let overrides = "SYSLOG_IDENT = mfs-trial\nNICE_LEVEL = 19\nLOCK_MEMORY = 0\nDISABLE_OOM_KILLER = 0\n";
+    let text = format!("{}DATA_PATH = {}\n{overrides}", render_trial_config(settings), data.display());
+    create_private_file(&trial_dir.join("cfg"))?.write_all(text.as_bytes())?;
     fs::write(data.join("metadata.mfs"), "MFSM NEW")?;
     if let Ok((user, group, _)) = config::resolve_master_account(cfg, &settings.passwd) {
         for path in [data.join("metadata.mfs"), data] {
@@ -254,10 +266,7 @@ fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
 /// Why it was not started.
 fn run_trial_master(settings: &HaSettings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, String> {
     let trial_dir = trial_directory(settings);
-    // Give it the addresses that it would have on the active master.
-    let next = settings.next_vip.as_deref().and_then(|next| next.split('/').next()).map(str::to_owned);
-    let addresses: Vec<String> =
-        neighbours::local_address_strings().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect();
+    let addresses = trial_addresses(settings);
     // Only the new thread, with the processes that it starts, leaves the node's network namespace.
     let started = thread::scope(|scope| {
         thread::Builder::new().spawn_scoped(scope, || spawn_in_network_namespace(&trial_dir, &addresses)).ok()?.join().ok()
@@ -282,8 +291,8 @@ fn run_trial_master(settings: &HaSettings, busy: &dyn Fn() -> bool) -> Result<Op
     Ok(exit_status)
 }
 
-/// Moves the calling thread into a new network namespace with `addresses` on loopback, and starts the trial's mfsmaster there.
-fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<Child, String> {
+/// Moves the calling thread into a new network namespace with `addresses` on loopback.
+pub fn enter_isolated_network(addresses: &[String]) -> Result<(), String> {
     let ip = |args: &[&str]| run_with_timeout(Duration::from_secs(30), Command::new("ip").args(args));
     let isolated = unshare(CloneFlags::CLONE_NEWNET).map_err(|reason| format!("unshare: {reason}"));
     let isolated = isolated.and_then(|()| ip(&["link", "set", "lo", "up"]));
@@ -291,6 +300,12 @@ fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<
     for address in addresses.iter().filter(|address| *address != "127.0.0.1") {
         let _ = ip(&["address", "add", address, "dev", "lo"]);
     }
+    Ok(())
+}
+
+/// Moves the calling thread into a new network namespace with `addresses` on loopback, and starts the trial's mfsmaster there.
+fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<Child, String> {
+    enter_isolated_network(addresses)?;
     let spawn = || {
         let output_file = create_private_file(&trial_dir.join("said"))?;
         // `timeout` ends it even if this program dies first.

@@ -16,7 +16,7 @@ use crate::machine::ActivityMonitor;
 use crate::settings::{HaSettings, REFUSED_CHANGES_FILE};
 use crate::start::{refused, release};
 use crate::subprocess::ProgramError;
-use crate::{files, start, subprocess};
+use crate::{files, start, subprocess, warm};
 
 const HUGE_PAGES_SETTING: &str = "kernel/mm/transparent_hugepage/enabled";
 const CANCELLED_MESSAGE: &str = "promote: no longer requested";
@@ -28,13 +28,19 @@ const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// `invite` is called with the peers that may connect from then on.
 pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Result<(), String> {
     let hold = if context.is_master_port_listening() { None } else { ClientHold::begin(context) };
+    let is_warm = warm::is_standby_warm(&context.settings);
     start_with_huge_pages(context)?;
     let Some(hold) = hold else {
         invite(MasterPeers::All);
         return Ok(());
     };
     invite(MasterPeers::AllButClients);
-    let outcome = client_hold::wait_for_chunkservers(context);
+    let mut outcome = client_hold::wait_for_chunkservers(context);
+    // A warm process that fails after it has opened its port is replaced by a cold start, which must be waited for too.
+    if is_warm && !context.is_master_port_listening() {
+        start_with_huge_pages(context)?;
+        outcome = client_hold::wait_for_chunkservers(context);
+    }
     hold.admit(context, &outcome);
     invite(MasterPeers::Clients);
     Ok(())
@@ -77,7 +83,7 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
             if state.is_some() {
                 master_stop::stop_master_outside_unit(context)?;
             }
-            let _reading = prefetch_metadata(context);
+            let _reading = (!warm::is_standby_warm(&context.settings)).then(|| prefetch_metadata(context));
             start_master_unit(context)?;
             while !wait_until_loaded(context)? {
                 prepare_start_retry(context)?;

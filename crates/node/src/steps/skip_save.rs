@@ -125,6 +125,9 @@ fn kill_master_when_save_begins(context: &StepContext, replay_base: &ReplayBase,
     }
     // A complete save has been renamed, so the partial file shows that the kill came in time.
     if is_enabled() && blocking_processes::send_signal(replay_base.master_pid, Signal::KILL) && partial_file.exists() {
+        if let Err(error) = changes::undo_rotation(&context.settings.data_path) {
+            context.log(&format!("metadata: the changelogs stay rotated: {error}"));
+        }
         let base = &replay_base.file_name;
         context
             .log(&format!("metadata: mfsmaster ended without a store: {base} and the changes up to version {version} are on the volume"));

@@ -103,6 +103,15 @@ fn reserve_is_released_on_a_full_volume_only_if_that_is_enough() {
 }
 
 #[test]
+fn a_warm_standby_does_not_prevent_the_install() {
+    let node = sandbox_with_rebuilt_metadata();
+    fs::write(node.path("proc/7/comm"), "mfsmaster\n").unwrap();
+    fs::write(node.path("proc/7/cgroup"), "0::/system.slice/mfs-warm.service\n").unwrap();
+    node.run_install().unwrap();
+    assert_eq!(metadata_version(&node.path("data/metadata.mfs")), 203);
+}
+
+#[test]
 fn install_is_aborted_if_mfsmaster_starts_during_the_copy() {
     let node = sandbox_with_rebuilt_metadata();
     let old = directory_contents(&node.path("data"));

@@ -5,84 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use super::histories::{CrashHistory, GeneratedChange, HistoryGenerator};
+use crate::ha::real_mfsmaster::RealMfsmaster;
 use crate::ha::sandbox::{lossy_text, unix_seconds};
 
 /// The number of histories in one changelog. They are batched because a start of mfsmaster takes a second however little it reads.
 const HISTORIES_PER_LOG: usize = 1000;
 
-/// Returns the directory in which mfsctl caches the packages of its labs.
-fn lab_cache() -> PathBuf {
-    let path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    path("MFSCTL_LAB_CACHE").or_else(|| Some(path("XDG_CACHE_HOME")?.join("mfsctl"))).unwrap_or_else(|| "/var/cache/mfsctl".into())
-}
-
-/// One version of the real mfsmaster, unpacked from the lab's packages or by `scripts/setup`.
-struct RealMfsmaster {
-    version: String,
-    tree: PathBuf,
-    /// Removes the unpacked files on drop.
-    _unpacked: Option<tempfile::TempDir>,
-    /// The directory of the C library of the lab's kernel, if this machine's library is too old.
-    library: Option<PathBuf>,
-}
-
 impl RealMfsmaster {
-    /// Returns the newest cached package of each major version of MooseFS that runs here, or else the mfsmaster of `scripts/setup`.
-    fn find_all() -> Vec<Self> {
-        let below = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.path()).collect::<Vec<_>>();
-        let cache = below(&lab_cache());
-        let pools = cache.iter().flat_map(|entry| below(&entry.join("public/debian/pool")));
-        let mut newest = BTreeMap::new();
-        for package in pools {
-            let name = package.file_name().unwrap().to_string_lossy().into_owned();
-            let Some(version) = name.strip_prefix("moosefs-master_").and_then(|n| n.split('-').next()) else { continue };
-            let key: Vec<u32> = version.split('.').map(|n| n.parse().unwrap()).collect();
-            let known = newest.entry(key[0]).or_insert((key.clone(), package.clone()));
-            *known = known.clone().max((key, package));
-        }
-        let library = cache.into_iter().find(|entry| entry.join("ld-linux-x86-64.so.2").exists());
-        let masters: Vec<Self> = newest.into_values().filter_map(|(key, package)| Self::unpack(&key, &package, library.clone())).collect();
-        if masters.is_empty() { Self::from_setup_script().into_iter().collect() } else { masters }
-    }
-
-    /// Returns the mfsmaster that `scripts/setup` unpacked, if it runs. It is the fallback where no lab has run yet.
-    fn from_setup_script() -> Option<Self> {
-        let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs");
-        let master = Self { version: "of this system".to_owned(), tree, _unpacked: None, library: None };
-        Some(master).filter(Self::can_run)
-    }
-
-    /// Returns whether `mfsmaster -v` succeeds on this machine.
-    fn can_run(&self) -> bool {
-        self.command("mfsmaster").arg("-v").output().is_ok_and(|out| out.status.success())
-    }
-
-    /// Unpacks a Debian package into a temporary directory. Returns `None` if its mfsmaster runs neither with this machine's C library nor
-    /// with `library`.
-    fn unpack(version: &[u32], package: &Path, library: Option<PathBuf>) -> Option<Self> {
-        let version = version.iter().map(u32::to_string).collect::<Vec<_>>().join(".");
-        let tree = tempfile::tempdir().unwrap();
-        assert!(Command::new("dpkg-deb").arg("-x").arg(package).arg(tree.path()).status().unwrap().success());
-        let master = Self { version, tree: tree.path().to_owned(), _unpacked: Some(tree), library: None };
-        if master.can_run() {
-            return Some(master);
-        }
-        Some(Self { library, ..master }).filter(Self::can_run)
-    }
-
-    /// Returns a command for the package's program `name`, through the lab's dynamic loader if necessary.
-    fn command(&self, name: &str) -> Command {
-        let program = self.tree.join("usr/sbin").join(name);
-        let Some(library) = &self.library else { return Command::new(program) };
-        let mut command = Command::new(library.join("ld-linux-x86-64.so.2"));
-        command.arg("--library-path").arg(format!("{}:/lib/x86_64-linux-gnu", library.display())).arg(program);
-        command
-    }
-
     /// Replays `changelog` on an empty file system with `mfsmaster restore`, which uses no network.
     ///
     /// Returns the lines of the resulting metadata dump, keyed by the inode or chunk that each describes. The error is mfsmaster's

@@ -1,0 +1,192 @@
+//! The feeder's part of a promotion: it checks the warm process against the volume, completes it, and releases it. The entry point is
+//! [`hand_over`].
+//!
+//! mfsmaster's unit connects to the feeder's socket, and sends a line with the version that a cold start would reach. The feeder answers
+//! with one [`HandoverReply`].
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use moosefs::protocol::ReleaseVersion;
+use rustix::process::{Pid, setpriority_process};
+
+use super::history::{AppliedHistory, for_each_change_from};
+use super::process::WarmProcess;
+use super::requirements;
+use crate::files;
+use crate::machine::{self, config};
+use crate::metadata::changes::{self, ChangeSequence};
+use crate::metadata::{self, base, corrections, sessions};
+use crate::settings::{HaSettings, LAST_CORRECTION_FILE};
+
+/// The most bytes of changes that are read from the volume before the warm process must take them.
+const MAX_BACKLOG_BYTES: usize = 1 << 20;
+
+type HandoverResult<T> = Result<T, Box<dyn std::error::Error>>;
+
+/// The feeder's answer to a request for the warm process.
+#[derive(Debug, PartialEq, Eq)]
+pub enum HandoverReply {
+    /// The process was released at this metadata version, and begins to serve.
+    Released(u64),
+    /// The process was not used, for this reason.
+    Refused(String),
+}
+
+impl HandoverReply {
+    pub fn to_line(&self) -> String {
+        match self {
+            Self::Released(version) => format!("released {version}\n"),
+            Self::Refused(reason) => format!("refused {}\n", files::to_single_line(reason)),
+        }
+    }
+
+    /// Parses a line. Anything unexpected counts as a refusal.
+    pub fn parse(line: &str) -> Self {
+        let version = line.strip_prefix("released ").and_then(|version| version.strip_suffix('\n')?.parse().ok());
+        version
+            .map_or_else(|| Self::Refused(line.strip_prefix("refused ").unwrap_or("the feeder has died").trim().to_owned()), Self::Released)
+    }
+}
+
+/// Returns the path of the socket on which the feeder listens while the standby is warm.
+pub fn socket_path(settings: &HaSettings) -> PathBuf {
+    settings.run_dir.join("warm-standby.sock")
+}
+
+/// Returns the path from which the warm process reads its configuration, at its start and at each reload.
+pub fn warm_config_path(settings: &HaSettings) -> PathBuf {
+    settings.run_dir.join("warm-master.cfg")
+}
+
+/// A warm process with everything that identifies its metadata.
+pub struct WarmMaster {
+    pub process: WarmProcess,
+    pub history: AppliedHistory,
+    pub file_system_id: Option<u64>,
+    pub release: ReleaseVersion,
+}
+
+impl WarmMaster {
+    /// Queues a change that was added to the history.
+    pub fn feed(&mut self, text: &[u8]) {
+        let corrected = corrections::correct_silent_misreading(text, self.release);
+        self.process.queue_change(corrected.as_ref().map_or(text, String::as_bytes));
+    }
+}
+
+/// Returns whether a warm process of `release` would drop its sessions at once, because its grace period for clients passes while it waits.
+pub fn needs_session_grace(release: ReleaseVersion) -> bool {
+    release.major < 4
+}
+
+/// Serves the request on `connection`. Returns the version at which the process was released, or else why it must be killed.
+pub fn hand_over(settings: &HaSettings, warm: &mut WarmMaster, connection: &UnixStream) -> HandoverResult<u64> {
+    connection.set_read_timeout(Some(Duration::from_secs(1)))?;
+    let mut request = String::new();
+    BufReader::new(connection).read_line(&mut request)?;
+    let target_version: u64 = request.trim().parse()?;
+    let requester = rustix::net::sockopt::socket_peercred(connection)?.pid.as_raw_nonzero().get().cast_unsigned();
+
+    let newest_base = check_same_file_system(settings, warm)?;
+    apply_changes_from_volume(settings, warm)?;
+    if warm.history.next_id() != target_version {
+        return Err(
+            format!("the changelogs lead to version {}, and the volume has version {target_version}", warm.history.next_id()).into()
+        );
+    }
+    if needs_session_grace(warm.release) {
+        grant_session_grace(settings, warm, &newest_base)?;
+    }
+    while !warm.process.poll_applied()? {}
+    requirements::check_no_master_listens(settings).map_err(|reason| reason.text)?;
+    move_into_unit(settings, warm.process.pid(), requester)?;
+    warm.process.release(&settings.data_path)?;
+    Ok(warm.history.next_id())
+}
+
+/// Fails if the volume has another file system, or if a start has corrected changes that the warm process has already applied. Returns the
+/// name of the newest metadata file.
+fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverResult<String> {
+    let newest = base::try_find_newest_base(&settings.data_path, None)?.0.ok_or("the volume has no metadata")?;
+    let volume_id = moosefs::metadata::MetadataSummary::read(File::open(settings.data_path.join(&newest.name))?)?.file_system_id();
+    if volume_id != warm.file_system_id {
+        return Err("the volume has another file system".into());
+    }
+    // A correction that preceded the download was made at a lower version, and the warm process has the corrected changes.
+    let corrected_at = files::read_optional(&settings.agent_directory().join(LAST_CORRECTION_FILE))?;
+    if corrected_at.is_some_and(|version| !version.trim().parse().is_ok_and(|version: u64| version < warm.history.next_id())) {
+        return Err("the changelogs on the volume were corrected".into());
+    }
+    Ok(newest.name)
+}
+
+/// Compares the last applied changes with the changelogs on the volume, and feeds all later ones.
+fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster) -> HandoverResult<()> {
+    let (first_id, mut has_matched) = (warm.history.first_compared_id(), false);
+    let mut needed = Vec::new();
+    for log in changes::try_list_changelogs(&settings.data_path)? {
+        let reaches_back = changes::first_change_id(&log.path).is_some_and(|id| id <= first_id);
+        needed.push(log.path);
+        if reaches_back {
+            break;
+        }
+    }
+    for path in needed.iter().rev() {
+        for_each_change_from(&mut File::open(path)?, first_id, |line, text| -> HandoverResult<()> {
+            if warm.history.follow_volume(line, text, &mut has_matched)? {
+                warm.feed(text);
+            }
+            while warm.process.backlog() > MAX_BACKLOG_BYTES {
+                warm.process.send_some()?;
+            }
+            Ok(())
+        })?;
+    }
+    if has_matched { Ok(()) } else { Err(warm.history.describe_missing_change().into()) }
+}
+
+/// Gives each session the time to reconnect that a cold start would give it, by changes that set its disconnection time. They are written
+/// to the volume first, like all changes.
+fn grant_session_grace(settings: &HaSettings, warm: &mut WarmMaster, newest_base: &str) -> HandoverResult<()> {
+    let sustain = sessions::parse_sustain_time(config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref());
+    let earliest = (jiff::Timestamp::now().as_second().cast_unsigned() + sessions::RECONNECT_GRACE).saturating_sub(sustain);
+    let endangered = warm.history.sessions_disconnected_before(earliest);
+    if endangered.is_empty() {
+        return Ok(());
+    }
+    let mut new: Vec<(u64, String)> = endangered.iter().map(|session| (earliest, format!("SESDISCONNECTED({session})"))).collect();
+    // A restore compares histories by the time of their last change, so that time must stay.
+    new.push((warm.history.last_time(), corrections::NO_OP_CHANGE.to_owned()));
+    let mut sequence = ChangeSequence { next_id: warm.history.next_id(), changelog_numbers: Vec::new() };
+    metadata::append_changes(&settings.data_path, newest_base, &mut sequence, &new)?;
+    apply_changes_from_volume(settings, warm)
+}
+
+/// Makes the warm process and its children part of the unit of process `requester`, with the priority, the OOM score and the configuration
+/// that a cold start would have.
+fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverResult<()> {
+    let proc_file = |pid: u32, name: &str| PathBuf::from(format!("/proc/{pid}/{name}"));
+    let cgroups = fs::read_to_string(proc_file(requester, "cgroup"))?;
+    let cgroup = cgroups.lines().find_map(|line| line.strip_prefix("0::/")).ok_or("mfsmaster's unit has no cgroup of version 2")?;
+    let oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
+    let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL").and_then(|level| level.parse().ok()).unwrap_or(-19);
+    let is_child =
+        |other: &u32| fs::read_to_string(proc_file(*other, "status")).is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")));
+    let children = machine::list_pids("/proc".as_ref()).into_iter().filter(is_child);
+    for member in children.chain([pid]) {
+        fs::write(settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"), format!("{member}\n"))?;
+        // mfsmaster, too, runs on without these two where the system does not permit them.
+        let _ = fs::write(proc_file(member, "oom_score_adj"), &oom_score);
+        let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
+    }
+    // mfsmaster reloads its configuration as its own user.
+    let mode = fs::metadata(&settings.run_dir)?.permissions().mode();
+    fs::set_permissions(&settings.run_dir, PermissionsExt::from_mode(mode | 0o111))?;
+    files::remove_if_exists(&warm_config_path(settings))?;
+    Ok(symlink(&settings.master_cfg, warm_config_path(settings))?)
+}

@@ -1,0 +1,224 @@
+//! Tracks the changes that the warm process has received, and compares them with changelogs. The main type is [`AppliedHistory`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read, Seek, SeekFrom};
+
+use moosefs::metadata::{ChangelogLine, ChangelogReader};
+
+/// How many of the last changes are kept for the comparison with the volume.
+const COMPARED_CHANGES: usize = 256;
+/// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one for the end of the changelog.
+const MAX_REPLAYABLE_LINE: usize = 199_990;
+
+/// What the warm process has applied: saved metadata, and an unbroken sequence of changes after them.
+pub struct AppliedHistory {
+    /// The ID of the next change, which is also the version of the metadata in memory.
+    next_id: u64,
+    /// The last lines before `next_id`, without their newlines.
+    recent_lines: VecDeque<Vec<u8>>,
+    /// The time of the last change.
+    last_time: u64,
+    /// The disconnection time that the warm process has for each session. It is 0 for a session that has never disconnected.
+    sessions: BTreeMap<u32, u64>,
+}
+
+impl AppliedHistory {
+    /// Begins with saved metadata of `version`, which contain `sessions`.
+    pub fn new(version: u64, sessions: BTreeMap<u32, u64>) -> Self {
+        Self { next_id: version, recent_lines: VecDeque::new(), last_time: 0, sessions }
+    }
+
+    pub fn next_id(&self) -> u64 {
+        self.next_id
+    }
+
+    pub fn last_time(&self) -> u64 {
+        self.last_time
+    }
+
+    /// Returns whether a change is known by which this history can be recognised on the volume.
+    pub fn is_verifiable(&self) -> bool {
+        !self.recent_lines.is_empty()
+    }
+
+    /// Returns the ID of the first change that a comparison needs.
+    pub fn first_compared_id(&self) -> u64 {
+        self.next_id.saturating_sub(self.recent_lines.len().max(1) as u64)
+    }
+
+    /// Returns the sessions whose disconnection time is before `earliest`.
+    pub fn sessions_disconnected_before(&self, earliest: u64) -> Vec<u32> {
+        self.sessions.iter().filter(|(_, time)| **time < earliest).map(|(session, _)| *session).collect()
+    }
+
+    /// Adds the next change, which the caller must then pass to the warm process.
+    ///
+    /// # Errors
+    /// `text` is not the next change, or mfsmaster could not read it.
+    pub fn append(&mut self, text: &[u8]) -> Result<(), String> {
+        let line = ChangelogLine::parse(text).filter(|_| text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n'));
+        let line = line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id))?;
+        if line.id != self.next_id {
+            return Err(format!("change {} is missing: the next one is {}", self.next_id, line.id));
+        }
+        let number = |digits: &[u8]| std::str::from_utf8(digits).ok()?.parse::<u32>().ok();
+        match line.operation {
+            "SESADD" => self.sessions.extend(text.rsplit(|byte| *byte == b':').next().and_then(number).map(|session| (session, 0))),
+            "SESDISCONNECTED" => self.sessions.extend(number(line.arguments).map(|session| (session, line.time))),
+            "SESDEL" => drop(number(line.arguments).and_then(|session| self.sessions.remove(&session))),
+            _ => {}
+        }
+        if self.recent_lines.len() == COMPARED_CHANGES {
+            self.recent_lines.pop_front();
+        }
+        self.recent_lines.push_back(text.to_vec());
+        (self.next_id, self.last_time) = (line.id + 1, line.time);
+        Ok(())
+    }
+
+    /// Processes a line from a changelog of the master that has saved the metadata. Returns whether it is the next change, and was added.
+    ///
+    /// The change directly before the saved metadata is remembered, so that a history without later changes can be verified too.
+    pub fn follow_master(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
+        if line.id + 1 == self.next_id && self.recent_lines.is_empty() {
+            self.recent_lines.push_back(text.to_vec());
+            self.last_time = line.time;
+        }
+        if line.id < self.next_id { Ok(false) } else { self.append(text).map(|()| true) }
+    }
+
+    /// Processes a line from a changelog on the volume. Returns whether it is the next change, and was added.
+    ///
+    /// `has_matched` must be false for the first line. It becomes true when the last applied change was found, and no change is added
+    /// before that.
+    ///
+    /// # Errors
+    /// The volume has another history, or lacks a change.
+    pub fn follow_volume(&mut self, line: &ChangelogLine, text: &[u8], has_matched: &mut bool) -> Result<bool, String> {
+        if line.id >= self.next_id {
+            return if *has_matched { self.append(text).map(|()| true) } else { Err(self.describe_missing_change()) };
+        }
+        let age = usize::try_from(self.next_id - line.id).unwrap_or(usize::MAX);
+        match self.recent_lines.len().checked_sub(age).and_then(|index| self.recent_lines.get(index)) {
+            Some(applied) if applied != text => return Err(format!("change {} on the volume differs from the one in memory", line.id)),
+            Some(_) => *has_matched |= age == 1,
+            None => {}
+        }
+        Ok(false)
+    }
+
+    /// Returns the error for a volume on which the last applied change was not found.
+    pub fn describe_missing_change(&self) -> String {
+        format!("change {}, the last one in memory, is not on the volume", self.next_id.saturating_sub(1))
+    }
+}
+
+/// Calls `visit` for each complete line of a changelog from change `first_id` on. The time that it takes depends on the number of those
+/// lines, and not on the size of the changelog.
+pub fn for_each_change_from<E: From<io::Error>>(
+    changelog: &mut (impl Read + Seek),
+    first_id: u64,
+    mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let (size, mut tail) = (changelog.seek(SeekFrom::End(0))?, 32_u64 << 10);
+    while tail < size && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id) {
+        tail *= 2;
+    }
+    let mut lines = read_tail(changelog, size, tail.min(size))?;
+    while let Some(extent) = lines.read_line()? {
+        if let Some(line) = ChangelogLine::parse(&lines.line).filter(|line| extent.has_newline && line.id >= first_id) {
+            visit(&line, &lines.line)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size` bytes.
+fn read_tail<F: Read + Seek>(changelog: &mut F, size: u64, tail: u64) -> io::Result<ChangelogReader<&mut F>> {
+    changelog.seek(SeekFrom::Start(size - tail))?;
+    let mut lines = ChangelogReader::new(changelog, tail);
+    if tail < size {
+        // The rest of a line may look like a whole one with a lower ID.
+        lines.read_line()?;
+    }
+    Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Cursor;
+
+    use super::*;
+
+    fn change(id: u64) -> String {
+        format!("{id}: {}|ACCESS({id})", 1_800_000_000 + id)
+    }
+
+    /// Returns a history that begins with version 10, and has applied the changes before `next_id`.
+    fn history_up_to(next_id: u64) -> AppliedHistory {
+        let mut history = AppliedHistory::new(10, BTreeMap::new());
+        (10..next_id).for_each(|id| history.append(change(id).as_bytes()).unwrap());
+        history
+    }
+
+    /// Follows a volume with these lines, and returns whether it matched and the version that was reached.
+    fn follow(mut history: AppliedHistory, volume: impl Iterator<Item = String>) -> Result<(bool, u64), String> {
+        let mut has_matched = false;
+        for text in volume {
+            history.follow_volume(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes(), &mut has_matched)?;
+        }
+        Ok((has_matched, history.next_id()))
+    }
+
+    #[test]
+    fn only_a_volume_that_continues_the_history_is_accepted() {
+        assert_eq!(follow(history_up_to(900), (1..950).map(change)), Ok((true, 950)));
+        assert_eq!(follow(history_up_to(900), (899..900).map(change)), Ok((true, 900)));
+        assert_eq!(follow(history_up_to(900), (1..899).map(change)), Ok((false, 900)));
+        assert!(follow(history_up_to(900), (900..950).map(change)).unwrap_err().contains("change 899, the last one in memory"));
+        assert!(follow(history_up_to(900), (1..920).chain(921..950).map(change)).unwrap_err().contains("change 920 is missing"));
+        for differing in [644, 800, 899] {
+            let volume = (1..950).map(|id| if id == differing { format!("{id}: 1|ACCESS(1)") } else { change(id) });
+            assert!(follow(history_up_to(900), volume).unwrap_err().contains(&format!("change {differing} on the volume differs")));
+        }
+    }
+
+    #[test]
+    fn saved_metadata_alone_need_the_change_before_them() {
+        assert!(!history_up_to(10).is_verifiable() && follow(history_up_to(10), (1..20).map(change)).is_err());
+        let (mut history, text) = (history_up_to(10), change(9));
+        assert_eq!(history.follow_master(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes()), Ok(false));
+        assert_eq!(follow(history, (1..20).map(change)), Ok((true, 20)));
+    }
+
+    #[test]
+    fn a_line_that_would_end_the_replay_is_refused() {
+        let long = format!("10: 1|SETXATTR({})", "x".repeat(MAX_REPLAYABLE_LINE));
+        for text in ["9: 1|ACCESS(1)", "11: 1|ACCESS(1)", "10: 1|ACCESS(1)\n(x)", "garbage", &long] {
+            assert!(history_up_to(10).append(text.as_bytes()).is_err());
+        }
+    }
+
+    #[test]
+    fn sessions_follow_the_changes() {
+        let mut history = AppliedHistory::new(1, BTreeMap::from([(1, 0), (2, 0), (3, 900)]));
+        for text in ["1: 500|SESADD(#1,1,/mnt):4", "2: 800|SESDISCONNECTED(1)", "3: 801|SESDEL(2)", "4: 100|SESDISCONNECTED(3)"] {
+            history.append(text.as_bytes()).unwrap();
+        }
+        assert_eq!(history.sessions_disconnected_before(700), [3, 4]);
+    }
+
+    #[test]
+    fn a_changelog_is_read_from_any_change_on() {
+        let text: String = (1..20_000).map(|id| change(id) + "\n").chain(["20000: 1|ACCESS(1)".to_owned()]).collect();
+        for first in (0..21_000).step_by(617) {
+            let mut ids = Vec::new();
+            let collect = |line: &ChangelogLine, _: &[u8]| -> io::Result<()> {
+                ids.push(line.id);
+                Ok(())
+            };
+            for_each_change_from(&mut Cursor::new(&text), first, collect).unwrap();
+            assert_eq!(ids, Vec::from_iter(first.max(1)..20_000));
+        }
+    }
+}

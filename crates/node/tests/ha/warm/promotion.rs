@@ -1,0 +1,109 @@
+//! Tests promotions in which the warm process takes over.
+
+use std::fs;
+
+use agent_status::WarmStandbyState;
+use rustix::process::Signal;
+
+use super::pair::{WarmPair, is_running, send_signal};
+use super::workload::{EXPECTED_OPERATIONS, Workload};
+use crate::ha::real_mfsmaster::RealMfsmaster;
+use crate::ha::sandbox::lossy_text;
+
+/// Returns the lines of `mfsmetadump` for a metadata file, sorted because their order follows the hash tables. Of a session, only the
+/// fields that a changelog does not record are removed: its counters, and the time at which it was last seen.
+fn dump_metadata(mfsmaster: &RealMfsmaster, pair: &WarmPair, file: &str) -> Vec<String> {
+    let dump = lossy_text(&mfsmaster.command("mfsmetadump").arg(pair.node.path(file)).output().unwrap().stdout);
+    assert!(dump.contains("MFS END OF FILE MARKER"), "{dump}");
+    let without_counters = |line: &str| match line.starts_with("SESSION") {
+        true => line.split('|').filter(|field| !["c:", "l:", "d:"].iter().any(|key| field.starts_with(key))).collect::<Vec<_>>().join("|"),
+        false => line.to_owned(),
+    };
+    let mut lines: Vec<String> = dump.lines().map(without_counters).collect();
+    lines.sort();
+    lines
+}
+
+/// The standby gets a third of the changes from the downloaded changelog, a third from the stream, and the rest from the volume. `SEED`
+/// selects another workload.
+#[test]
+fn the_promoted_master_saves_the_same_metadata_as_a_cold_replay() {
+    let (masters, seed) = (RealMfsmaster::find_all(), std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
+    assert!(!masters.is_empty(), "no mfsmaster: run scripts/setup");
+    for mfsmaster in &masters {
+        let mut pair = WarmPair::new(mfsmaster);
+        pair.sh("mkdir cold && cp data/mfs/metadata.mfs.back cold/");
+        let mut workload = Workload::new(&pair, seed);
+        workload.run(&pair, 150);
+        pair.start_feeder();
+        pair.wait_for_state(WarmStandbyState::Warm, "");
+        workload.run(&pair, 150);
+        let warm_pid = pair.wait_until_caught_up();
+        send_signal(pair.feeder_pid(), Signal::STOP);
+        workload.run(&pair, 150);
+        pair.stop_active(Signal::KILL);
+        send_signal(pair.feeder_pid(), Signal::CONT);
+        let changes = pair.node.read("data/mfs/changelog.0.mfs");
+        assert!(EXPECTED_OPERATIONS.iter().all(|operation| changes.contains(&format!("|{operation}("))), "{changes}");
+
+        assert_eq!(pair.promote(), Some(warm_pid), "{}", pair.node.read("log"));
+        workload.run(&pair, 20);
+        // This finds the master by its lock on the volume.
+        pair.sh("bin/mfsmaster -c etc/mfsmaster.cfg stop");
+        assert!(!is_running(warm_pid));
+        pair.sh("cp data/mfs/changelog.*.mfs cold/ && sed \"s|^DATA_PATH.*|DATA_PATH = $PWD/cold|\" etc/mfsmaster.cfg >cold.cfg");
+        pair.sh("bin/mfsmaster -c cold.cfg restore");
+        let [warm, cold] = ["data/mfs/metadata.mfs", "cold/metadata.mfs"].map(|file| dump_metadata(mfsmaster, &pair, file));
+        let differences: Vec<_> = warm.iter().zip(&cold).filter(|(warm, cold)| warm != cold).take(10).collect();
+        assert!(differences.is_empty() && warm.len() == cold.len() && warm.len() > 500, "MooseFS {}: {differences:#?}", mfsmaster.version);
+    }
+}
+
+#[test]
+fn changes_are_found_after_a_rotation_and_after_a_clean_stop() {
+    for signal in [Signal::KILL, Signal::TERM] {
+        let (mut pair, _mfsmaster) = WarmPair::warm();
+        let warm_pid = pair.wait_until_caught_up();
+        pair.sh("touch mnt/second");
+        pair.stop_active(signal);
+        if signal == Signal::KILL {
+            // At the full hour, the last change that the standby has applied moves to changelog.1.mfs.
+            pair.sh("cd data/mfs; next=$(($(tail -n 1 changelog.0.mfs | cut -d: -f1) + 1)); mv changelog.1.mfs changelog.2.mfs; \
+                 mv changelog.0.mfs changelog.1.mfs; echo \"$next: $(date +%s)|SETXATTR(1,user.late,yes,0)\" >changelog.0.mfs");
+        }
+        assert_eq!(pair.promote(), Some(warm_pid), "{}", pair.node.read("log"));
+        assert_eq!(pair.sh("touch mnt/third; ls mnt"), "first\nsecond\nthird\n");
+        assert_eq!(pair.sh("getfattr -d mnt").contains("user.late"), signal == Signal::KILL);
+        assert!(pair.node.read("data/mfs/changelog.0.mfs").contains(",third,"), "it writes to the volume");
+        assert_eq!(fs::read_link(pair.node.path("run/warm-master.cfg")).unwrap(), pair.node.path("etc/mfsmaster.cfg"));
+        assert!(!pair.node.exists("var/warm"));
+    }
+}
+
+/// MooseFS 3.0.98 to 3.0.118 would replay the group 4321 as 321.
+#[test]
+fn a_snapshot_keeps_its_group_and_mfsmaster_kill_ends_the_promoted_process() {
+    let (mut pair, _mfsmaster) = WarmPair::warm();
+    let as_user = "setpriv --reuid 1234 --regid 4321 --clear-groups --inh-caps +dac_override --ambient-caps +dac_override";
+    pair.sh(&format!("chmod 777 mnt; {as_user} bin/mfsmakesnapshot -c mnt/first mnt/copy"));
+    pair.stop_active(Signal::KILL);
+    let promoted = pair.promote().unwrap();
+    assert_eq!(pair.sh("stat -c %u:%g mnt/copy"), "1234:4321\n");
+    pair.sh("bin/mfsmaster -c etc/mfsmaster.cfg kill");
+    pair.wait_until("the promoted process ends", || !is_running(promoted));
+}
+
+/// MooseFS 3.0 removes the sessions without a connection every ten seconds, from 120 seconds after its start on.
+#[test]
+fn a_client_that_reconnects_late_keeps_its_lock_after_a_long_wait() {
+    let (mut pair, _mfsmaster) = WarmPair::warm();
+    pair.sh("exec 3<mnt/first; flock 3; sleep 600 >/dev/null 2>&1 &");
+    std::thread::sleep(std::time::Duration::from_secs(121));
+    pair.stop_active(Signal::KILL);
+    let client: u32 = pair.sh("pgrep --ns $$ --nslist net mfsmount").trim().parse().unwrap();
+    send_signal(client, Signal::STOP);
+    assert!(pair.promote().is_some(), "{}", pair.node.read("log"));
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    send_signal(client, Signal::CONT);
+    assert_eq!(pair.sh("mkdir other; bin/mfsmount other -H 172.31.0.1 >/dev/null; flock -n other/first echo free || echo held"), "held\n");
+}
