@@ -74,6 +74,11 @@ stages:
     on: standby
     after: [serving]
     steps: [ha-units]
+  - id: warm-standby
+    title: Warm standby
+    on: masters
+    after: [takeover]
+    steps: [warm-standby]
   - id: cgi
     title: Monitor
     on: masters

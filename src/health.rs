@@ -34,6 +34,7 @@ pub mod unmanaged;
 pub mod upgrade;
 pub mod usage;
 pub mod vip_conflict;
+pub mod warm_standby;
 
 use catalogue::FindingDefinition;
 pub use cluster::{
@@ -194,6 +195,7 @@ const RULES: &[HealthRule] = &[
     ("takeover-agent", rules::failover::check_ha_agents),
     ("takeover-hold", rules::failover::check_failover_not_paused),
     ("witnesses", rules::failover::check_witnesses),
+    ("warm-standby", rules::warm_standby::check_warm_standby),
     ("master-answers", rules::moosefs::check_master_answers),
     ("master-version", rules::moosefs::check_master_release_line),
     ("chunkserver-connected", rules::moosefs::check_chunkservers_connected),

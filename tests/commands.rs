@@ -128,6 +128,16 @@ fn failover_and_failback_match_their_snapshots() {
 }
 
 #[test]
+fn a_switchover_announces_and_records_a_warm_standby() {
+    let preview = run_command("warm: failover --dry-run --format json");
+    for expected in ["; m2 is warm\"", "\"warm_standby\": {", "\"warm\": true", "\"load_ms\": 13000"] {
+        assert!(preview.starts_with("exit 0\n") && preview.contains(expected), "{expected}: {preview}");
+    }
+    let result = run_command("warm: failover --yes --format json");
+    assert!(result.starts_with("exit 0\n") && result.contains("\"warm\": true"), "{result}");
+}
+
+#[test]
 fn the_debug_log_records_decisions_and_changes_nothing_else() {
     let log_line = regex::Regex::new(r"(?m)^\S+Z (DEBUG|TRACE) .*\n").unwrap();
     let logged = run_command("failover --yes --format json -vvv");

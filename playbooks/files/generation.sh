@@ -1,1 +1,1 @@
-# Generation of these scripts: 49
+# Generation of these scripts: 50

@@ -93,6 +93,8 @@ for process in /proc/[0-9]*; do
     mfsmaster | mfsmetalogger | mfschunkserver | mfsmount) ;;
     *) continue ;;
     esac
+    # A warm standby is not a running master, and restarts by itself when its binary changes.
+    ! grep -qs '/mfs-warm\.service' "$process/cgroup" || continue
     program=$(readlink "$process/exe") || continue
     running=$(stat -L -c %d:%i "$process/exe") installed=$(stat -L -c %d:%i "${program% (deleted)}")
     if [ "$running" = "$installed" ]; then current=current; else current=old; fi

@@ -196,7 +196,7 @@ fn format_drill_prompt(
     };
     format!(
         "{first_move}; then the service moves back to {from}. Each time {}. {writer_note}",
-        describe_expected_pause(&operation.past_switchover_timings(), snapshot.report.master_report())
+        describe_expected_pause(&operation.past_switchover_timings(), Some(&snapshot.report))
     )
 }
 

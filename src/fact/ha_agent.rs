@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ::moosefs::protocol::ReleaseVersion;
-use agent_status::{LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason};
+use agent_status::{LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason, WarmStandbyStatus};
 
 use super::capability::parse_package_version;
 use super::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, StandbyReadiness, TimedSuspension};
@@ -70,6 +70,10 @@ pub struct HaAgentFacts {
     pub state_error: Option<String>,
     /// Corruption of the metadata file system that has not been repaired.
     pub corruption: Option<CorruptionRecord>,
+    /// The last status of the warm standby; `None` if there is no valid status file, as with an older node program.
+    pub warm_standby: Option<WarmStandbyStatus>,
+    /// Whether `warm_standby` is too old to count.
+    pub is_warm_status_stale: bool,
 }
 
 /// A master's record of the first report in which XFS called the metadata file system corrupt.
@@ -219,6 +223,11 @@ if [ -r /run/mfs-ha/hold ]; then
   read -r now _ </proc/uptime
   case $until in ''|*[!0-9]*) ;; *) if [ "$until" -gt "${now%.*}" ]; then echo "hold $((until - ${now%.*})) $why"; echo "hold-by $by"; fi ;; esac
 fi
+if [ -r /run/mfs-ha/warm-standby ]; then
+  while IFS= read -r value || [ -n "$value" ]; do printf 'warm %s\n' "$value"; done </run/mfs-ha/warm-standby
+  read -r now _ </proc/uptime
+  echo "warm-read-at ${now%.*}"
+fi
 for way in /run/mfs-alert/way/*; do
   if [ -r "$way/fails" ] && read -r fails <"$way/fails" && [ "$fails" -ge 7 ]; then echo "unsent ${way##*/}"; fi
 done
@@ -228,7 +237,7 @@ done
 /// Parses the output of [`ha_agent_probe`]. An unknown key is an error.
 pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
     let mut facts = HaAgentFacts::default();
-    let (mut witness_query_age, mut lacks) = (0, Vec::new());
+    let (mut witness_query_age, mut lacks, mut warm_lines) = (0, Vec::new(), Vec::new());
     for line in output.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
         let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
@@ -279,6 +288,12 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
                 facts.accounts.insert(words.next().unwrap_or_default().to_owned(), numbers);
             }
             "lacks" => lacks.push(value),
+            "warm" => warm_lines.push(value),
+            "warm-read-at" => {
+                let uptime = value.parse().map_err(|_| error("seconds since the boot"))?;
+                facts.warm_standby = WarmStandbyStatus::parse(&warm_lines.join("\n"));
+                facts.is_warm_status_stale = facts.warm_standby.as_ref().is_some_and(|status| !status.is_current(uptime));
+            }
             "code" => facts.codes.add_lines(value),
             "stored" => facts.saved_metadata = Some(value.to_owned()),
             "release" => facts.release = parse_package_version(first).zip(rest.parse().ok()),
@@ -397,6 +412,25 @@ mod tests {
         assert_eq!(observe().unhealthy_reason(), Some(UnhealthyReason::StoppedByOperator));
         dir.write("run/health", "0\n");
         assert_eq!(observe().unhealthy_reason(), None);
+    }
+
+    #[test]
+    fn the_status_of_the_warm_standby_is_read_with_its_age() {
+        let dir = FakeNodeDir::with_files(&[("uptime", "130.57 99.0\n")]);
+        let script = ha_agent_probe().script.replace("/run/mfs-ha", &dir.path_of("run")).replace("/proc/uptime", &dir.path_of("uptime"));
+        let observe = || {
+            let facts = parse_ha_agent_facts(&run_shell(&script)).unwrap();
+            (facts.warm_standby, facts.is_warm_status_stale)
+        };
+        assert_eq!(observe(), (None, false));
+        for (updated_at, is_stale) in [(100, false), (99, true)] {
+            // The reason has a backslash, and the last line has no line feed.
+            let text = format!("state=replay-failed\nreason=cannot create a\\nb\nupdated_at={updated_at}\nload_ms=2100");
+            dir.write("run/warm-standby", &text);
+            assert_eq!(observe(), (Some(WarmStandbyStatus::parse(&text).unwrap()), is_stale));
+        }
+        dir.write("run/warm-standby", "state=of-a-newer-version\nupdated_at=130\n");
+        assert_eq!(observe(), (None, false));
     }
 
     #[test]

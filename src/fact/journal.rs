@@ -202,6 +202,9 @@ pub struct SwitchoverTimings {
     /// The number of files, directories and other inodes, which accounts for most of a long gap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inodes: Option<u32>,
+    /// Whether the standby was warm before the switchover.
+    #[serde(default, rename = "warm", skip_serializing_if = "std::ops::Not::not")]
+    pub was_warm: bool,
     /// Each step with the time since the request.
     pub phases: Vec<SwitchoverPhase>,
 }
@@ -342,7 +345,7 @@ mod tests {
 
     #[test]
     fn serialized_entries_are_parsed_back() {
-        let timings = SwitchoverTimings { from: "a".into(), to: "b".into(), total_ms: 3, gap_ms: None, inodes: None, phases: Vec::new() };
+        let timings = SwitchoverTimings { from: "a".into(), to: "b".into(), total_ms: 3, ..SwitchoverTimings::default() };
         let end = RunEnd {
             run: "r".into(),
             time: "t".into(),

@@ -23,7 +23,7 @@ const NAME: &str = "moosefs";
 /// The facts about MooseFS on one host. The default describes a host without MooseFS.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MooseFsFacts {
-    /// Running processes of MooseFS, and keepalived.
+    /// Running processes of MooseFS, and keepalived. A warm mfsmaster is listed only after its promotion.
     pub processes: Vec<DaemonProcess>,
     /// The processes that run outside their systemd units, by process id.
     pub stray_daemons: BTreeMap<u32, StrayDaemon>,

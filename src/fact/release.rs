@@ -266,4 +266,16 @@ mod tests {
         child.wait().unwrap();
         assert_eq!((before, after), (Some(true), Some(false)));
     }
+
+    #[test]
+    fn the_binary_of_a_warm_standby_is_not_reported() {
+        let proc = crate::fact::testing::FakeNodeDir::with_files(&[("installed", "")]);
+        for (pid, unit) in [(5, "mfs-warm"), (7, "moosefs-master")] {
+            proc.write(&format!("{pid}/comm"), "mfsmaster\n");
+            proc.write(&format!("{pid}/cgroup"), format!("0::/system.slice/{unit}.service\n"));
+            proc.symlink(&format!("{pid}/exe"), &proc.path_of("installed"));
+        }
+        let processes = SCRIPT[SCRIPT.find("for process in /proc/").unwrap()..].replace("/proc/", &proc.path_of(""));
+        assert_eq!(crate::fact::testing::run_shell(&processes), "process|mfsmaster|7|current|\n");
+    }
 }

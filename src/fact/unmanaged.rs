@@ -26,6 +26,8 @@ use super::package::PackageFacts;
 use super::system::SystemFacts;
 use super::unit::UnitFactsByName;
 use super::{FactError, ShellProbe};
+use crate::inventory::layout::high_availability::WARM_MASTER_CFG;
+use crate::inventory::layout::moosefs::MASTER_CFG;
 
 const NAME: &str = "handmade";
 pub const REPLICATION_PROBE_NAME: &str = "replication";
@@ -119,9 +121,13 @@ pub struct RunningDaemon {
 }
 
 impl RunningDaemon {
-    /// Returns the configuration file given with `-c`, if any.
+    /// Returns the configuration file given with `-c`, if any. For a promoted warm standby, it returns the target of that link.
     pub fn config_path(&self) -> Option<&str> {
-        self.arguments.windows(2).find(|pair| pair[0] == "-c").map(|pair| pair[1].as_str())
+        self.arguments
+            .windows(2)
+            .find(|pair| pair[0] == "-c")
+            .map(|pair| pair[1].as_str())
+            .map(|path| if path == WARM_MASTER_CFG { MASTER_CFG } else { path })
     }
 }
 
@@ -166,6 +172,7 @@ const SCRIPT: &str = r#"for p in /proc/[0-9]*; do
   read -r n 2>/dev/null <"$p/comm" || continue
   case $n in mfsmaster | mfsmetalogger | mfschunkserver | mfsmount | mfscgiserv) ;; *) continue ;; esac
   u=$(sed -nE 's,^(0:|[0-9]+:name=systemd):.*/([^/]*\.service)$,\2,p' "$p/cgroup" 2>/dev/null | head -n 1)
+  [ "$u" != mfs-warm.service ] || continue
   echo "@${p#/proc/}|$n|$u|$(readlink "$p/cwd")"
   a=$(tr '\0\n' '\n ' 2>/dev/null <"$p/cmdline")
   case $a in 'mfsmount (mounted on: '*)
@@ -902,10 +909,11 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_belongs_to_the_unit_that_systemd_has_it_in() {
+    fn a_daemon_belongs_to_its_systemd_unit_and_a_warm_standby_is_left_out() {
         let proc = FakeNodeDir::with_files(&[]);
         for (pid, cgroup) in [
             ("5", "0::/system.slice/moosefs-master.service\n"),
+            ("6", "0::/system.slice/mfs-warm.service\n"),
             ("7", "9:pids:/system.slice/keepalived.service\n1:name=systemd:/\n"),
             ("8", "9:pids:/\n1:name=systemd:/system.slice/keepalived.service\n"),
         ] {
@@ -917,5 +925,13 @@ mod tests {
         let text = run_shell(&processes);
         let units: Vec<&str> = text.lines().filter(|line| line.starts_with('@')).map(|line| line.split('|').nth(2).unwrap()).collect();
         assert_eq!(units, ["moosefs-master.service", "", "keepalived.service"], "{text}");
+    }
+
+    #[test]
+    fn a_promoted_warm_master_uses_the_real_configuration() {
+        let started_with =
+            |path: &str| RunningDaemon { arguments: ["mfsmaster", "-c", path].map(str::to_owned).into(), ..Default::default() };
+        assert_eq!(started_with(WARM_MASTER_CFG).config_path(), Some(MASTER_CFG));
+        assert_eq!(started_with("/srv/other.cfg").config_path(), Some("/srv/other.cfg"));
     }
 }

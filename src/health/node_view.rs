@@ -12,7 +12,7 @@ use crate::fact::ha_agent::HaAgentFacts;
 use crate::fact::ha_report::{PromotionObstacle, REJECTED_SETTINGS_KIND};
 use crate::fact::moosefs::MetadataHeader;
 use crate::inventory::layout::high_availability::KEEPALIVED_UNIT;
-use crate::inventory::layout::moosefs::MASTER_UNIT;
+use crate::inventory::layout::moosefs::{MASTER_UNIT, port_for_metaloggers};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::moosefs::departure::{self, DepartureStage};
@@ -117,13 +117,16 @@ pub fn standby_firewall_obstacle(report: &ClusterReport, active: &NodeView, stan
 /// Returns the ports of the master role that a node's firewall blocks. It is empty if mfsctl does not manage firewalls.
 ///
 /// The web monitor's port and the witness port are left out, because no file access depends on them. So are the ports of other roles, which
-/// may differ between the masters.
+/// may differ between the masters, and the metalogger port if only the peer's warm standby needs it.
 fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
     let master = Node { roles: BTreeSet::from([NodeRole::Master]), ..node.clone() };
     let closed = firewall::find_closed_openings(cluster, &master, &facts.firewall).filter(|_| cluster.firewall).map(|(_, closed)| closed);
+    let peer = cluster.peer(node);
+    let for_warm_standby = FirewallOpening { port: Some(port_for_metaloggers(cluster)), source: Some(peer.address) };
     let needed = closed
         .into_iter()
         .flatten()
+        .filter(|opening| *opening != for_warm_standby || peer.has_role(NodeRole::Metalogger))
         .filter(|opening| ![Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port)].contains(&opening.port));
     needed.map(|opening| FirewallOpening { source: None, ..opening }.to_string()).collect()
 }
@@ -337,5 +340,16 @@ mod tests {
         assert_eq!(clock_offset_ms(100.2, 100.0, 100.5), 0);
         assert_eq!(clock_offset_ms(103.0, 100.0, 100.5), 2500);
         assert_eq!(clock_offset_ms(97.5, 100.0, 100.5), -2500);
+    }
+
+    #[test]
+    fn a_port_that_only_the_warm_standby_needs_does_not_count_as_blocked() {
+        let mut world = crate::step::testing::StepFixture::new();
+        world.facts_mut("node1").firewall.backend = crate::fact::firewall::FirewallBackend::Ufw;
+        let facts = world.facts_mut("node1").clone();
+        let is_blocked = |cluster: &Cluster| blocked_master_ports(cluster, cluster.node("node1").unwrap(), &facts).contains("9419/tcp");
+        assert!(is_blocked(&world.cluster));
+        world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
+        assert!(!is_blocked(&world.cluster));
     }
 }

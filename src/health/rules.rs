@@ -10,3 +10,4 @@ pub mod moosefs;
 pub mod nodes;
 pub mod pair;
 pub mod versions;
+pub mod warm_standby;

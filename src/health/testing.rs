@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use agent_status::{WarmStandbyState, WarmStandbyStatus};
 use moosefs::protocol::*;
 
 use super::local::NodeLocalState;
@@ -14,6 +15,7 @@ use crate::fact::ha_report::{self, HaReport, MasterTrialResult, MetadataVolumeSp
 use crate::fact::moosefs::MetadataHeader;
 use crate::fact::unit::UnitFacts;
 use crate::fact::{HostFacts, drbd_status};
+use crate::inventory::layout::high_availability::WARM_UNIT;
 use crate::inventory::model::NodeRole;
 use crate::step::testing::{self, StepFixture};
 
@@ -279,6 +281,13 @@ impl ClusterReport {
             .units
             .0
             .insert(unit.to_owned(), UnitFacts { load: "loaded".into(), active: active.into(), ..UnitFacts::default() });
+    }
+
+    /// Gives a master a running warm standby service with a current status, whose reason is `the reason`.
+    pub fn set_warm_status(&mut self, name: &str, state: WarmStandbyState, load_ms: Option<u64>) {
+        self.set_unit(name, WARM_UNIT, "active");
+        let status = WarmStandbyStatus { state, reason: "the reason".to_owned(), updated_at: 100, load_ms, next_change: None, pid: None };
+        self.facts_mut(name).ha_agent.warm_standby = Some(status);
     }
 
     /// Gives a master a firewall that allows everything it needs except the client port.

@@ -54,7 +54,7 @@ pub fn secret_files(cluster: &Cluster, node: &Node) -> Vec<String> {
 pub fn boot_units(cluster: &Cluster, node: &Node) -> Vec<&'static str> {
     let mut units = Vec::new();
     if node.has_role(NodeRole::Master) {
-        units.extend([HA_UNIT, HA_AGENT_UNIT, KEEPALIVED_UNIT]);
+        units.extend([HA_UNIT, HA_AGENT_UNIT, KEEPALIVED_UNIT, WARM_UNIT]);
     }
     if node.has_role(NodeRole::Metalogger) {
         units.push(METALOGGER_UNIT);

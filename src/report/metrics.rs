@@ -13,6 +13,7 @@ use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
 
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
 use crate::fact::ha_report::MetadataVolumeSpace;
+use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
 
@@ -22,6 +23,7 @@ pub fn render_metrics(report: &ClusterReport, findings: &[Finding]) -> String {
     write_finding_metrics(&mut writer, findings);
     write_node_metrics(&mut writer, report);
     write_master_pair_metrics(&mut writer, report);
+    write_warm_standby_metrics(&mut writer, report);
     writer.write_single_gauge(
         "mfs_master_up",
         "Whether the MooseFS master answers its clients' port.",
@@ -150,6 +152,27 @@ fn write_master_pair_metrics(writer: &mut MetricsWriter, report: &ClusterReport)
     for (name, help, value) in values {
         writer.write_gauge(name, help, masters.iter().map(|n| (vec![("node", n.name.as_str())], value(n))));
     }
+}
+
+/// Writes whether the standby is warm, its state, its load time, and how long clients would wait for it.
+fn write_warm_standby_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
+    let Some(standby) = WarmStandbyView::of_standby(report) else { return };
+    let node = ("node", standby.node.as_str());
+    let seconds = |ms: Option<u64>| ms.map(|ms| ms as f64 / 1000.0);
+    let values = [
+        ("mfs_standby_warm", "Whether the standby has the metadata in memory.", Some(bool_to_sample(standby.is_warm))),
+        ("mfs_standby_load_seconds", "How long the standby took to load the metadata.", seconds(standby.load_ms)),
+        (
+            "mfs_standby_expected_downtime_seconds",
+            "Estimate of how long clients wait when the standby takes over.",
+            seconds(standby.expected_downtime_ms),
+        ),
+    ];
+    for (name, help, value) in values {
+        writer.write_gauge(name, help, [(vec![node], value)]);
+    }
+    let labels = vec![node, ("state", standby.state.as_str())];
+    writer.write_gauge("mfs_standby_warm_state", "Why the standby is warm or cold.", [(labels, Some(1.0))]);
 }
 
 /// Reads a value from the node's DRBD resource. Returns `None` if its state is not known.
@@ -348,6 +371,22 @@ mod tests {
         assert_eq!((of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")), (0, 0, 0));
         assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0"), "{text}");
         assert!(text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"), "{text}");
+    }
+
+    #[test]
+    fn a_warm_standby_has_no_load_time_in_its_expected_downtime() {
+        let mut report = healthy_report();
+        report.set_warm_status("node2", agent_status::WarmStandbyState::Warm, Some(13_500));
+        let text = render_valid_metrics(&report);
+        assert_eq!(
+            text.lines().filter(|line| line.contains("_standby_") && !line.starts_with('#')).collect::<Vec<_>>(),
+            [
+                r#"mfs_standby_warm{cluster="reference",node="node2"} 1"#,
+                r#"mfs_standby_load_seconds{cluster="reference",node="node2"} 13.5"#,
+                r#"mfs_standby_expected_downtime_seconds{cluster="reference",node="node2"} 6"#,
+                r#"mfs_standby_warm_state{cluster="reference",node="node2",state="warm"} 1"#,
+            ]
+        );
     }
 
     #[test]

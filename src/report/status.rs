@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::format::{format_duration, sanitize_line, wrap_paragraph};
 use super::table::{CellTone, TableCell, render_table_within};
 use crate::health::catalogue::ha_agent::STOPPED_ON_PURPOSE;
+use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
 
@@ -19,7 +20,10 @@ const JSON_FORMAT_VERSION: u32 = 1;
 
 /// Builds the JSON document of `mfsctl status`, which is described in docs/reference.md.
 pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
-    json!({ "format": JSON_FORMAT_VERSION, "healthy": health::is_healthy(findings), "findings": findings, "report": report })
+    json!({
+        "format": JSON_FORMAT_VERSION, "healthy": health::is_healthy(findings), "findings": findings, "report": report,
+        "warm_standby": WarmStandbyView::of_standby(report),
+    })
 }
 
 /// Summarizes the findings in one line: `healthy` or `NOT HEALTHY`, with their numbers by severity.
@@ -62,6 +66,9 @@ pub fn render_status(report: &ClusterReport, findings: &[Finding], color: bool, 
     out += &table("", &names, &pair::master_pair_rows(report, &masters));
     if let Some(text) = pair::describe_running_sync(report) {
         out += &wrap_paragraph("Replication: ", &text, wrap_width);
+    }
+    if let Some(text) = pair::describe_warm_standby(report) {
+        out += &wrap_paragraph("Standby: ", &text, wrap_width);
     }
     out += "\n";
     out += &table("Chunkservers", storage::chunkserver_headers(wide), &storage::chunkserver_rows(report, wide));
@@ -422,5 +429,28 @@ mod tests {
             "{}",
             health_headline(&evaluate_health(&stopped))
         );
+    }
+
+    #[test]
+    fn the_standby_is_shown_as_warm_or_cold_with_the_expected_downtime() {
+        use agent_status::WarmStandbyState::{LacksResources, NotNeeded, Warm};
+        let mut report = healthy_report();
+        let line_count_before = render_at_80_columns(&report).lines().count();
+        for (state, load_ms, line) in [
+            (LacksResources, 13_000, "Standby: node2 is cold (the reason); expected downtime about 19 s\n"),
+            (NotNeeded, 900, "Standby: node2 is cold (loading is fast enough); expected downtime about 7 s\n"),
+            (Warm, 13_000, "Standby: node2 is warm; expected downtime about 6 s\n"),
+        ] {
+            report.set_warm_status("node2", state, Some(load_ms));
+            let text = render_at_80_columns(&report);
+            assert!(text.contains(line), "{text}");
+            assert!(state == LacksResources || text.lines().count() == line_count_before + 1, "{text}");
+        }
+        let expected = json!({
+            "node": "node2", "warm": true, "state": "warm", "reason": "the reason", "load_ms": 13_000, "expected_downtime_ms": 6_000,
+        });
+        assert_eq!(status_json(&report, &[])["warm_standby"], expected);
+        report.agent_mut("node2").healthy = false;
+        assert!(!render_at_80_columns(&report).contains("expected downtime"), "it would not take over");
     }
 }

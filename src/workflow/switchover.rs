@@ -23,6 +23,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::ha_report::MasterTrialResult;
 use crate::fact::journal::RunResult;
 use crate::health::preflight::{self, CheckContext, CheckName, CheckResult, PostChangeCheck, PreflightCheck};
+use crate::health::warm_standby::WarmStandbyView;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
@@ -140,9 +141,14 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
         snapshot = take_snapshot(&mut operation);
         preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
     }
-    let forecast = timings::describe_expected_pause(&operation.past_switchover_timings(), snapshot.report.master_report());
+    let forecast = timings::describe_expected_pause(&operation.past_switchover_timings(), Some(&snapshot.report));
     if request.change.dry_run {
-        let document = |plan: Value| json!({ "from": direction.from.name, "to": direction.to.name, "gates": preflight, "forecast": forecast, "plan": plan });
+        let document = |plan: Value| {
+            json!({
+                "from": direction.from.name, "to": direction.to.name, "gates": preflight, "forecast": forecast,
+                "warm_standby": WarmStandbyView::of_standby(&snapshot.report), "plan": plan,
+            })
+        };
         print_preview(&operation, &preflight, &plan_switchover(&playbook, direction, &snapshot)?, false, document);
         if !context.is_json() {
             report::print_data(&forecast);

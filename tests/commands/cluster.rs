@@ -54,6 +54,8 @@ struct FakeClusterState {
     newer: bool,
     /// The DRBD disk state of `m2` while `m1` is a replacement machine. `None` in all other scenarios.
     survivor_disk_state: Option<String>,
+    /// Whether the standby reports that it is warm.
+    is_warm: bool,
     /// Whether DRBD refuses to connect the masters.
     is_split: bool,
     active: Option<&'static str>,
@@ -81,6 +83,7 @@ const NODES: [(&str, &str); 7] = [
 /// - `newer`: another operator provisioned the cluster with a newer mfsctl;
 /// - `labelled`: its files need chunkservers with the label A, which was set by hand;
 /// - `slow`: `m1` demotes so slowly that `m2` takes over only while the switchover is being undone;
+/// - `warm`: the standby has the metadata in memory;
 /// - `idle`: neither master serves;
 /// - `overtaken`: an earlier switchover completes between the preflight checks and the first step of this one;
 /// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs 2048 KiB, and FREE KiB are free;
@@ -95,8 +98,9 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
     let state = Arc::new(Mutex::new(FakeClusterState {
         newer,
-        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || matches!(words[0], "slow" | "overtaken")),
+        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || matches!(words[0], "slow" | "overtaken" | "warm")),
         survivor_disk_state,
+        is_warm: words[0] == "warm",
         is_split: words[0] == "unmountable",
         down: BTreeSet::new(),
         unmounted: false,
@@ -373,6 +377,9 @@ impl FakeClusterState {
                 format!("2: eth0 inet {address}/24 scope global eth0\n{vip}---\nss\n")
             }
             "takeover" if self.down.contains(node) => "health 1\ndown 1700000000 test\nstored whole 99999999 445091340B495209\n".to_owned(),
+            "takeover" if self.is_warm && !active => {
+                "ready 5\nwish backup\nhealth 0\nwarm state=warm\nwarm updated_at=4998\nwarm load_ms=13000\nwarm-read-at 5000\n".to_owned()
+            }
             "takeover" => format!("ready 5\nwish {}\nhealth 0\nwhy ok\n", if active { "master" } else { "backup" }),
             "growth" => {
                 let mounted = if active { format!("filesystem 4096 {}\n", self.filesystem / 4096) } else { String::new() };

@@ -53,6 +53,15 @@ done 2>/dev/null
     )
 }
 
+/// Returns whether the output of [`stray_daemon_script`] places the process `pid` in the unit of the warm standby.
+pub fn is_in_warm_unit(lines: &[&str], pid: u32) -> bool {
+    lines.iter().any(|line| {
+        let mut fields = line.split('|');
+        fields.next().is_some_and(|first| first.parse() == Ok(pid))
+            && fields.next().is_some_and(|cgroup| cgroup.split(['/', ' ']).any(|name| name == ha_layout::WARM_UNIT))
+    })
+}
+
 /// Parses the output of [`stray_daemon_script`] into stray daemons by process id. Processes that have exited or only run a one-shot command
 /// are skipped.
 pub fn parse_stray_daemons(
@@ -194,6 +203,22 @@ mod tests {
             let expected = "== outside\n7|/user.slice/session-3.scope|7|mfschunkserver -c /a b \n\
                           8|/system.slice/moosefs-master.service|8|mfschunkserver start \n";
             assert_eq!(String::from_utf8(out.stdout).unwrap(), expected, "{shell}");
+        }
+    }
+
+    #[test]
+    fn a_warm_mfsmaster_is_neither_running_nor_stray_until_it_is_promoted() {
+        let cluster = crate::step::testing::reference_cluster();
+        for (unit, is_running, is_stray) in [("mfs-warm", false, false), ("moosefs-master", true, false), ("not-mfs-warm", true, true)] {
+            let cgroup = format!("0::/system.slice/{unit}.service\n");
+            let command = "mfsmaster\0-c\0/run/mfs-ha/warm-master.cfg\0";
+            let proc = FakeNodeDir::with_files(&[("7/cgroup", &cgroup), ("7/status", "NSpid:\t7\n"), ("7/cmdline", command)]);
+            let kernel = "7 (mfsmaster) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0";
+            let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
+            let output =
+                run_shell(&format!("section() {{ echo \"== $1\"; }}\nkernel='{kernel}'\nsection kernel; echo \"$kernel\"\n{probe}"));
+            let facts = crate::fact::moosefs::parse_moosefs_facts(&cluster, &cluster.nodes[0], &output).unwrap();
+            assert_eq!((facts.is_running("mfsmaster"), !facts.stray_daemons.is_empty()), (is_running, is_stray), "{unit}");
         }
     }
 

@@ -9,6 +9,15 @@ super::entries! {
         "Every minute it checks everything that a promotion needs. If the active master dies now, nobody takes over.",
         "`mfsctl provision --limit NODE`; the finding names the stages that bring what is lacking. `mfs-ha prove` there checks again at \
          once.";
+    STANDBY_COLD: Warning "standby-cold", "the standby does not keep the metadata in memory",
+        "It can take over, but it must load the metadata first, and clients wait that much longer. With `ha.warm_standby: auto` this is a \
+         notice.",
+        "Give NODE what the finding names as missing. `mfsctl logs NODE --unit ha` shows the details. To accept cold starts, set \
+         `ha.warm_standby: no`.";
+    WARM_REPLAY_FAILED: Warning "warm-replay-failed", "mfsmaster on the standby refused to replay a change",
+        "The standby is cold. A recovery after a crash replays the same change and may fail too, until the active master has next saved \
+         its metadata, which it does every hour by default.",
+        "Do not kill or power off the active master before it has saved its metadata. `mfsctl logs NODE --unit ha` shows the change.";
     CONFIGURATION_REFUSED: Critical "configuration-refused", "mfsmaster refuses a part of a master's configuration",
         "One that runs goes on with its earlier settings. After its next start, also on the other master, nobody is served, or the clients of \
          an export are cut off.",

@@ -40,6 +40,11 @@ pub const HA_UNIT: &str = "mfs-ha.service";
 pub const HA_AGENT_UNIT: &str = "mfs-ha-agent.service";
 pub const HA_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha.service";
 pub const HA_AGENT_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha-agent.service";
+/// The unit that keeps the metadata in memory on the standby. A process in its cgroup is not a running master, whatever its name.
+pub const WARM_UNIT: &str = "mfs-warm.service";
+pub const WARM_UNIT_FILE: &str = "/etc/systemd/system/mfs-warm.service";
+/// The configuration with which a warm mfsmaster is started. After its promotion, this is a symbolic link to the real configuration.
+pub const WARM_MASTER_CFG: &str = "/run/mfs-ha/warm-master.cfg";
 pub const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 pub const KEEPALIVED_UNIT: &str = "keepalived.service";
 pub const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/mfs-ha.conf";
@@ -68,6 +73,8 @@ pub const DRBD_COMPARE_MARKER: &str = "drbd:compare";
 pub const MULTIPATH_RELOAD_MARKER: &str = "multipathd:reload";
 /// The program or the settings of the HA agent have changed, and the service still runs with the old ones.
 pub const HA_RESTART_MARKER: &str = "mfs-ha:restart";
+/// The unit file of the warm standby has changed, and the service still runs with the old one.
+pub const WARM_RESTART_MARKER: &str = "mfs-warm:restart";
 /// keepalived's configuration has changed and must be reloaded.
 pub const KEEPALIVED_RELOAD_MARKER: &str = "keepalived:reload";
 /// The witness's socket unit has changed and must be restarted.
@@ -134,6 +141,7 @@ pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
                 ADOPTION_STATE_FILE,
                 HA_UNIT_FILE,
                 HA_AGENT_UNIT_FILE,
+                WARM_UNIT_FILE,
                 KEEPALIVED_CONF,
                 KEEPALIVED_DROP_IN,
                 MASTER_DROP_IN,

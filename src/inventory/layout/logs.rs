@@ -39,9 +39,12 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
         add("alert", &[alerts::PATH_UNIT, alerts::SERVICE_UNIT, maintenance::SERVICE_UNIT], &["mfs-alert", "mfs-maintenance"], None);
     }
     if node.has_role(NodeRole::Master) || high_availability::is_witness(cluster, node) {
-        let units: &[&str] =
-            if node.has_role(NodeRole::Master) { &[high_availability::HA_UNIT, high_availability::HA_AGENT_UNIT] } else { &[] };
-        add("ha", &[units, &[high_availability::WITNESS_SOCKET]].concat(), &["mfs-ha", "mfs-witness"], None);
+        let units: &[&str] = if node.has_role(NodeRole::Master) {
+            &[high_availability::HA_UNIT, high_availability::HA_AGENT_UNIT, high_availability::WARM_UNIT]
+        } else {
+            &[]
+        };
+        add("ha", &[units, &[high_availability::WITNESS_SOCKET]].concat(), &["mfs-ha", "mfs-warm", "mfs-witness"], None);
     }
     if node.has_role(NodeRole::Metalogger) {
         add("metalogger", &[moosefs::METALOGGER_UNIT], &["mfsmetalogger"], None);
@@ -70,5 +73,12 @@ mod tests {
         assert_eq!(names, expected);
         let client = log_sources(&cluster, cluster.node("node7").unwrap());
         assert!(client.iter().all(|s| s.kernel.is_none()) && client.iter().any(|s| s.identifiers == ["mfsmount"]));
+    }
+
+    #[test]
+    fn the_warm_standby_logs_under_ha() {
+        let cluster = crate::step::testing::reference_cluster();
+        let ha = log_sources(&cluster, cluster.node("node2").unwrap()).into_iter().find(|source| source.name == "ha").unwrap();
+        assert!(ha.units.iter().any(|unit| unit == "mfs-warm.service") && ha.identifiers.contains(&"mfs-warm"), "{ha:?}");
     }
 }

@@ -3,6 +3,9 @@
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
 
+/// The values of `ha.warm_standby`, apart from booleans.
+const WARM_STANDBY_KEYWORDS: &[&str] = &["auto", "yes", "no"];
+
 /// The VRRP settings of the master pair.
 #[derive(Debug, Clone, Serialize)]
 pub struct KeepalivedConfig {
@@ -14,7 +17,7 @@ pub struct KeepalivedConfig {
     pub password: Option<Secret>,
 }
 
-/// The failover settings: the witnesses, the timeouts and the reserved space.
+/// The failover settings: the witnesses, the timeouts, the reserved space and the warm standby.
 #[derive(Debug, Clone, Serialize)]
 pub struct HaConfig {
     pub witnesses: Vec<String>,
@@ -34,6 +37,30 @@ pub struct HaConfig {
     /// Whether the HA agent arms `/dev/watchdog` while its node is Primary.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watchdog: bool,
+    pub warm_standby: WarmStandbyMode,
+}
+
+/// Whether the standby keeps the metadata in memory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WarmStandbyMode {
+    /// Only if loading the metadata would delay a failover.
+    #[default]
+    Auto,
+    /// At any size of the metadata.
+    Yes,
+    No,
+}
+
+impl WarmStandbyMode {
+    /// Returns the keyword that the inventory and the HA agent's settings use.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Yes => "yes",
+            Self::No => "no",
+        }
+    }
 }
 
 /// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses have been determined.
@@ -109,6 +136,7 @@ impl RawHaConfig {
             ),
             reserve_mib: None,
             watchdog: false,
+            warm_standby: WarmStandbyMode::default(),
         };
         let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; default 5 % \
                      of it, 8MiB to 4GiB";
@@ -116,6 +144,9 @@ impl RawHaConfig {
             f.key("reserve", about).read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]), read_reserve_mib);
         let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent stays frozen; default false";
         values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
+        let about = "whether the standby keeps the metadata in memory; default auto: where loading takes more than 2 seconds";
+        let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(WARM_STANDBY_KEYWORDS), ValueShape::Bool]);
+        values.warm_standby = f.key("warm_standby", about).read_with(shape, read_warm_standby_mode).unwrap_or_default();
         Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
     }
 }
@@ -133,6 +164,16 @@ fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) 
         // Round up, because less than one MiB would mean no reserve.
         _ => reader.read_size(tree, label).map(|size| size.value.div_ceil(1024 * 1024)),
     }
+}
+
+/// Reads `auto`, `yes` or `no`. Booleans are accepted too, because YAML 1.1 tools rewrite `yes` and `no` to them.
+fn read_warm_standby_mode(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<WarmStandbyMode> {
+    let keyword = match &tree.kind {
+        YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "true" | "True" | "TRUE") => "yes",
+        YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "false" | "False" | "FALSE") => "no",
+        _ => reader.read_choice(tree, label, WARM_STANDBY_KEYWORDS)?,
+    };
+    [WarmStandbyMode::Auto, WarmStandbyMode::Yes, WarmStandbyMode::No].into_iter().find(|mode| mode.as_str() == keyword)
 }
 
 /// Serializes a duration in inventory notation, such as `1m30s`.

@@ -1,12 +1,13 @@
-//! The master pair in `mfsctl status`: both masters side by side, and the progress of DRBD replication. The entry point is
-//! [`master_pair_rows`].
+//! The master pair in `mfsctl status`: both masters side by side, the progress of DRBD replication, and whether the standby is warm. The
+//! entry point is [`master_pair_rows`].
 
 use super::{TableCell, boolean_cell, dash_cell, severity_tone, text_cell, unknown_cell};
 use crate::fact::drbd_status::{DrbdResource, SyncKind, SyncProgress};
 use crate::fact::ha_report::SpaceState;
+use crate::health::warm_standby::WarmStandbyView;
 use crate::health::{ClusterReport, NodeView, drbd};
 use crate::inventory::model::NodeRole;
-use crate::report::format::{format_bytes, format_duration, format_number};
+use crate::report::format::{format_bytes, format_duration, format_number, sanitize_line};
 use crate::report::table::{CellTone, named_row};
 
 /// Returns the rows of the master pair's table: one for each property, with a column for each of `masters`.
@@ -92,4 +93,13 @@ pub fn describe_running_sync(report: &ClusterReport) -> Option<String> {
         text += &format!(", about {} to go", format_duration(seconds));
     }
     Some(text)
+}
+
+/// Describes whether the standby is warm or cold, why, and how long clients would wait for it. Returns `None` if there is no standby, it has
+/// not reported its state, or it could not take over anyway.
+pub fn describe_warm_standby(report: &ClusterReport) -> Option<String> {
+    let standby = WarmStandbyView::of_standby(report).filter(WarmStandbyView::is_worth_showing)?;
+    report.node(&standby.node)?.agent.as_ref().filter(|agent| agent.is_ready())?;
+    let downtime = standby.expected_downtime_ms.map(|ms| format!("; expected downtime about {:.0} s", ms as f64 / 1000.0));
+    Some(sanitize_line(&format!("{standby}{}", downtime.unwrap_or_default())))
 }

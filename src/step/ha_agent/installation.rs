@@ -9,6 +9,7 @@ mod serving;
 mod settings;
 mod units;
 mod voters;
+mod warm_standby;
 pub mod witness;
 mod witness_epoch;
 mod witness_port;
@@ -39,6 +40,11 @@ pub const STEPS: &[StepDefinition] = &[
         plan: units::plan_keepalived_reload,
     },
     StepDefinition { name: "ha-units", description: "The takeover runs, now and at boot", plan: |view| units::plan_ha_units(view).into() },
+    StepDefinition {
+        name: "warm-standby",
+        description: "The service of the warm standby runs, now and at boot",
+        plan: |view| warm_standby::plan_warm_standby(view).into(),
+    },
     StepDefinition {
         name: "configuration-tried",
         description: "mfsmaster would start with its configuration",
@@ -176,7 +182,7 @@ mod tests {
     use crate::fact::unit::UnitFacts;
     use crate::fact::witness::StoredVote;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
-    use crate::inventory::model::KeepalivedConfig;
+    use crate::inventory::model::{KeepalivedConfig, WarmStandbyMode};
     use crate::inventory::secret::Secret;
     use crate::step::testing::{
         StepFixture, action_argv, action_titles, assert_in_order, expect_refusal, planned_actions, render_outcome, run_locally,
@@ -294,6 +300,26 @@ mod tests {
         assert!(!names_device(&world));
         world.cluster.ha.watchdog = true;
         assert!(names_device(&world));
+    }
+
+    #[test]
+    fn the_settings_carry_the_warm_standby_mode() {
+        let mut world = StepFixture::new();
+        for (mode, keyword) in [(WarmStandbyMode::Auto, "auto"), (WarmStandbyMode::Yes, "yes"), (WarmStandbyMode::No, "no")] {
+            world.cluster.ha.warm_standby = mode;
+            assert!(render_outcome(&world.plan("node1", step_planner("ha-files"))).contains(&format!("| WARM_STANDBY={keyword}\n")));
+        }
+    }
+
+    #[test]
+    fn a_changed_drop_in_of_the_master_needs_only_a_daemon_reload() {
+        let mut world = fixture_with_agent_on_node1();
+        let current = world.facts_mut("node1").files.content(ha_layout::MASTER_DROP_IN).unwrap().to_owned();
+        world.set_file("node1", ha_layout::MASTER_DROP_IN, &current.replace("NotifyAccess=main\n", ""), 0o644);
+        let outcome = world.plan("node1", step_planner("ha-files"));
+        let [write, reload] = planned_actions(&outcome) else { panic!("{}", render_outcome(&outcome)) };
+        assert!(write.writes_file(ha_layout::MASTER_DROP_IN) && write.file().unwrap().markers.is_empty());
+        assert_eq!(action_argv(reload), ["systemctl", "daemon-reload"]);
     }
 
     /// With a separate network, the kernel would query the witnesses from the virtual IP, which they do not know.

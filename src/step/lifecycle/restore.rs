@@ -11,7 +11,7 @@ use crate::fact::node_program::metadata_command;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::step::moosefs::daemon::script_command;
+use crate::step::moosefs::daemon::{CHECK_NO_MASTER_RUNS, script_command};
 use crate::step::moosefs::metalogger;
 use crate::step::rollback;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepView, ha_agent};
@@ -96,16 +96,17 @@ pub const RESTORE_STEP_TIMEOUT: Duration = Duration::from_secs(7500);
 const DOWNLOAD_STALL_TIMEOUT_SECS: &str = "120";
 
 /// Succeeds if the HA agent is paused, this node is Primary with the volume mounted, and no mfsmaster runs.
-const CHECK_READY_TO_INSTALL: &str = r#"said=$(/usr/local/sbin/mfs-ha status) || exit 1
+const CHECK_READY_TO_INSTALL: &str = concat!(
+    include_str!("../../../playbooks/files/master-pids.sh"),
+    r#"said=$(/usr/local/sbin/mfs-ha status) || exit 1
 for word in role=Primary mounted=yes listening=no; do
   echo "$said" | grep -qx "$word" || { echo "not $word" >&2; exit 1; }
 done
 echo "$said" | grep -q '^hold=.' || { echo 'the takeover is not paused' >&2; exit 1; }
-! pgrep -x mfsmaster >/dev/null || { echo 'mfsmaster runs' >&2; exit 1; }"#;
+[ -z "$(master_pids)" ] || { echo 'mfsmaster runs' >&2; exit 1; }"#
+);
 /// Succeeds if the HA agent was paused by the restore.
 const CHECK_HOLD_IS_OURS: &str = r"/usr/local/sbin/mfs-ha status | grep -qx 'hold=restore-meta'";
-/// Succeeds if no mfsmaster runs.
-const CHECK_NO_MASTER_RUNS: &str = r#"! pgrep -x mfsmaster >/dev/null || { echo "mfsmaster runs though its unit is stopped: pid $(pgrep -x mfsmaster | tr '\n' ' ')" >&2; exit 1; }"#;
 
 /// A metadata restore that the operator confirmed: where it runs, and what it builds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

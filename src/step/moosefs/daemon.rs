@@ -28,6 +28,12 @@ const STOP_STRAY_SCRIPT: &str = r#"systemctl stop "$3" 2>/dev/null
 [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ] && kill "$1"
 while [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ]; do sleep 0.2; done
 systemctl reset-failed "$3" 2>/dev/null || :"#;
+/// Succeeds if no mfsmaster runs, apart from that of a warm standby.
+pub const CHECK_NO_MASTER_RUNS: &str = concat!(
+    include_str!("../../../playbooks/files/master-pids.sh"),
+    r#"pids=$(master_pids | tr '\n' ' ')
+[ -z "$pids" ] || { echo "mfsmaster runs: pid ${pids% }" >&2; exit 1; }"#
+);
 /// How long a daemon may take until it listens.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -247,5 +253,24 @@ mod tests {
     fn mount_units_are_named_as_systemd_does() {
         assert_eq!(mount_unit_name("/mnt/mfs1"), "mnt-mfs1.mount");
         assert_eq!(mount_unit_name("/srv/chunk-disks/a.b/"), "srv-chunk\\x2ddisks-a.b.mount");
+    }
+
+    #[test]
+    fn a_warm_standby_does_not_count_as_a_running_master() {
+        let proc = crate::fact::testing::FakeNodeDir::with_files(&[
+            ("5/comm", "mfsmaster\n"),
+            ("5/cgroup", "0::/system.slice/mfs-warm.service\n"),
+            ("6/comm", "mfsmetalogger\n"),
+        ]);
+        let check = || {
+            let script = CHECK_NO_MASTER_RUNS.replace("/proc/", &proc.path_of(""));
+            let output = crate::step::testing::run_locally(&script_command::<&str>(&script, &[]));
+            (output.status.success(), String::from_utf8(output.stderr).unwrap())
+        };
+        assert_eq!(check(), (true, String::new()));
+        proc.write("5/cgroup", "0::/system.slice/moosefs-master.service\n");
+        // This process has no cgroup file.
+        proc.write("7/comm", "mfsmaster\n");
+        assert_eq!(check(), (false, "mfsmaster runs: pid 5 7\n".to_owned()));
     }
 }

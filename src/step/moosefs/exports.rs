@@ -13,7 +13,7 @@ use crate::inventory::rule;
 use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
-use crate::step::moosefs::client;
+use crate::step::moosefs::{client, daemon};
 use crate::step::{ClusterState, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, active_master, facts_of};
 
 const TEMPLATE: &str = include_str!("../../../playbooks/files/mfsexports.cfg.j2");
@@ -148,7 +148,7 @@ pub(in crate::step) fn clear_markers_if_master_stopped(view: &StepView, actions:
     if markers.is_empty() {
         return;
     }
-    let idle = ["sh", "-c", "! grep -qsx mfsmaster /proc/[0-9]*/comm"];
+    let idle = ["sh", "-c", daemon::CHECK_NO_MASTER_RUNS];
     let action = HostAction::run("clear the pending reload: no master runs here", ["true"]);
     actions.push(markers.into_iter().fold(action.only_if("no mfsmaster runs here", idle), HostAction::clears_marker));
 }

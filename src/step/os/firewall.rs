@@ -63,8 +63,9 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
             .extend(addresses_with_role(NodeRole::Metalogger).map(|from| FirewallOpening { port: Some(metalogger_port), source: from }));
         for peer in addresses_with_role(NodeRole::Master) {
             // The web monitor has no password, so it is opened only to the peer. Any further access is the operator's decision.
-            // The HA agent answers its peer on the witness port.
-            let ports = [Some(cluster.drbd.port), Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port), None];
+            // The HA agent answers its peer on the witness port, and a warm standby connects to the metalogger port.
+            let ports =
+                [Some(cluster.drbd.port), Some(metalogger_port), Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port), None];
             openings.extend(ports.map(|port| FirewallOpening { port, source: peer }));
         }
     }
@@ -704,5 +705,13 @@ mod tests {
             "{}",
             render_outcome(&outcome)
         );
+    }
+
+    #[test]
+    fn the_peer_reaches_the_metalogger_port_without_a_metalogger_role() {
+        let mut world = StepFixture::new();
+        world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
+        let openings = format_openings(&required_openings(&world.cluster, world.cluster.node("node1").unwrap()));
+        assert!(openings.contains("9419/tcp from 172.16.0.42"), "{openings}");
     }
 }

@@ -62,7 +62,7 @@ fn plan_packages(view: &StepView) -> StepOutcome {
 fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let mut units: Vec<&str> = Vec::new();
     if view.node.has_role(NodeRole::Master) {
-        units.extend(["keepalived", "mfs-ha", "mfs-ha-agent", "moosefs-master"]);
+        units.extend(["keepalived", "mfs-ha", "mfs-ha-agent", "mfs-warm", "moosefs-master"]);
     }
     if view.node.has_role(NodeRole::Chunkserver) {
         units.push("moosefs-chunkserver");
@@ -544,6 +544,7 @@ mod tests {
             let outcome = world.apply_and_assert_converged(node, plan_packages);
             let line = format!("    | $nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
             assert_eq!(render_outcome(&outcome).contains(&line), !unit.is_empty(), "{}", render_outcome(&outcome));
+            assert_eq!(render_outcome(&outcome).contains("qr(^mfs-warm\\.service$)"), node == "node1");
         }
     }
 

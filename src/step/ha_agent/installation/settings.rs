@@ -247,7 +247,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "promote_wait": seconds(cluster.ha.promote_wait), "stop_wait": seconds(cluster.ha.stop_wait),
         "fence_wait": seconds(cluster.ha.fence_wait), "fence_handicap_centis": cluster.ha.fence_handicap.as_millis() / 10,
         "settle": election_seconds(cluster), "reserve": cluster.ha.reserve_mib.map_or_else(String::new, |mib| mib.to_string()),
-        "watchdog": cluster.ha.watchdog,
+        "watchdog": cluster.ha.watchdog, "warm_standby": cluster.ha.warm_standby.as_str(),
     });
     let content = template::render_template("mfs-ha.conf", CONFIG_TEMPLATE, context)?;
     Ok(ManagedFile::new(ha_layout::HA_CONF, content).with_mode(0o600).with_secret(&secret).with_marker(ha_layout::HA_RESTART_MARKER))
