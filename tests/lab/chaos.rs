@@ -17,6 +17,8 @@ pub mod saved_runs;
 pub mod scenarios;
 pub mod standby;
 pub mod timeline;
+pub mod warm;
+pub mod warm_bench;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -107,6 +109,9 @@ pub fn provision_or_attach() -> LabWorld {
         return LabWorld::attach(&name);
     }
     let mut world = LabWorld::new("chaos-hours", include_str!("chaos.yaml"));
+    if env_number("WARM", 0) > 0 {
+        warm::enable_warm_standby(&world);
+    }
     let file_count = env_number("FILES", 0);
     many_files::provision_for_file_count(&mut world, file_count);
     if file_count > 0 {
@@ -154,7 +159,8 @@ fn print_outcomes(outcomes: &[FaultOutcome]) {
 /// Rewrites the report's table of scenarios from both the selected and the random runs.
 fn write_scenarios_section(report_path: &Path, recorded: &[FaultOutcome], random_runs: &[FaultOutcome]) {
     let all: Vec<FaultOutcome> = recorded.iter().chain(random_runs).cloned().collect();
-    report::write_report_section(report_path, "Scenarios", &report::render_scenario_table(scenarios::ALL_FAULTS, &all));
+    let has_warm_faults = all.iter().any(|outcome| warm::WARM_FAULTS.iter().any(|fault| fault.name == outcome.scenario));
+    report::write_report_section(report_path, "Scenarios", &report::render_scenario_table(&scenarios::catalogue(has_warm_faults), &all));
 }
 
 /// Rewrites the report's table of random faults.
@@ -173,7 +179,7 @@ fn run_selected_scenarios(runner: &ChaosRunner, runs: u64, deadline: Instant, re
     let only = std::env::var("ONLY").unwrap_or_default();
     let only: Vec<&str> = only.split([',', ' ']).filter(|w| !w.is_empty()).collect();
     let selected: Vec<FaultScenario> = match only.as_slice() {
-        [] => scenarios::ALL_FAULTS.to_vec(),
+        [] => scenarios::catalogue(runner.has_warm_standby),
         names => names.iter().map(|name| scenarios::find_fault(name)).collect(),
     };
     // The results of scenarios that are not run now stay in the report.
@@ -207,7 +213,8 @@ fn run_selected_scenarios(runner: &ChaosRunner, runs: u64, deadline: Instant, re
 /// since.
 fn run_random_faults(runner: &ChaosRunner, faults: u64, seed: u64, deadline: Instant, report_path: &Path) -> Vec<FaultOutcome> {
     let rng_at = |at| StdRng::seed_from_u64(seed << 32 | at);
-    let selected: Vec<FaultScenario> = (0..faults).map(|at| *scenarios::ALL_FAULTS.choose(&mut rng_at(at)).unwrap()).collect();
+    let catalogue = scenarios::catalogue(runner.has_warm_standby);
+    let selected: Vec<FaultScenario> = (0..faults).map(|at| *catalogue.choose(&mut rng_at(at)).unwrap()).collect();
     let mut recorded =
         if keeps_earlier_runs() { saved_runs::load_outcomes(report_path, saved_runs::RANDOM_RUNS_EXTENSION) } else { Vec::new() };
     skip_used_kill_points(recorded.iter());

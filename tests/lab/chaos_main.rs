@@ -12,6 +12,10 @@ use std::process::ExitCode;
 pub type LabScenario = (&'static str, fn(&mut harness::LabWorld));
 
 fn main() -> ExitCode {
-    let measure = std::env::var_os("BENCH").is_some_and(|v| !v.is_empty());
-    ExitCode::from(u8::from(!if measure { chaos::bench::run_benchmark() } else { chaos::run_chaos() }))
+    let has_passed = match std::env::var("BENCH").unwrap_or_default().as_str() {
+        "" => chaos::run_chaos(),
+        "warm" => chaos::warm_bench::run_warm_benchmark(),
+        _ => chaos::bench::run_benchmark(),
+    };
+    ExitCode::from(u8::from(!has_passed))
 }

@@ -140,6 +140,9 @@ pub const SWITCHOVER: BenchAction = |runner, _| {
     let run = runner.world.mfsctl(&["failover", "--yes"], 300);
     if run.code == Some(0) { Ok(()) } else { Err(format!("exit {:?}: {}{}", run.code, run.stdout, run.stderr)) }
 };
+/// Cuts the power of the active master until the standby serves.
+pub const POWER_CUT: BenchAction =
+    |runner, active| with_power_cut(runner, active, |runner| runner.wait_until_serving(ChaosRunner::peer_of(active), 120));
 
 /// The actions that are measured on the pair that mfsctl manages, by name.
 const MANAGED_ACTIONS: &[(&str, BenchAction)] = &[
@@ -157,7 +160,7 @@ const MANAGED_ACTIONS: &[(&str, BenchAction)] = &[
         runner.sh(active, &format!("rm -f /run/mfs-ha/restarted; logger -t mfs-ha '{HANG_MARKER}'; pkill -STOP -x mfsmaster"))?;
         runner.wait_for_restart(active, 120)
     }),
-    ("power cut", |runner, active| with_power_cut(runner, active, |runner| runner.wait_until_serving(ChaosRunner::peer_of(active), 120))),
+    ("power cut", POWER_CUT),
 ];
 
 /// Cuts the power of the active master, runs `while_off`, and boots the master again.
@@ -178,7 +181,7 @@ pub fn measure_round(runner: &ChaosRunner, name: &str, action: BenchAction) -> R
     let begin = unix_time_ms();
     let (pause, lost) = measure_outage(runner, || action(runner, &active))?;
     let serving = runner.wait_until_stable(180)?;
-    let steps = "journalctl --since -10min -o short-unix --no-pager | grep -E 'start option:|mfs-ha\\[|mfs-ha: |block drbd0: (conn|role|disk|pdsk|helper)|drbd mfs: (conn|helper|PingAck|susp)' | cut -c1-160 | tail -n 60";
+    let steps = "journalctl --since -10min -o short-unix --no-pager | grep -E 'start option:|warm standby|mfs-ha\\[|mfs-ha: |block drbd0: (conn|role|disk|pdsk|helper)|drbd mfs: (conn|helper|PingAck|susp)' | cut -c1-160 | tail -n 60";
     let output = runner.sh(&serving, steps)?;
     let gap = pause.map(|(_, took)| took);
     let at = |what: &str| output.lines().rev().find(|l| l.contains(what)).and_then(|l| l.split(' ').next()?.parse::<f64>().ok());
@@ -337,18 +340,18 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
 }
 
 /// An upper limit on a measured time, or on its ratio to a baseline.
-struct BenchLimit {
-    title: String,
+pub struct BenchLimit {
+    pub title: String,
     /// The rounds that must be selected for this limit to be checked.
-    required_rounds: &'static [&'static str],
-    measured: Option<f64>,
-    baseline: Option<(&'static str, Option<f64>)>,
-    maximum: f64,
+    pub required_rounds: &'static [&'static str],
+    pub measured: Option<f64>,
+    pub baseline: Option<(&'static str, Option<f64>)>,
+    pub maximum: f64,
 }
 
 impl BenchLimit {
     /// Prints the limit's row in the table of `make bench`, and returns whether the limit is met.
-    fn print_and_check(&self, rounds: usize) -> bool {
+    pub fn print_and_check(&self, rounds: usize) -> bool {
         let (baseline_name, baseline_secs) = self.baseline.unwrap_or(("-", Some(0.0)));
         let [ours, baseline_secs] =
             [self.measured, baseline_secs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.3}")));

@@ -91,6 +91,8 @@ pub struct FaultOutcome {
 pub struct ChaosRunner<'a> {
     pub world: &'a LabWorld,
     pub timeline: Arc<PairTimeline>,
+    /// Whether the inventory asks for a warm standby. Each fault then waits for it.
+    pub has_warm_standby: bool,
     threads: Vec<JoinHandle<()>>,
     batch_count: AtomicU32,
 }
@@ -101,7 +103,8 @@ impl<'a> ChaosRunner<'a> {
         client::install_recorder(world, &[WRITER_NODE, READER_NODE], VIP, &MASTERS);
         let consoles = MASTERS.iter().map(|m| ((*m).to_owned(), world.lab().console_log_path(m).unwrap())).collect();
         let (timeline, threads) = PairTimeline::follow_consoles(consoles);
-        let runner = Self { world, timeline, threads, batch_count: AtomicU32::new(0) };
+        let has_warm_standby = world.try_sh(MASTERS[0], "grep -Eqx \"WARM_STANDBY='?yes'?\" /etc/mfs-ha.conf", 20).0 == 0;
+        let runner = Self { world, timeline, has_warm_standby, threads, batch_count: AtomicU32::new(0) };
         runner.wait_until_stable(120).unwrap();
         runner
     }
@@ -142,6 +145,16 @@ impl<'a> ChaosRunner<'a> {
     pub fn wait_for_restart(&self, node: &str, seconds: u64) -> Result<(), String> {
         self.wait_until(&format!("mfsmaster ends on {node}"), 20, || self.timeline.serving_node().as_deref() != Some(node))?;
         self.wait_until_serving(node, seconds)
+    }
+
+    /// Waits until `standby` is warm.
+    pub fn wait_until_warm(&self, standby: &str) -> Result<(), String> {
+        // One command, because each new SSH session would take the processor from the load.
+        let wait = "until grep -qx state=warm /run/mfs-ha/warm-standby; do sleep 2; done";
+        match self.world.try_sh(standby, &format!("timeout 400 sh -c '{wait}' || ! journalctl -t mfs-warm -n 20 --no-pager"), 420) {
+            (0, _) => Ok(()),
+            (_, journal) => Err(format!("{standby} does not become warm: {journal}")),
+        }
     }
 
     /// Waits until one master has served, with the other a healthy standby, for three seconds in a row. Returns the active master.
@@ -229,6 +242,9 @@ impl<'a> ChaosRunner<'a> {
     fn inject_and_observe(&self, scenario: &FaultScenario, client: &RecorderRun, outcome: &mut FaultOutcome) -> Result<(), String> {
         let active = self.wait_until_stable(60)?;
         let roles = RolesBeforeFault { standby: Self::peer_of(&active).to_owned(), active };
+        if self.has_warm_standby {
+            self.wait_until_warm(&roles.standby)?;
+        }
         let standby_was_healthy = scenario.failover == FailoverExpectation::Required && self.is_reported_healthy(&roles.standby);
         let begin = Instant::now();
         let injected = (scenario.inject)(self, &roles);

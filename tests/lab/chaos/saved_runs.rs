@@ -46,7 +46,7 @@ fn outcome_from_json(value: &Value) -> Option<FaultOutcome> {
     let number = |key: &str| value[key].as_f64().unwrap();
     let violations = value["wrong"].as_array().unwrap().iter().map(|w| w.as_str().unwrap().to_owned()).collect();
     Some(FaultOutcome {
-        scenario: scenarios::ALL_FAULTS.iter().find(|s| Some(s.name) == value["scenario"].as_str())?.name,
+        scenario: scenarios::catalogue(true).iter().find(|s| Some(s.name) == value["scenario"].as_str())?.name,
         outage_secs: number("gap"),
         longest_operation_secs: number("longest"),
         lost: value["lost"].as_u64().unwrap(),

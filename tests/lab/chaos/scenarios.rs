@@ -4,7 +4,7 @@ use super::operators::{master_killed_during_hold, mfsctl_killed, planned_switcho
 use super::runner::{
     ChaosRunner, FailoverExpectation, FaultScenario, OVERLAP_TOLERANCE_SECS, READER_NODE, RolesBeforeFault, VIP, WITNESSES, WRITER_NODE,
 };
-use super::{overload, standby};
+use super::{overload, standby, warm};
 
 /// The result of injecting a fault. The error describes what did not go as planned.
 pub type InjectionResult = Result<(), String>;
@@ -311,7 +311,7 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
 ];
 
 /// Builds a scenario with the default tolerances.
-const fn fault_scenario(
+pub const fn fault_scenario(
     name: &'static str,
     description: &'static str,
     failover: FailoverExpectation,
@@ -329,9 +329,14 @@ const fn fault_scenario(
     }
 }
 
+/// Returns the faults that can be injected into a cluster with or without a warm standby.
+pub fn catalogue(has_warm_standby: bool) -> Vec<FaultScenario> {
+    [ALL_FAULTS, if has_warm_standby { warm::WARM_FAULTS } else { &[] }].concat()
+}
+
 /// Returns the scenario with this name. Panics if there is none.
 pub fn find_fault(name: &str) -> FaultScenario {
-    *ALL_FAULTS.iter().find(|s| s.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
+    *catalogue(true).iter().find(|s| s.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
 }
 
 fn master_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {

@@ -4,11 +4,13 @@
 //!
 //! - `recorder write DIR LOG THREADS PAUSE_MS` writes until `LOG.stop` exists. `LOG` acknowledges only what was fsynced.
 //! - `recorder check DIR LOG` compares `DIR` with `LOG`, on another client, and prints `key=value` lines.
+//! - `recorder probe DIR STOP` reads and writes until `STOP` exists, and prints the longest read and write.
 //! - `recorder watch VIP` prints a master's state about twice a second to the console, which survives a power cut.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 mod check;
+mod probe;
 mod record;
 mod watch;
 mod write;
@@ -25,8 +27,9 @@ fn main() -> ExitCode {
             _ => Err(std::io::Error::other("THREADS and PAUSE_MS are numbers")),
         },
         ["check", dir, log] => check::run_check(Path::new(dir), Path::new(log)),
+        ["probe", dir, stop] => probe::run_probe(Path::new(dir), Path::new(stop)),
         ["watch", vip] => watch::run_watch(vip),
-        _ => Err(std::io::Error::other("usage: recorder write DIR LOG THREADS PAUSE_MS | check DIR LOG | watch VIP")),
+        _ => Err(std::io::Error::other("usage: recorder write DIR LOG THREADS PAUSE_MS | check DIR LOG | probe DIR STOP | watch VIP")),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
