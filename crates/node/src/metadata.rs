@@ -132,6 +132,9 @@ pub fn prepare_metadata_for_start(
     }
     let from = if recovers {
         quarantine.link_current_files(data_dir, refused.is_none());
+        if let Err(error) = replace_incomplete_save(data_dir, &best) {
+            log_message(&format!("metadata: metaloggers and the standby get no usable metadata until the next save: {error}"));
+        }
         format!("{} at version {} and changelogs up to version {}", best.name, best.version, changes.next_id)
     } else if best.is_fresh {
         "a new, empty file system".to_owned()
@@ -201,6 +204,22 @@ fn quarantine_metadata_from_version(
         fs::hard_link(data.join(&earlier.name), &usual).map_err(|e| format!("{}: {e}", usual.display()))?;
     }
     log_message(&format!("metadata: mfsmaster cannot start from version {fatal_version}: moved away"));
+    Ok(())
+}
+
+/// Makes `metadata.mfs.back` another name of `best` if that is an earlier save, and the last one is incomplete or missing.
+///
+/// mfsmaster does not flush a save, so a power cut soon after the full hour leaves it incomplete. Metaloggers and the warm standby can
+/// download no other file.
+fn replace_incomplete_save(data: &Path, best: &BaseMetadata) -> std::io::Result<()> {
+    const LAST_SAVE: &str = "metadata.mfs.back";
+    let path = data.join(LAST_SAVE);
+    if !best.name.starts_with("metadata.mfs.back.") || (files::may_exist(&path) && base::try_read_base(data, LAST_SAVE)?.is_some()) {
+        return Ok(());
+    }
+    files::remove_if_exists(&path)?;
+    fs::hard_link(data.join(&best.name), &path)?;
+    log_message(&format!("metadata: the last save is incomplete: {} takes its place", best.name));
     Ok(())
 }
 

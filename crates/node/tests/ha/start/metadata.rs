@@ -138,6 +138,19 @@ fn newest_complete_metadata_file_is_chosen() {
     }
 }
 
+/// Metaloggers and the warm standby can download only `metadata.mfs.back`.
+#[test]
+fn the_previous_save_replaces_one_that_a_power_cut_has_torn() {
+    let node = master_with_fixture("m1.crash2");
+    let (last, previous) = (node.path("data/mfs/metadata.mfs.back"), node.path("data/mfs/metadata.mfs.back.1"));
+    let whole = fs::read(&last).unwrap();
+    fs::write(&previous, &whole).unwrap();
+    fs::write(&last, &whole[..whole.len() / 2]).unwrap();
+    assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
+    assert!(fs::read(last).unwrap() == whole && fs::read(previous).unwrap() == whole);
+    assert!(quarantined_files(&node).contains(&"metadata.mfs.back".to_owned()));
+}
+
 #[test]
 fn only_the_last_three_sets_of_copies_are_kept() {
     let node = master_with_fixture("m1.crash2");
