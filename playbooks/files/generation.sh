@@ -1,1 +1,1 @@
-# Generation of these scripts: 50
+# Generation of these scripts: 51

@@ -11,6 +11,8 @@ use crate::witness_set::VoteToken;
 /// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one promotion, and one refusal answers all of those
 /// calls.
 const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
+/// The shortest time between two claims of a standby for one fence request. A Primary, whose clients are waiting, claims at every tick.
+const STANDBY_CLAIM_INTERVAL_MS: Millis = 3_000;
 
 /// A fence request for whose answer DRBD is waiting.
 pub(crate) struct PendingFence {
@@ -85,9 +87,10 @@ impl FailoverCore {
         }
         let (token, retry_due, remaining) = (fence.token, fence.retry_due, fence.deadline.saturating_sub(now));
         fence.retry_due = false;
+        let may_repeat = self.observed.is_primary() || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
         if self.observed.is_primary() && remaining == 0 {
             self.expire_fence();
-        } else if retry_due || (self.observed.is_primary() && self.take_refused_fence_claim()) {
+        } else if retry_due || (may_repeat && self.take_refused_fence_claim()) {
             self.claim_votes(QueryPurpose::Fence, token, 0, remaining.max(2_000).min(self.timeouts.witness));
         }
     }
@@ -111,6 +114,8 @@ impl FailoverCore {
             self.abandon_claim(token);
         } else if granted {
             self.record_votes(token);
+            // An HA agent that restarts before the first quorum check would otherwise give up the priority of the serving master.
+            self.runtime.last_quorum_check = Some((self.now, true));
             // After this answer DRBD marks the peer as outdated. That looks like a promotion without a fence request, which would claim the
             // votes again.
             self.promotion_authorised = true;

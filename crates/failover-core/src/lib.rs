@@ -5,6 +5,7 @@
 
 extern crate alloc;
 
+mod applied_changes;
 mod checkpoint;
 mod events;
 mod fault;
@@ -24,6 +25,7 @@ mod witness_set;
 
 use alloc::vec::Vec;
 
+pub use applied_changes::{AppliedChanges, HistoryMismatch};
 pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
 pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
 pub use fault::FaultCategory;
@@ -203,6 +205,7 @@ impl FailoverCore {
         // This comes before the checks of the peer, some of which query the witnesses at every tick and would never let it have its turn.
         self.advance_checkpoint();
         if self.observed.role == DrbdRole::Unknown {
+            self.peer.was_drbd_down = true;
             self.bring_drbd_up();
         } else {
             self.monitor_peer();

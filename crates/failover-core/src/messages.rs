@@ -156,7 +156,7 @@ pub enum WitnessVerb {
     ReportInSync,
     /// Requests the vote. The witness refuses if the other master holds it.
     Claim,
-    /// Like `Claim`, from a master that already holds the votes.
+    /// Like `Claim`, from a master that already holds the votes and only wants them confirmed.
     Hold,
     /// Gives back the vote that was granted for this token.
     Release,

@@ -37,6 +37,8 @@ pub(crate) struct PeerTracker {
     /// Whether this process has observed DRBD's state before.
     observed_before: bool,
     was_connected: bool,
+    /// Whether DRBD has been down since the masters were last seen connected.
+    pub was_drbd_down: bool,
     /// Whether the masters were in sync when they were last seen connected.
     was_in_sync: bool,
     /// Until when a quorum is assumed after the loss of the peer, because the first query is still in progress.
@@ -75,7 +77,7 @@ impl FailoverCore {
             self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
         }
         if observed.is_connected() {
-            if self.runtime.peer_lost_at.is_some() {
+            if core::mem::take(&mut self.peer.was_drbd_down) || self.runtime.peer_lost_at.is_some() {
                 self.repeat_checkpoint_report();
             }
             (self.peer.contested_checks, self.peer.was_in_sync) = (0, observed.is_in_sync());
@@ -98,6 +100,7 @@ impl FailoverCore {
                 let is_peer_told = observed.has_up_to_date_peer() && !self.peer.is_agent_silent;
                 if (observed.has_diskless_peer() && !self.may_lack_changes()) || (self.is_newest_data_on_failed_disk() && !is_peer_told) {
                     self.claim_votes_for_newest_data();
+                    self.claim_missing_votes();
                 }
             }
             return;
@@ -189,15 +192,25 @@ impl FailoverCore {
     /// Claims the votes without a fence request, at most every five seconds, because only this node has the newest data. DRBD sends no such
     /// request while the masters are connected. Does nothing if the node holds the votes or a query is pending.
     fn claim_votes_for_newest_data(&mut self) {
-        if self.persistent.held_votes.is_none()
-            && self.pending_fence.is_none()
-            && !self.has_pending_query()
-            && self.now >= self.peer.next_newest_data_claim_at
-        {
+        if self.persistent.held_votes.is_none() && self.can_claim_for_newest_data() {
             self.peer.next_newest_data_claim_at = self.now + 5_000;
             let token = self.token_for_claim();
             self.claim_votes(QueryPurpose::NewestData, token, 0, self.timeouts.witness);
         }
+    }
+    /// Claims the votes again, at most every five seconds, if a witness has turned out to lack the vote that this Primary holds. A peer can
+    /// stay connected without its disk for days, and its loss would then find this node without a quorum.
+    fn claim_missing_votes(&mut self) {
+        let Some(token) = self.persistent.held_votes.filter(|_| self.observed.is_primary() && self.observed.has_diskless_peer()) else {
+            return;
+        };
+        if self.can_claim_for_newest_data() && core::mem::take(&mut self.witness_memory.is_held_vote_missing) {
+            self.peer.next_newest_data_claim_at = self.now + 5_000;
+            self.send_claim(QueryPurpose::RefreshVotes, WitnessVerb::Claim, token, 0, self.timeouts.witness);
+        }
+    }
+    fn can_claim_for_newest_data(&self) -> bool {
+        self.pending_fence.is_none() && !self.has_pending_query() && self.now >= self.peer.next_newest_data_claim_at
     }
 
     /// Returns whether a majority of the witnesses answered within the last 25 seconds, or the peer was lost too recently to know. Always

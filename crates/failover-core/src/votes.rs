@@ -75,6 +75,8 @@ pub(crate) struct VoteTracker {
     is_clean: bool,
     next_cleanup_at: Millis,
     pub last_claim_at: Millis,
+    /// The id of the last query with the verb `Seize`.
+    last_seizure_id: u64,
 }
 
 impl VoteTracker {
@@ -106,6 +108,9 @@ impl FailoverCore {
         let members = witnesses.members();
         if members == 0 {
             return;
+        }
+        if verb == WitnessVerb::Seize {
+            self.votes.last_seizure_id = query_id;
         }
         self.votes.queries.push(PendingQuery {
             id: query_id,
@@ -141,13 +146,17 @@ impl FailoverCore {
     /// Starts a query that claims the votes for `token`. It uses `Hold` for votes that this node already holds, and `Seize` for those that
     /// an operator has forced.
     pub(crate) fn claim_votes(&mut self, purpose: QueryPurpose, token: VoteToken, not_before: Millis, timeout: Millis) {
-        self.schedule_vote_cleanup();
-        self.votes.last_claim_at = self.now;
         let verb = match self.persistent.held_votes == Some(token) {
             true if self.persistent.votes_forced => WitnessVerb::Seize,
             true => WitnessVerb::Hold,
             false => WitnessVerb::Claim,
         };
+        self.send_claim(purpose, verb, token, not_before, timeout);
+    }
+    /// Starts a query that asks for votes with `verb`, and schedules the search for those that it may leave over.
+    pub(crate) fn send_claim(&mut self, purpose: QueryPurpose, verb: WitnessVerb, token: VoteToken, not_before: Millis, timeout: Millis) {
+        self.schedule_vote_cleanup();
+        self.votes.last_claim_at = self.now;
         self.query_witnesses(purpose, verb, token, not_before, timeout);
     }
     /// Asks all witnesses to drop the vote that they granted for `token`.
@@ -284,7 +293,9 @@ impl FailoverCore {
             let is_confirmed = query.witnesses.tally(query.held_by_self, 0, true).granted;
             self.on_held_votes_checked(is_confirmed, query.held_by_other != 0);
         }
-        if granted && self.persistent.votes_forced && self.persistent.held_votes == Some(query.token) {
+        // An earlier query for the same token may have been answered before the operator's decision.
+        let confirms_seizure = granted && query.id == self.votes.last_seizure_id;
+        if confirms_seizure && self.persistent.votes_forced && self.persistent.held_votes == Some(query.token) {
             self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
         }

@@ -23,6 +23,8 @@ pub(crate) struct WitnessMemory {
     next_save_at: Millis,
     /// Each witness that abstains, with its revision and the time at which that was first seen.
     abstentions: Vec<(u8, u64, Millis)>,
+    /// Whether a witness was seen without any vote while this node held the votes.
+    pub is_held_vote_missing: bool,
     /// Since when the masters have been in sync without interruption.
     pub in_sync_since: Option<Millis>,
 }
@@ -65,6 +67,10 @@ impl FailoverCore {
 
     /// Learns from a witness's reply, whether or not its query is still pending.
     pub(crate) fn note_witness_reply(&mut self, witness: u8, reply: WitnessReply) {
+        let has_no_vote =
+            matches!(reply, WitnessReply::Abstained { .. } | WitnessReply::Answered { own_token: None, held_by_other: false, .. });
+        let memory = &mut self.witness_memory;
+        memory.is_held_vote_missing = self.persistent.held_votes.is_some() && (memory.is_held_vote_missing || has_no_vote);
         match reply {
             WitnessReply::Silent => {}
             WitnessReply::Abstained { revision } => {

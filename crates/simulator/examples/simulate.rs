@@ -1,5 +1,6 @@
 //! Runs fault schedules from the command line: `--runs N [--from SEED]` on all cores, or a single `--seed N` with its timeline. With
-//! `--upgrade`, some nodes run the previous release. The entry points are [`run_many_seeds`] and [`run_one_seed`].
+//! `--upgrade`, some nodes run the previous release, and with `--before-upgrade` all do. The entry points are
+//! [`run_many_seeds`] and [`run_one_seed`].
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::collections::BTreeMap;
@@ -21,14 +22,20 @@ fn main() -> ExitCode {
     let number = |name: &str| args.iter().position(|arg| arg == name).and_then(|index| args.get(index + 1)?.parse::<u64>().ok());
     let cores = thread::available_parallelism().map_or(1, NonZero::get) as u64;
     let has_flag = |name: &str| args.iter().any(|arg| arg == name);
-    let create: SimulationFactory = if has_flag("--upgrade") { |seed| Simulation::during_upgrade(seed, false) } else { Simulation::new };
+    let create: SimulationFactory = if has_flag("--upgrade") {
+        |seed| Simulation::during_upgrade(seed, false)
+    } else if has_flag("--before-upgrade") {
+        Simulation::before_upgrade
+    } else {
+        Simulation::new
+    };
     match (number("--seed"), number("--runs")) {
         (Some(seed), _) => run_one_seed(create(seed)),
         (None, Some(runs)) => {
             run_many_seeds(create, number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), has_flag("--first"))
         }
         _ => {
-            eprintln!("usage: simulate [--upgrade] --runs N [--from SEED] [--cores N] [--first] | [--upgrade] --seed N");
+            eprintln!("usage: simulate [--upgrade | --before-upgrade] (--runs N [--from SEED] [--cores N] [--first] | --seed N)");
             ExitCode::from(2)
         }
     }

@@ -153,7 +153,7 @@ impl Simulation {
             return;
         }
         let is_readable = !master.drbd_up || master.disk != DrbdDiskState::Diskless;
-        let mut position = if self.legacy_master == Some(node) { DiskPosition::default() } else { master.backing_disk.position() };
+        let mut position = if self.is_legacy_master[node] { DiskPosition::default() } else { master.backing_disk.position() };
         if master.drbd_up && master.disk == DrbdDiskState::Inconsistent {
             // A running resync has mixed old and new blocks of the journal.
             position.offset /= 2;
@@ -171,7 +171,7 @@ impl Simulation {
         self.nodes[node].pending_peer_query = Some(query);
         self.schedule_on_master(node, timeout, MasterEvent::PeerAnswers(query, None));
         let delay = 5 * self.random_latency();
-        if self.legacy_master.is_none() && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node) {
+        if !self.has_legacy_master() && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node) {
             let master = &self.nodes[node];
             let journal_end = (compares_journals && !master.disk_hangs).then(|| master.backing_disk.position());
             self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report, journal_end));

@@ -59,7 +59,7 @@ impl Simulation {
 
     /// Records a violation if this call has made a checkpoint, brought DRBD up or reported a rollback without the evidence for it.
     pub fn check_checkpoints(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
-        if self.legacy_master == Some(node) {
+        if self.is_legacy_master[node] {
             return;
         }
         let master = &self.nodes[node];

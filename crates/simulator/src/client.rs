@@ -129,6 +129,7 @@ impl Simulation {
         }
         let record = write.record;
         master.pending_write = None;
+        master.run.records.push(record);
         self.acknowledge_to_client(node, record);
     }
 
@@ -167,7 +168,11 @@ impl Simulation {
     }
     /// Returns how many acknowledged records are missing from the data that this master would serve.
     pub fn count_missing_records(&self, node: usize) -> u32 {
+        self.client.acknowledged.difference(self.volume_records(node)).count()
+    }
+    /// Returns the records that this master reads from the volume.
+    pub fn volume_records(&self, node: usize) -> &RecordSet {
         let read_from = if self.nodes[node].disk == DrbdDiskState::UpToDate { node } else { 1 - node };
-        self.client.acknowledged.difference(&self.nodes[read_from].backing_disk.records).count()
+        &self.nodes[read_from].backing_disk.records
     }
 }

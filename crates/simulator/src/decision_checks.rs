@@ -73,7 +73,7 @@ impl Simulation {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} has no cause for {description}", MACHINE_NAMES[node]));
         }
         // The shell scripts have no markers.
-        if !(self.is_legacy_shell && self.legacy_master == Some(node)) {
+        if !(self.is_legacy_shell && self.is_legacy_master[node]) {
             self.check_markers(node, call, actions);
         }
         self.check_due_decisions(node, call, actions);

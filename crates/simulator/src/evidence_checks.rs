@@ -151,7 +151,7 @@ impl Simulation {
         let is_ignored = was_told_of_lost_changes || reveals_disk(own) || evidence.any(|(_, is_reachable)| *is_reachable);
         let is_system_rollback_noticed = master.core.persistent.data_uncertain;
         let lacks_changes = lost_disk_state && master.backing_disk.untracked_missing.count() > 0;
-        if self.legacy_master == Some(node) || self.witnesses.iter().any(|witness| witness.is_legacy) {
+        if self.is_legacy_master[node] || self.witnesses.iter().any(|witness| witness.is_legacy) {
             self.record_limitation(Limitation::OlderRelease);
         } else if is_ignored {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} ignores its rollback", MACHINE_NAMES[node]));

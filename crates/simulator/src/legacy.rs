@@ -12,13 +12,22 @@ impl Simulation {
     /// still run the older release. If that release consists of shell scripts, one master always does.
     pub fn during_upgrade(seed: u64, is_shell: bool) -> Simulation {
         let mut simulation = Simulation::new(seed);
-        let masters: &[Option<usize>] = if is_shell { &[Some(0), Some(1)] } else { &[Some(0), Some(1), None] };
-        let choices = masters.len() as u64;
-        (simulation.legacy_master, simulation.is_legacy_shell) = (masters[(seed % choices) as usize], is_shell);
+        let choices = if is_shell { 2 } else { 3 };
+        (simulation.is_legacy_master, simulation.is_legacy_shell) = ([0, 1].map(|node| node == seed % choices), is_shell);
         for number in 0..WITNESS_COUNT {
             simulation.witnesses[number].is_legacy = (seed / choices) >> number & 1 == 1;
         }
         simulation
+    }
+    /// Creates the cluster and the schedule of `seed` with the previous release on all nodes, as the baseline for a mixed cluster.
+    pub fn before_upgrade(seed: u64) -> Simulation {
+        let mut simulation = Simulation::new(seed);
+        simulation.is_legacy_master.fill(true);
+        simulation.witnesses.iter_mut().for_each(|witness| witness.is_legacy = true);
+        simulation
+    }
+    pub fn has_legacy_master(&self) -> bool {
+        self.is_legacy_master.contains(&true)
     }
 }
 

@@ -27,6 +27,7 @@ mod records;
 mod resync;
 mod rollback;
 mod violations;
+pub mod warm_standby;
 mod witness;
 
 use std::cmp::Reverse;
@@ -45,6 +46,7 @@ use master::SimulatedMaster;
 use random::SeededRng;
 use violations::SimulationOutcome;
 pub use violations::{InvariantViolation, ViolationKind};
+use warm_standby::WarmStandbyModel;
 use witness::SimulatedWitness;
 
 pub const MASTER_COUNT: usize = 2;
@@ -230,11 +232,12 @@ pub struct Simulation {
     pub packet_loss_one_in: u64,
 
     pub drbd_9: bool,
-    /// The master that runs an older release, if any. See the module `legacy`.
-    pub legacy_master: Option<usize>,
+    /// For each master, whether it runs an older release. See the module `legacy`.
+    pub is_legacy_master: [bool; MASTER_COUNT],
     /// Whether that release consists of shell scripts.
     pub is_legacy_shell: bool,
     pub metadata_load_time: Millis,
+    pub warm_standby: WarmStandbyModel,
 
     pub schedule: Vec<ScheduledFault>,
     /// The number of faults that are in effect now.
@@ -308,7 +311,8 @@ impl Simulation {
         let metadata_load_time = random.range(shortest, longest);
         let drbd_9 = random.one_in(probabilities::DRBD_9_ONE_IN);
         let witness_set = WitnessSet { current: witnesses, ..WitnessSet::default() };
-        let mut simulation = Simulation { random, metadata_load_time, drbd_9, witness_set, ..Simulation::default() };
+        let warm_standby = WarmStandbyModel::new(random.0);
+        let mut simulation = Simulation { random, metadata_load_time, warm_standby, drbd_9, witness_set, ..Simulation::default() };
         for witness in &mut simulation.witnesses {
             witness.disk.record = Some(WitnessRecord::UNUSED);
         }
@@ -468,6 +472,7 @@ impl Simulation {
             MasterEvent::Tick => {
                 self.supervise_agent(node);
                 self.watch_saving_peer(node);
+                self.run_feeder(node);
                 self.send_to_core(node, CoreEvent::Tick);
                 self.check_liveness(node);
                 self.schedule_on_master(node, 1_000, MasterEvent::Tick);

@@ -85,7 +85,7 @@ impl Simulation {
         let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
         let can_be_checked = self.can_own_witnesses_confirm(node) || (witnesses_reachable && self.can_peer_answer(node));
         let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
-        let has_legacy_node = self.legacy_master.is_some() || self.witnesses.iter().any(|witness| witness.is_legacy);
+        let has_legacy_node = self.has_legacy_master() || self.witnesses.iter().any(|witness| witness.is_legacy);
         let has_unreported_changes = !has_legacy_node
             && master.drbd_up
             && master.disk == DrbdDiskState::UpToDate
@@ -108,7 +108,7 @@ impl Simulation {
         let needs_no_quorum =
             persistent.votes_forced || !has_witnesses || (observed.is_peer_known_stale() && persistent.held_votes.is_none());
         let has_restored_witness = self.schedule.iter().any(|scheduled| matches!(scheduled.fault, InjectedFault::WitnessRolledBack(..)));
-        let is_current = self.legacy_master != Some(node);
+        let is_current = !self.is_legacy_master[node];
         let has_blank_witness = self.current_witnesses().any(SimulatedWitness::has_lost_state) && is_current;
         let lost_with_votes = master.drbd_up
             && alone
@@ -224,7 +224,7 @@ impl Simulation {
         let peer = &self.nodes[1 - node];
         let is_working = peer.is_agent_working() && !peer.suspended && self.now > peer.agent_started_at + 10_000;
         is_working
-            && self.legacy_master.is_none()
+            && !self.has_legacy_master()
             && self.is_network_settled()
             && self.can_reach(node, 1 - node)
             && self.can_reach(1 - node, node)

@@ -18,6 +18,7 @@ use crate::liveness_checks::LivenessTimers;
 use crate::probabilities;
 use crate::rate_checks::ActionRates;
 use crate::violations::ViolationKind;
+use crate::warm_standby::{MasterRun, SimulatedWarmProcess};
 use crate::{MACHINE_NAMES, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};
 
 /// A client's write that has not been acknowledged yet.
@@ -116,6 +117,8 @@ pub struct SimulatedMaster {
     /// Whether mfsmaster's next final save takes longer than a demotion may take without progress.
     pub has_long_save: bool,
     pub pending_write: Option<PendingWrite>,
+    pub run: MasterRun,
+    pub warm_process: Option<SimulatedWarmProcess>,
     /// How many acknowledged records its data lacked when mfsmaster loaded them. Cleared when the first client is served.
     pub missing_at_load: Option<u32>,
     /// Counts the steps that were started, because only the newest one takes effect.
@@ -170,7 +173,7 @@ impl Simulation {
             return;
         }
         master.core.state_unreadable = master.unreadable_files > 0;
-        if self.legacy_master == Some(node) {
+        if self.is_legacy_master[node] {
             legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
         }
         self.note_delivered_event(node, &event);
@@ -228,7 +231,7 @@ impl Simulation {
         match action {
             CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } => {
                 let delay = not_before.saturating_sub(self.uptime(node));
-                let (context, agent) = ((self.legacy_master != Some(node)).then_some(context), self.nodes[node].agent_start_number);
+                let (context, agent) = ((!self.is_legacy_master[node]).then_some(context), self.nodes[node].agent_start_number);
                 self.schedule_on_master(
                     node,
                     delay,
@@ -323,9 +326,9 @@ impl Simulation {
                 // A new agent waits for the mfsmaster that its predecessor has started.
                 let master = &mut self.nodes[node];
                 if !std::mem::replace(&mut master.master_running, true) || master.load_ends_at <= self.now {
-                    master.load_ends_at = self.now + self.metadata_load_time + master.extra_start_time;
+                    self.nodes[node].load_ends_at = self.now + master.extra_start_time + self.begin_master_start(node);
                 }
-                master.load_ends_at - self.now
+                self.nodes[node].load_ends_at - self.now
             }
             FailoverStep::StopMaster => {
                 self.nodes[node].master_listening = false;
@@ -376,6 +379,7 @@ impl Simulation {
                 (master.master_listening, master.master_running) = (started, started);
                 (master.hangs_since, master.master_sleeps) = (None, false);
                 self.nodes[node].missing_at_load = Some(self.count_missing_records(node));
+                self.nodes[node].run = MasterRun { started_at: self.now, records: self.volume_records(node).to_vec() };
                 started
             }
             FailoverStep::StopMaster => {

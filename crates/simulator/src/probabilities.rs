@@ -120,7 +120,12 @@ pub const RUN_TO_END_ONE_IN: u64 = 16;
 pub const METADATA_LOAD_TIME_WEIGHTS: &[(u64, (Millis, Millis))] = &[(12, (500, 3_000)), (3, (3_000, 15_000)), (1, (60_000, 240_000))];
 /// One cluster in this many has DRBD 9.
 pub const DRBD_9_ONE_IN: u64 = 4;
+/// One cluster in this many has a warm standby.
+pub const WARM_STANDBY_ONE_IN: u64 = 3;
+/// The longest time from the end of a warm process's load to its fault.
+pub const MAX_TIME_TO_WARM_FAULT: Millis = 60_000;
 
+pub const HANDOVER_TIME: (Millis, Millis) = (20, 200);
 pub const BOOT_TIME: (Millis, Millis) = (8_000, 40_000);
 /// How long a witness takes to write its vote to disk.
 pub const WITNESS_WRITE_TIME: (Millis, Millis) = (5, 60);

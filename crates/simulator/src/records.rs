@@ -34,6 +34,10 @@ impl RecordSet {
         let last_word = self.0.iter().enumerate().rfind(|(_, bits)| **bits != 0);
         last_word.map_or(0, |(index, bits)| index as u64 * 64 + u64::from(bits.ilog2()))
     }
+    /// Returns the records in ascending order.
+    pub fn to_vec(&self) -> Vec<u32> {
+        (1..=self.last()).filter(|record| self.contains(*record)).map(|record| record as u32).collect()
+    }
     /// Returns the number of records in the set.
     pub fn count(&self) -> u32 {
         self.0.iter().map(|bits| bits.count_ones()).sum()

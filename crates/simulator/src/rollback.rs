@@ -138,7 +138,7 @@ impl Simulation {
         if self.rollback_counts.iter().all(|count| *count > 0) {
             self.record_limitation(Limitation::BothMastersRolledBack);
         }
-        if self.legacy_master.is_some() {
+        if self.has_legacy_master() {
             self.record_limitation(Limitation::OlderRelease);
         }
         let is_served = self.client.served_at + 10_000 > self.now;

@@ -4,3 +4,4 @@
 mod recorded;
 mod restorations;
 mod schedules;
+mod warm_standby;

@@ -62,6 +62,16 @@ fn the_witness_that_decides_between_the_masters_may_be_reinstalled_or_restored()
 }
 
 #[test]
+fn a_witness_that_is_reinstalled_beside_a_diskless_standby_gets_the_vote_back() {
+    for fault in [F::WitnessLosesDisk(0), F::WitnessRolledBack(0, 30_000)] {
+        let faults = [(20, F::DiskDetached(Standby), 200), (40, fault, 3), (120, F::PowerLoss(Standby), 60)];
+        for simulation in assert_survives(0b1, &faults) {
+            assert!(simulation.client.longest_outage < 5_000, "{} ms", simulation.client.longest_outage);
+        }
+    }
+}
+
+#[test]
 fn a_master_with_a_restored_list_of_witnesses_does_not_take_over() {
     // Each master reaches a majority of its own list: the witnesses 0 and 1 of the old three, and the last three of the new five.
     let cut = |restored: usize| {

@@ -39,10 +39,21 @@ fn rare_schedules_violate_no_invariant() {
         161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992, 643_640, 645_397, 688_921, 764_852, 882_978, 905_605,
         919_052,
     ] {
-        let mut simulation = Simulation::new(seed);
+        assert_no_violation(seed, Simulation::new);
+    }
+    for seed in [25_806, 131_423, 220_282, 290_442, 629_525] {
+        assert_no_violation(seed, |seed| Simulation::during_upgrade(seed, false));
+    }
+}
+
+/// Runs a seed with and without a warm standby, because a defect may need the timing of either.
+fn assert_no_violation(seed: u64, create: fn(u64) -> Simulation) {
+    for has_warm_standby in [false, true] {
+        let mut simulation = create(seed);
+        simulation.warm_standby.is_enabled = has_warm_standby;
         simulation.run();
         let violation = simulation.outcome.avoidable_violations().next();
-        assert!(violation.is_none(), "make simulate SEED={seed}: {violation:?}");
+        assert!(violation.is_none(), "seed {seed}, warm standby {has_warm_standby}: {violation:?}");
     }
 }
 
@@ -110,6 +121,22 @@ fn a_mixture_with_the_previous_protocol_violates_no_invariant() {
         failures.extend(simulation.outcome.avoidable_violations().map(|violation| format!("{seed}: {}", violation.message)));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// No limitation counts as an excuse here.
+#[test]
+fn a_mixed_cluster_endangers_data_no_more_often_than_the_previous_release() {
+    let violated_kinds = |mut simulation: Simulation| {
+        simulation.run();
+        simulation.outcome.violations.into_iter().map(|violation| violation.kind)
+    };
+    let before: Vec<_> = (0..4_000).map(Simulation::before_upgrade).flat_map(violated_kinds).collect();
+    let mixed: Vec<_> = (0..4_000).map(|seed| Simulation::during_upgrade(seed, false)).flat_map(violated_kinds).collect();
+    assert!(before.contains(&ViolationKind::RecordLost), "the previous release does not notice a rollback");
+    for kind in [ViolationKind::TwoWriters, ViolationKind::RecordLost, ViolationKind::StaleDataServed, ViolationKind::SplitBrain] {
+        let [before, mixed] = [&before, &mixed].map(|kinds| kinds.iter().filter(|other| **other == kind).count());
+        assert!(mixed <= before, "{kind:?}: {before} schedules before the upgrade, {mixed} during it");
+    }
 }
 
 /// Returns the lines of a section of `docs/guarantee.md` that begin with `prefix`, without it.

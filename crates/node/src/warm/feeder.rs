@@ -83,8 +83,15 @@ struct Feeder<'a> {
     recent_downloads: u32,
     /// With `auto`, the number of inodes and chunks from which loading may be slow.
     slow_object_count: u64,
-    /// The change that mfsmaster has refused. Only metadata that were saved after it are worth another attempt.
-    refused_change: Option<u64>,
+    refused_change: Option<RefusedChange>,
+}
+
+/// A change that the warm process has refused. Another attempt is worthwhile once the master has saved its metadata after that change, or a
+/// start has corrected it.
+struct RefusedChange {
+    id: u64,
+    /// Its line in the master's changelog at that time, if that could be read.
+    text: Option<Vec<u8>>,
 }
 
 /// Runs `warm-standby`, until the warm process was promoted or one of the files that it depends on has changed. `settings_path` is the file
@@ -161,8 +168,10 @@ impl Feeder<'_> {
     fn check_saved_metadata(&self, link: &mut MasterLink) -> Result<(), AttemptEnd> {
         let (saved, first_change) = link.survey()?;
         let version = saved.version().unwrap_or(0);
-        if let Some(change) = self.refused_change.filter(|change| version <= *change) {
-            return Err(describe_refused_change(change).into());
+        if let Some(change) = self.refused_change.as_ref().filter(|change| version <= change.id)
+            && link.read_change(change.id)? == change.text
+        {
+            return Err(describe_refused_change(change.id).into());
         }
         if first_change.is_some_and(|first| first > version) {
             let reason = "the master offers only its last two changelogs, and its last save of the metadata is older than those";
@@ -220,7 +229,7 @@ impl Feeder<'_> {
         link.download(MasterFile::Metadata)?;
         for file in [MasterFile::PreviousChangelog, MasterFile::CurrentChangelog] {
             let (mut changelog, keepalive) = link.download(file)?;
-            for_each_change_from(&mut changelog, warm.history.first_compared_id(), |line, text| -> Result<(), AttemptEnd> {
+            for_each_change_from(&mut changelog, warm.history.next_id().saturating_sub(1), |line, text| -> Result<(), AttemptEnd> {
                 if warm.history.follow_master(line, text).map_err(ColdReason::failed)? {
                     warm.feed(text);
                 }
@@ -274,7 +283,7 @@ impl Feeder<'_> {
                     return Err(ColdReason::new(Loading, "the warm process is being renewed").into());
                 }
             }
-            match warm.history.is_verifiable() {
+            match warm.history.changes.is_verifiable() {
                 true => self.reporter.report(Warm, "the metadata are in memory"),
                 false => {
                     self.reporter.report(WaitingForMaster, "the master has made no recent change that could be compared with the volume")
@@ -311,7 +320,8 @@ impl Feeder<'_> {
         };
         log_message(&format!("warm standby: {error}"));
         let change = output.lines().find_map(corrections::parse_refused_change_id).unwrap_or(next_change.saturating_sub(1));
-        self.refused_change = Some(change);
+        let text = MasterLink::connect(self.settings).and_then(|mut link| link.read_change(change)).ok().flatten();
+        self.refused_change = Some(RefusedChange { id: change, text });
         let reason = describe_refused_change(change);
         let consequence = "Until then, a failover has to load the metadata and correct the changelog first. See journalctl -u mfs-warm";
         raise_alert(AlertSeverity::Warning, "warm-replay-failed", &format!("{}. {consequence}", reason.text));

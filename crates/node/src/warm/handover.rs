@@ -93,12 +93,7 @@ pub fn hand_over(settings: &HaSettings, warm: &mut WarmMaster, connection: &Unix
     let requester = rustix::net::sockopt::socket_peercred(connection)?.pid.as_raw_nonzero().get().cast_unsigned();
 
     let newest_base = check_same_file_system(settings, warm)?;
-    apply_changes_from_volume(settings, warm)?;
-    if warm.history.next_id() != target_version {
-        return Err(
-            format!("the changelogs lead to version {}, and the volume has version {target_version}", warm.history.next_id()).into()
-        );
-    }
+    apply_changes_from_volume(settings, warm, target_version)?;
     if needs_session_grace(warm.release) {
         grant_session_grace(settings, warm, &newest_base)?;
     }
@@ -125,9 +120,10 @@ fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverR
     Ok(newest.name)
 }
 
-/// Compares the last applied changes with the changelogs on the volume, and feeds all later ones.
-fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster) -> HandoverResult<()> {
-    let (first_id, mut has_matched) = (warm.history.first_compared_id(), false);
+/// Compares the last applied changes with the changelogs on the volume, and feeds all later ones. Fails unless they lead to
+/// `target_version`.
+fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster, target_version: u64) -> HandoverResult<()> {
+    let first_id = warm.history.changes.begin_comparison();
     let mut needed = Vec::new();
     for log in changes::try_list_changelogs(&settings.data_path)? {
         let reaches_back = changes::first_change_id(&log.path).is_some_and(|id| id <= first_id);
@@ -138,7 +134,7 @@ fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster) -> Ha
     }
     for path in needed.iter().rev() {
         for_each_change_from(&mut File::open(path)?, first_id, |line, text| -> HandoverResult<()> {
-            if warm.history.follow_volume(line, text, &mut has_matched)? {
+            if warm.history.follow_volume(line, text)? {
                 warm.feed(text);
             }
             while warm.process.backlog() > MAX_BACKLOG_BYTES {
@@ -147,7 +143,7 @@ fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster) -> Ha
             Ok(())
         })?;
     }
-    if has_matched { Ok(()) } else { Err(warm.history.describe_missing_change().into()) }
+    Ok(warm.history.changes.finish_comparison(target_version)?)
 }
 
 /// Gives each session the time to reconnect that a cold start would give it, by changes that set its disconnection time. They are written
@@ -164,7 +160,7 @@ fn grant_session_grace(settings: &HaSettings, warm: &mut WarmMaster, newest_base
     new.push((warm.history.last_time(), corrections::NO_OP_CHANGE.to_owned()));
     let mut sequence = ChangeSequence { next_id: warm.history.next_id(), changelog_numbers: Vec::new() };
     metadata::append_changes(&settings.data_path, newest_base, &mut sequence, &new)?;
-    apply_changes_from_volume(settings, warm)
+    apply_changes_from_volume(settings, warm, sequence.next_id)
 }
 
 /// Makes the warm process and its children part of the unit of process `requester`, with the priority, the OOM score and the configuration

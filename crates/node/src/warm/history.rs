@@ -1,21 +1,20 @@
 //! Tracks the changes that the warm process has received, and compares them with changelogs. The main type is [`AppliedHistory`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 
+use failover_core::AppliedChanges;
 use moosefs::metadata::{ChangelogLine, ChangelogReader};
 
-/// How many of the last changes are kept for the comparison with the volume.
-const COMPARED_CHANGES: usize = 256;
 /// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one for the end of the changelog.
 const MAX_REPLAYABLE_LINE: usize = 199_990;
+/// The search for a change ends this close to it.
+const SEARCH_STEP_BYTES: u64 = 32 << 10;
 
-/// What the warm process has applied: saved metadata, and an unbroken sequence of changes after them.
+/// The changelog lines that the warm process has applied, and what follows from them for its sessions.
 pub struct AppliedHistory {
-    /// The ID of the next change, which is also the version of the metadata in memory.
-    next_id: u64,
-    /// The last lines before `next_id`, without their newlines.
-    recent_lines: VecDeque<Vec<u8>>,
+    /// The lines have no newlines.
+    pub changes: AppliedChanges<Vec<u8>>,
     /// The time of the last change.
     last_time: u64,
     /// The disconnection time that the warm process has for each session. It is 0 for a session that has never disconnected.
@@ -25,25 +24,15 @@ pub struct AppliedHistory {
 impl AppliedHistory {
     /// Begins with saved metadata of `version`, which contain `sessions`.
     pub fn new(version: u64, sessions: BTreeMap<u32, u64>) -> Self {
-        Self { next_id: version, recent_lines: VecDeque::new(), last_time: 0, sessions }
+        Self { changes: AppliedChanges::new(version, None), last_time: 0, sessions }
     }
 
     pub fn next_id(&self) -> u64 {
-        self.next_id
+        self.changes.next_id()
     }
 
     pub fn last_time(&self) -> u64 {
         self.last_time
-    }
-
-    /// Returns whether a change is known by which this history can be recognised on the volume.
-    pub fn is_verifiable(&self) -> bool {
-        !self.recent_lines.is_empty()
-    }
-
-    /// Returns the ID of the first change that a comparison needs.
-    pub fn first_compared_id(&self) -> u64 {
-        self.next_id.saturating_sub(self.recent_lines.len().max(1) as u64)
     }
 
     /// Returns the sessions whose disconnection time is before `earliest`.
@@ -57,10 +46,8 @@ impl AppliedHistory {
     /// `text` is not the next change, or mfsmaster could not read it.
     pub fn append(&mut self, text: &[u8]) -> Result<(), String> {
         let line = ChangelogLine::parse(text).filter(|_| text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n'));
-        let line = line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id))?;
-        if line.id != self.next_id {
-            return Err(format!("change {} is missing: the next one is {}", self.next_id, line.id));
-        }
+        let line = line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
+        self.changes.append(line.id, text.to_vec()).map_err(|gap| gap.to_string())?;
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok()?.parse::<u32>().ok();
         match line.operation {
             "SESADD" => self.sessions.extend(text.rsplit(|byte| *byte == b':').next().and_then(number).map(|session| (session, 0))),
@@ -68,11 +55,7 @@ impl AppliedHistory {
             "SESDEL" => drop(number(line.arguments).and_then(|session| self.sessions.remove(&session))),
             _ => {}
         }
-        if self.recent_lines.len() == COMPARED_CHANGES {
-            self.recent_lines.pop_front();
-        }
-        self.recent_lines.push_back(text.to_vec());
-        (self.next_id, self.last_time) = (line.id + 1, line.time);
+        self.last_time = line.time;
         Ok(())
     }
 
@@ -80,36 +63,19 @@ impl AppliedHistory {
     ///
     /// The change directly before the saved metadata is remembered, so that a history without later changes can be verified too.
     pub fn follow_master(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
-        if line.id + 1 == self.next_id && self.recent_lines.is_empty() {
-            self.recent_lines.push_back(text.to_vec());
-            self.last_time = line.time;
+        if line.id + 1 == self.next_id() && !self.changes.is_verifiable() {
+            (self.changes, self.last_time) = (AppliedChanges::new(self.next_id(), Some(text.to_vec())), line.time);
         }
-        if line.id < self.next_id { Ok(false) } else { self.append(text).map(|()| true) }
+        if line.id < self.next_id() { Ok(false) } else { self.append(text).map(|()| true) }
     }
 
-    /// Processes a line from a changelog on the volume. Returns whether it is the next change, and was added.
-    ///
-    /// `has_matched` must be false for the first line. It becomes true when the last applied change was found, and no change is added
-    /// before that.
+    /// Processes a line from a changelog on the volume during a comparison. Returns whether it is the next change, and was added.
     ///
     /// # Errors
     /// The volume has another history, or lacks a change.
-    pub fn follow_volume(&mut self, line: &ChangelogLine, text: &[u8], has_matched: &mut bool) -> Result<bool, String> {
-        if line.id >= self.next_id {
-            return if *has_matched { self.append(text).map(|()| true) } else { Err(self.describe_missing_change()) };
-        }
-        let age = usize::try_from(self.next_id - line.id).unwrap_or(usize::MAX);
-        match self.recent_lines.len().checked_sub(age).and_then(|index| self.recent_lines.get(index)) {
-            Some(applied) if applied != text => return Err(format!("change {} on the volume differs from the one in memory", line.id)),
-            Some(_) => *has_matched |= age == 1,
-            None => {}
-        }
-        Ok(false)
-    }
-
-    /// Returns the error for a volume on which the last applied change was not found.
-    pub fn describe_missing_change(&self) -> String {
-        format!("change {}, the last one in memory, is not on the volume", self.next_id.saturating_sub(1))
+    pub fn follow_volume(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
+        let is_new = self.changes.compare(line.id, text).map_err(|mismatch| mismatch.to_string())?;
+        if is_new { self.append(text).map(|()| true) } else { Ok(false) }
     }
 }
 
@@ -120,17 +86,40 @@ pub fn for_each_change_from<E: From<io::Error>>(
     first_id: u64,
     mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (size, mut tail) = (changelog.seek(SeekFrom::End(0))?, 32_u64 << 10);
-    while tail < size && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id) {
-        tail *= 2;
-    }
-    let mut lines = read_tail(changelog, size, tail.min(size))?;
+    let mut lines = read_from_before(changelog, first_id)?;
     while let Some(extent) = lines.read_line()? {
         if let Some(line) = ChangelogLine::parse(&lines.line).filter(|line| extent.has_newline && line.id >= first_id) {
             visit(&line, &lines.line)?;
         }
     }
     Ok(())
+}
+
+/// Returns the line of change `id` in a changelog. It reads little, however many changes follow.
+pub fn find_change(changelog: &mut (impl Read + Seek), id: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut lines = read_from_before(changelog, id)?;
+    while let Some(found) = lines.next_change()?.map(|line| line.id).filter(|found| *found <= id) {
+        if found == id {
+            return Ok(Some(lines.line));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns a reader that begins at change `id` or shortly before it. The search goes backwards from the end in growing steps, and then
+/// bisects the last step.
+fn read_from_before<F: Read + Seek>(changelog: &mut F, id: u64) -> io::Result<ChangelogReader<&mut F>> {
+    let size = changelog.seek(SeekFrom::End(0))?;
+    let (mut too_short, mut long_enough) = (0, size);
+    while long_enough - too_short > SEARCH_STEP_BYTES {
+        let tail = (2 * too_short).max(SEARCH_STEP_BYTES).min(u64::midpoint(too_short, long_enough));
+        if read_tail(changelog, size, tail)?.next_change()?.is_some_and(|line| line.id <= id) {
+            long_enough = tail;
+        } else {
+            too_short = tail;
+        }
+    }
+    read_tail(changelog, size, long_enough)
 }
 
 /// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size` bytes.
@@ -163,11 +152,11 @@ mod tests {
 
     /// Follows a volume with these lines, and returns whether it matched and the version that was reached.
     fn follow(mut history: AppliedHistory, volume: impl Iterator<Item = String>) -> Result<(bool, u64), String> {
-        let mut has_matched = false;
+        history.changes.begin_comparison();
         for text in volume {
-            history.follow_volume(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes(), &mut has_matched)?;
+            history.follow_volume(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes())?;
         }
-        Ok((has_matched, history.next_id()))
+        Ok((history.changes.finish_comparison(history.next_id()).is_ok(), history.next_id()))
     }
 
     #[test]
@@ -185,7 +174,7 @@ mod tests {
 
     #[test]
     fn saved_metadata_alone_need_the_change_before_them() {
-        assert!(!history_up_to(10).is_verifiable() && follow(history_up_to(10), (1..20).map(change)).is_err());
+        assert!(!history_up_to(10).changes.is_verifiable() && follow(history_up_to(10), (1..20).map(change)).is_err());
         let (mut history, text) = (history_up_to(10), change(9));
         assert_eq!(history.follow_master(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes()), Ok(false));
         assert_eq!(follow(history, (1..20).map(change)), Ok((true, 20)));
@@ -219,6 +208,10 @@ mod tests {
             };
             for_each_change_from(&mut Cursor::new(&text), first, collect).unwrap();
             assert_eq!(ids, Vec::from_iter(first.max(1)..20_000));
+            assert_eq!(
+                find_change(&mut Cursor::new(&text), first).unwrap(),
+                (1..20_000).contains(&first).then(|| change(first).into_bytes())
+            );
         }
     }
 }

@@ -36,7 +36,8 @@ impl ColdReason {
             WarmStandbyState::Warm | WarmStandbyState::Loading => 0,
             WarmStandbyState::NotStandby | WarmStandbyState::WaitingForMaster => 3,
             WarmStandbyState::Failed => 3,
-            WarmStandbyState::Disabled | WarmStandbyState::NotNeeded | WarmStandbyState::ReplayFailed => 60,
+            WarmStandbyState::ReplayFailed => 15,
+            WarmStandbyState::Disabled | WarmStandbyState::NotNeeded => 60,
             WarmStandbyState::LacksResources | WarmStandbyState::Unsupported => 300,
         })
     }

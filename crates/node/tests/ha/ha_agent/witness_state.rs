@@ -32,6 +32,19 @@ fn a_restored_witness_gives_the_peer_no_vote_and_learns_the_holder_again() {
 }
 
 #[test]
+fn a_wiped_witness_learns_the_holder_again_while_the_standby_has_no_disk() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = witnesses.create_master("node1");
+    node.set_drbd_state("cs:Connected ro:Primary/Secondary ds:UpToDate/Diskless C r-----");
+    let _service = start_agent(&node);
+    witnesses.wait_until_all_vote_for(&node, "node1");
+    fs::remove_dir_all(witnesses.path("w1")).unwrap();
+    // The master notices the loss with its next checkpoint, within 35 seconds.
+    wait_for_ticks(&node, 15);
+    witnesses.wait_until_all_vote_for(&node, "node1");
+}
+
+#[test]
 fn a_master_with_an_older_list_of_witnesses_gets_no_votes() {
     let (witnesses, node) = master_with_lost_peer("Secondary");
     node.add_settings("WITNESS_EPOCH=2");

@@ -81,7 +81,7 @@ fn a_restart_of_the_active_master_renews_the_warm_process() {
 }
 
 #[test]
-fn a_change_that_cannot_be_replayed_raises_an_alert() {
+fn a_change_that_cannot_be_replayed_raises_an_alert_and_is_retried_after_its_correction() {
     let (mut pair, _mfsmaster) = WarmPair::warm();
     send_signal(pair.feeder_pid(), Signal::TERM);
     // The new directory's parent does not exist. The length of the file must stay, because the master appends to it.
@@ -91,4 +91,6 @@ fn a_change_that_cannot_be_replayed_raises_an_alert() {
     pair.start_feeder();
     pair.wait_for_state(WarmStandbyState::ReplayFailed, &format!("cannot replay change {},", change.trim()));
     assert_eq!(pair.sh("cat alerts/* | grep -c warm-replay-failed"), "1\n");
+    pair.sh("f=data/mfs/changelog.0.mfs; sed 's/CREATE(9,second,/CREATE(1,second,/' $f >edited; cat edited 1<>$f");
+    pair.wait_for_state(WarmStandbyState::Warm, "");
 }
