@@ -74,6 +74,8 @@ pub struct HaAgentFacts {
     pub warm_standby: Option<WarmStandbyStatus>,
     /// Whether `warm_standby` is too old to count.
     pub is_warm_status_stale: bool,
+    /// Whether the serving mfsmaster is a warm process that was promoted.
+    pub is_master_promoted_warm: bool,
 }
 
 /// A master's record of the first report in which XFS called the metadata file system corrupt.
@@ -228,6 +230,10 @@ if [ -r /run/mfs-ha/warm-standby ]; then
   read -r now _ </proc/uptime
   echo "warm-read-at ${now%.*}"
 fi
+if [ -L /run/mfs-ha/warm-master.cfg ]; then
+  value=$(systemctl show -p MainPID moosefs-master.service)
+  if grep -qsF warm-master.cfg "/proc/${value#*=}/cmdline"; then echo promoted-warm; fi
+fi
 for way in /run/mfs-alert/way/*; do
   if [ -r "$way/fails" ] && read -r fails <"$way/fails" && [ "$fails" -ge 7 ]; then echo "unsent ${way##*/}"; fi
 done
@@ -289,6 +295,7 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             }
             "lacks" => lacks.push(value),
             "warm" => warm_lines.push(value),
+            "promoted-warm" => facts.is_master_promoted_warm = true,
             "warm-read-at" => {
                 let uptime = value.parse().map_err(|_| error("seconds since the boot"))?;
                 facts.warm_standby = WarmStandbyStatus::parse(&warm_lines.join("\n"));

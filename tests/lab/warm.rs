@@ -49,6 +49,16 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("faults_of_the_warm_standby_lose_no_data", |w| {
         assert_faults_lose_nothing(w, &WARM_FAULTS.iter().map(|fault| fault.name).collect::<Vec<_>>());
     }),
+    ("the_background_writer_is_refused_until_a_promoted_process_was_restarted", |w| {
+        let (runner, active) = (ChaosRunner::new(w), active_master(w));
+        runner.wait_until_warm(ChaosRunner::peer_of(&active)).unwrap();
+        expect_warm_promotion(&runner, ChaosRunner::peer_of(&active), || SWITCHOVER(&runner, &active)).unwrap();
+        let setting = "\nmoosefs: {auth: chaos-auth-code, master: {CHANGELOG_SAVE_MODE: 0}} #";
+        let run_with_setting = |args: &[&str]| w.mfsctl_with_inventory_edit("\nmoosefs:", setting, args, 300);
+        run_with_setting(&["provision", "--yes"]).assert_exit(3).assert_output(&["would write no changelog", "mfsctl restart masters"]);
+        run_with_setting(&["restart", "masters", "--yes"]).assert_exit(0);
+        run_with_setting(&["provision", "--dry-run"]).assert_exit(0).assert_output(&["change /etc/mfs/mfsmaster.cfg"]);
+    }),
     ("a_dead_agent_does_not_leave_the_port_blocked", clients_are_admitted_without_the_agent),
     ("stop_ends_the_warm_process_and_start_brings_it_back", |w| {
         let (runner, standby) = (ChaosRunner::new(w), ChaosRunner::peer_of(&active_master(w)));

@@ -117,6 +117,23 @@ fn check_settings_allow_start(view: &StepView) -> Result<(), StepRefusal> {
     moosefs.master.iter().find_map(refusal_for).map_or(Ok(()), Err)
 }
 
+/// Refuses to hand the changelog to the background writer of a promoted warm process. That writer's working directory is not on the volume,
+/// so every change after the next reload would be missing there.
+fn check_changelog_stays_on_volume(view: &StepView) -> Result<(), StepRefusal> {
+    let background_mode = view.cluster.moosefs.master.get("CHANGELOG_SAVE_MODE").filter(|mode| !matches!(mode.as_str(), "1" | "2"));
+    let is_promoted_warm = |node: &&Node| facts_of(view.state, &node.name).is_some_and(|facts| facts.ha_agent.is_master_promoted_warm);
+    let Some((mode, node)) = background_mode.zip(view.cluster.nodes_with_role(NodeRole::Master).find(is_promoted_warm)) else {
+        return Ok(());
+    };
+    Err(StepRefusal {
+        found: format!(
+            "mfsmaster on {} was promoted from a warm standby, and would write no changelog with CHANGELOG_SAVE_MODE = {mode}",
+            node.name
+        ),
+        fix: "remove that setting from the inventory, or run `mfsctl restart masters` and then this command again".to_owned(),
+    })
+}
+
 /// Refuses if another program listens on one of mfsmaster's ports, or on the port on which the HA agent answers its peer.
 ///
 /// The survey identifies a port's owner only where DRBD does not run yet. A master that already has the HA agent is never refused, because
@@ -156,6 +173,7 @@ fn check_ports_free(view: &StepView) -> Result<(), StepRefusal> {
 pub(in crate::step) fn plan_master_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     check_data_path_unchanged(view)?;
     check_settings_allow_start(view)?;
+    check_changelog_stays_on_volume(view)?;
     check_ports_free(view)?;
     let mut actions = file::ensure_files(view, vec![render_master_cfg(view)?, render_topology_cfg(view)?])?;
     let is_rotating_code = auth_code::master_auth_code(view)?.is_none();
@@ -225,6 +243,19 @@ mod tests {
         }
         world.cluster.moosefs.master.insert("CHUNKS_SOFT_DEL_LIMIT".into(), "1".into());
         assert!(matches!(world.plan("node1", plan_master_config), StepOutcome::Actions(_)));
+    }
+
+    #[test]
+    fn a_promoted_warm_process_is_not_switched_to_its_background_writer() {
+        for (mode, is_promoted_warm, is_refused) in [("0", true, true), ("3", true, true), ("1", true, false), ("0", false, false)] {
+            let mut world = StepFixture::new();
+            world.cluster.moosefs.master.insert("CHANGELOG_SAVE_MODE".into(), mode.into());
+            world.facts_mut("node2").ha_agent.is_master_promoted_warm = is_promoted_warm;
+            for node in ["node1", "node2"] {
+                let outcome = render_outcome(&world.plan(node, plan_master_config));
+                assert_eq!(outcome.contains("mfsmaster on node2 was promoted from a warm standby"), is_refused, "{outcome}");
+            }
+        }
     }
 
     #[test]
