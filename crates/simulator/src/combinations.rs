@@ -1,15 +1,27 @@
 //! Prepared combinations of faults that random schedules would produce once in a hundred thousand runs, or never. The entry point is
-//! [`all_fault_combinations`].
+//! [`pick_combination`].
 
 use crate::faults::FaultTarget::{Active, Master, Standby};
 use crate::faults::InjectedFault as F;
 use crate::faults::RollbackScope::{BothDisks, DrbdDisk, SystemDisk};
+use crate::random::SeededRng;
 
 /// A list of faults, each with its offset from the beginning and its duration, both in seconds.
 pub type FaultCombination = Vec<(f64, F, f64)>;
 
+/// The number of combinations from which the first choice is made. Changing it gives the seeds of regression tests other schedules.
+const FIRST_CHOICE_COUNT: usize = 46;
+
+/// Picks one combination, each with the same probability. This is reservoir sampling, so a combination that is appended to the list changes
+/// only the seeds that pick it.
+pub fn pick_combination(random: &mut SeededRng) -> FaultCombination {
+    let (mut combinations, first_choice) = (all_fault_combinations(), random.index(FIRST_CHOICE_COUNT));
+    let replaces_choice = |index: &usize| SeededRng(random.0 ^ *index as u64).one_in(*index as u64 + 1);
+    combinations.swap_remove((FIRST_CHOICE_COUNT..combinations.len()).rfind(replaces_choice).unwrap_or(first_choice))
+}
+
 /// Returns every prepared combination.
-pub fn all_fault_combinations() -> Vec<FaultCombination> {
+fn all_fault_combinations() -> Vec<FaultCombination> {
     let witnesses_off = || F::WitnessesOff(vec![0, 1, 2]);
     // The masters cannot reach each other, and the second witness is the only one that both reach.
     let shared_witness = || F::LinksCut(vec![(0, 1), (1, 0), (0, 4), (4, 0), (1, 2), (2, 1)]);
@@ -138,5 +150,11 @@ pub fn all_fault_combinations() -> Vec<FaultCombination> {
         vec![(0.0, F::NewWitnesses(0b1_1111), 60.0), (10.0, F::ForcedFailover, 40.0)],
         // The machine is suspended while DRBD waits for the witnesses.
         vec![(0.0, witnesses_off(), 16.0), (0.0, F::MastersPartitioned, 60.0), (4.0, F::Suspended(Active, false), 9.0)],
+        // Slow witnesses confirm the votes that the active master holds at about the deadline of its fence request.
+        vec![(0.0, F::DiskDetached(Standby), 90.0), (10.0, F::SlowWitnesses(vec![0, 1, 2]), 6.0), (11.0, F::MastersPartitioned, 40.0)],
+        // A witness is reinstalled while the standby has no disk.
+        vec![(0.0, F::DiskDetached(Standby), 150.0), (10.0, F::WitnessLosesDisk(0), 3.0)],
+        // A witness is restored to the time before it voted, also while the standby has no disk.
+        vec![(0.0, F::DiskDetached(Standby), 150.0), (10.0, F::WitnessRolledBack(0, 20_000), 3.0)],
     ]
 }

@@ -37,6 +37,10 @@ pub struct DecisionHistory {
     connected_at: Option<Millis>,
     /// When the master last heard that its peer is saving its metadata.
     peer_saving_at: Option<Millis>,
+    /// Whether a hold was in force at the last tick.
+    was_on_hold: bool,
+    /// Whether the master has neither run a step nor claimed votes since it started mfsmaster.
+    is_settled_since_start: bool,
     /// Whether an operator has told the master to seize the votes.
     pub has_seized: bool,
     /// Whether the last fault arose only because the peer was lost or had newer data, so that it must end when both are in sync.
@@ -52,6 +56,7 @@ impl Simulation {
         history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_secure_votes);
         match call.event {
             CoreEvent::Tick if call.observed.is_connected() => history.connected_at = Some(now),
+            CoreEvent::StepFinished { step: FailoverStep::StartMaster, succeeded } => history.is_settled_since_start = succeeded,
             CoreEvent::Operator(OperatorCommand::SeizeVotes) => history.has_seized = true,
             CoreEvent::Notified(Notification::PeerSavingMetadata) => history.peer_saving_at = Some(now),
             CoreEvent::WitnessReplied { query_id, witness, reply } => {
@@ -86,10 +91,11 @@ impl Simulation {
                     query_id, verb: verb @ (WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize), ..
                 } => {
                     history.last_claim = Some(ObservedClaim { query_id, verb, is_for_fence, granted_by: 0, replied_by: 0 });
-                    history.last_claim_at = Some(now);
+                    (history.last_claim_at, history.is_settled_since_start) = (Some(now), false);
                     history.last_refresh_at = is_routine_refresh(call, verb, is_for_fence).then_some(now);
                 }
                 CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } | CoreAction::AnswerFence(_) => history.last_claim = None,
+                CoreAction::RunStep(_) => history.is_settled_since_start = false,
                 CoreAction::Report(StatusEvent::FaultRaised(cause)) => {
                     let has_failed_alone = call.event == CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: false }
                         && !call.observed.is_connected();
@@ -228,7 +234,16 @@ impl Simulation {
             granted_claim.is_some_and(|claim| claim.verb == WitnessVerb::Seize && claim.replied_by == master.agent_witness_set.members());
         let is_demoted = event == CoreEvent::StepFinished { step: FailoverStep::DemoteDrbd, succeeded: true };
         let is_unreadable_standby = !observed.is_primary() && master.unreadable_files > 0;
+        let has_hold_ended = event == CoreEvent::Tick && master.decisions.was_on_hold && !call.paused;
+        let lacks_only_mfsmaster = master.decisions.is_settled_since_start
+            && call.requested_role == RequestedRole::Master
+            && master.healthy
+            && observed.is_in_sync()
+            && !observed.master_running
+            && !is_fence_pending;
+        let runs_any_step = actions.iter().any(|action| matches!(action, CoreAction::RunStep(_)));
         let rules = [
+            (has_hold_ended && lacks_only_mfsmaster && !runs_any_step && !raises_fault, "does not start mfsmaster after a hold"),
             (has_won_fence && !answers_fence, "lets DRBD wait although it has a majority"),
             (
                 has_seized && (persistent.held_votes.is_none() || (persistent.data_uncertain && !call.persistent.votes_forced)),
@@ -262,6 +277,9 @@ impl Simulation {
         self.record_first_broken_rule(node, &rules);
         let master = &mut self.nodes[node];
         master.decisions.last_claim.take_if(|_| has_seized);
+        if event == CoreEvent::Tick {
+            master.decisions.was_on_hold = self.now - master.booted_at < master.core.runtime.hold_until;
+        }
         if is_accepted(OperatorCommand::ForceWithoutWitnesses) {
             master.forced_at = Some(self.now - master.booted_at);
         }

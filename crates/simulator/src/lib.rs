@@ -333,9 +333,8 @@ impl Simulation {
         let mut at = WARM_UP_MS + self.metadata_load_time + self.random.below(10_000);
         let mut count = self.random.pick_weighted(probabilities::FAULT_COUNT_WEIGHTS);
         if self.random.one_in(probabilities::COMBINATION_ONE_IN) {
-            let mut combinations = combinations::all_fault_combinations();
             let millis = |seconds: f64| (seconds * 1000.0) as Millis;
-            for (after, fault, duration) in combinations.swap_remove(self.random.index(combinations.len())) {
+            for (after, fault, duration) in combinations::pick_combination(&mut self.random) {
                 self.add_fault(ScheduledFault { at: at + millis(after), fault, duration: millis(duration) });
             }
             count = 0;

@@ -9,7 +9,7 @@ use crate::violations::ViolationKind;
 use crate::witness::{SimulatedWitness, members_of};
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
 
-const LIVENESS_RULE_COUNT: usize = 31;
+const LIVENESS_RULE_COUNT: usize = 32;
 
 /// For each liveness rule, the uptime since which its unwanted condition has held.
 pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
@@ -180,6 +180,11 @@ impl Simulation {
                 serves && alone && witnesses_reachable && has_majority && has_blank_witness,
                 45_000,
                 "does not tell a witness that it holds the votes",
+            ),
+            (
+                serves && observed.has_diskless_peer() && !self.lacks_votes(node) && witnesses_reachable && has_blank_witness,
+                50_000,
+                "does not get its vote back from a witness while its peer has no disk",
             ),
             (master.healthy && master.unreadable_files > 0 && !observed.is_primary(), 4_000, "is healthy, and cannot read its state"),
             (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),

@@ -12,7 +12,6 @@ use moosefs::metadata::{ChangelogReader, MetadataSummary};
 use moosefs::protocol::replication::{ChangeDecoder, MasterDownload, MasterFile, send_keepalive, subscribe_to_changes};
 use moosefs::protocol::{MasterClient, MasterInfo, ReleaseVersion};
 
-use super::history::find_change;
 use crate::machine::{config, uptime_ms};
 use crate::settings::HaSettings;
 
@@ -65,15 +64,6 @@ impl MasterLink {
             first_ids.extend(ChangelogReader::new(self.download(file)?.0, u64::MAX).next_change()?.map(|line| line.id));
         }
         Ok((saved, first_ids.into_iter().min()))
-    }
-
-    /// Returns the line of change `id`, or `None` if it is not in the master's last two changelogs.
-    pub fn read_change(&mut self, id: u64) -> io::Result<Option<Vec<u8>>> {
-        self.download(MasterFile::Metadata)?;
-        match find_change(&mut self.download(MasterFile::PreviousChangelog)?.0, id)? {
-            None => find_change(&mut self.download(MasterFile::CurrentChangelog)?.0, id),
-            found => Ok(found),
-        }
     }
 
     /// Asks the master for all changes from `first_change` on. From then on nothing blocks.
