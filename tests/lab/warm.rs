@@ -4,7 +4,7 @@ use crate::LabScenario;
 use crate::chaos::assert_faults_lose_nothing;
 use crate::chaos::bench::SWITCHOVER;
 use crate::chaos::many_files::provision_for_file_count;
-use crate::chaos::runner::{ChaosRunner, VIP, WRITER_NODE};
+use crate::chaos::runner::{ChaosRunner, MASTER_LISTENS, VIP, WRITER_NODE};
 use crate::chaos::warm::{WARM_FAULTS, enable_warm_standby, expect_warm_promotion};
 use crate::doctor::active_master;
 use crate::harness::LabWorld;
@@ -48,6 +48,20 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("the_death_of_a_promoted_process_is_noticed", |w| assert_faults_lose_nothing(w, &["master-killed", "master-hangs"])),
     ("faults_of_the_warm_standby_lose_no_data", |w| {
         assert_faults_lose_nothing(w, &WARM_FAULTS.iter().map(|fault| fault.name).collect::<Vec<_>>());
+    }),
+    ("the_standby_is_warm_again_after_a_refused_change_was_corrected", |w| {
+        assert_faults_lose_nothing(w, &["change-unreadable", "warm-power-cut"])
+    }),
+    ("a_master_that_dies_as_soon_as_it_listens_fails_over", |w| {
+        let (runner, active) = (ChaosRunner::new(w), active_master(w));
+        // Without its chunkservers, the start is still waiting for them when mfsmaster is killed for the second time.
+        let block = "ip xfrm policy update src 0.0.0.0/0 dst 0.0.0.0/0 proto tcp dport 9420 dir in action block limit time-hard 20";
+        let kill = "pkill -KILL -x mfsmaster";
+        let await_restart = format!("while {MASTER_LISTENS}; do sleep 0.1; done; until {MASTER_LISTENS}; do sleep 0.1; done");
+        w.sh(&active, &format!("rm -f /run/mfs-ha/restarted; {block} && {kill} && {await_restart} && sleep 1 && {kill}"));
+        runner.wait_until_serving(ChaosRunner::peer_of(&active), 60).unwrap();
+        w.sh(&active, "journalctl -t mfs-ha | grep 'mfsmaster stopped while its chunkservers were registering'");
+        w.wait_until_healthy(420);
     }),
     ("the_background_writer_is_refused_until_a_promoted_process_was_restarted", |w| {
         let (runner, active) = (ChaosRunner::new(w), active_master(w));

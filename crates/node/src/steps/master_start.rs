@@ -42,6 +42,14 @@ pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Resu
         outcome = client_hold::wait_for_chunkservers(context);
     }
     hold.admit(context, &outcome);
+    // The core ignores an exit during this step. If the step succeeded, an mfsmaster that dies of its chunkservers' reports, as for lack of
+    // memory, would be restarted here for ever instead of failing over.
+    if !context.is_master_port_listening() {
+        return Err(format!(
+            "mfsmaster stopped while its chunkservers were registering: see journalctl -u {}",
+            context.settings.master_unit
+        ));
+    }
     invite(MasterPeers::Clients);
     Ok(())
 }

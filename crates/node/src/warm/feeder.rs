@@ -19,7 +19,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::handover::{self, HandoverReply, WarmMaster};
 use super::history::{AppliedHistory, for_each_change_from};
-use super::master_link::{self, MasterLink};
+use super::master_link::{self, MasterLink, MasterRunWatch};
 use super::process::{ProcessError, STAGED_METADATA, StagingDirectory, WarmProcess};
 use super::requirements::{self, InputFingerprint};
 use super::self_test;
@@ -83,15 +83,11 @@ struct Feeder<'a> {
     recent_downloads: u32,
     /// With `auto`, the number of inodes and chunks from which loading may be slow.
     slow_object_count: u64,
-    refused_change: Option<RefusedChange>,
-}
-
-/// A change that the warm process has refused. Another attempt is worthwhile once the master has saved its metadata after that change, or a
-/// start has corrected it.
-struct RefusedChange {
-    id: u64,
-    /// Its line in the master's changelog at that time, if that could be read.
-    text: Option<Vec<u8>>,
+    /// The change that the warm process has refused.
+    refused_change: Option<u64>,
+    /// The run of mfsmaster that has sent that change. While it lasts, only metadata that were saved after the change are worth another
+    /// attempt. The next start corrects the changelogs.
+    refused_run: Option<MasterRunWatch>,
 }
 
 /// Runs `warm-standby`, until the warm process was promoted or one of the files that it depends on has changed. `settings_path` is the file
@@ -107,6 +103,7 @@ pub fn run_warm_standby(settings: &HaSettings, settings_path: &Path) {
         recent_downloads: 0,
         slow_object_count: MIN_OBJECTS_FOR_AUTO,
         refused_change: None,
+        refused_run: None,
     };
     // A feeder that was killed may have left its download.
     let _ = fs::remove_dir_all(settings.var_dir.join("warm"));
@@ -168,10 +165,8 @@ impl Feeder<'_> {
     fn check_saved_metadata(&self, link: &mut MasterLink) -> Result<(), AttemptEnd> {
         let (saved, first_change) = link.survey()?;
         let version = saved.version().unwrap_or(0);
-        if let Some(change) = self.refused_change.as_ref().filter(|change| version <= change.id)
-            && link.read_change(change.id)? == change.text
-        {
-            return Err(describe_refused_change(change.id).into());
+        if let Some(change) = self.refused_change.filter(|change| version <= *change && self.refused_run.is_some()) {
+            return Err(describe_refused_change(change).into());
         }
         if first_change.is_some_and(|first| first > version) {
             let reason = "the master offers only its last two changelogs, and its last save of the metadata is older than those";
@@ -320,11 +315,12 @@ impl Feeder<'_> {
         };
         log_message(&format!("warm standby: {error}"));
         let change = output.lines().find_map(corrections::parse_refused_change_id).unwrap_or(next_change.saturating_sub(1));
-        let text = MasterLink::connect(self.settings).and_then(|mut link| link.read_change(change)).ok().flatten();
-        self.refused_change = Some(RefusedChange { id: change, text });
+        self.refused_run = MasterRunWatch::connect(self.settings).ok();
         let reason = describe_refused_change(change);
         let consequence = "Until then, a failover has to load the metadata and correct the changelog first. See journalctl -u mfs-warm";
-        raise_alert(AlertSeverity::Warning, "warm-replay-failed", &format!("{}. {consequence}", reason.text));
+        if self.refused_change.replace(change) != Some(change) {
+            raise_alert(AlertSeverity::Warning, "warm-replay-failed", &format!("{}. {consequence}", reason.text));
+        }
         reason
     }
 
@@ -333,6 +329,7 @@ impl Feeder<'_> {
         let started = Instant::now();
         loop {
             self.reporter.report_cold(reason);
+            self.refused_run.take_if(|run| run.has_ended());
             if self.check_inputs().is_err() {
                 return false;
             }

@@ -8,8 +8,6 @@ use moosefs::metadata::{ChangelogLine, ChangelogReader};
 
 /// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one for the end of the changelog.
 const MAX_REPLAYABLE_LINE: usize = 199_990;
-/// The search for a change ends this close to it.
-const SEARCH_STEP_BYTES: u64 = 32 << 10;
 
 /// The changelog lines that the warm process has applied, and what follows from them for its sessions.
 pub struct AppliedHistory {
@@ -86,40 +84,17 @@ pub fn for_each_change_from<E: From<io::Error>>(
     first_id: u64,
     mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut lines = read_from_before(changelog, first_id)?;
+    let (size, mut tail) = (changelog.seek(SeekFrom::End(0))?, 32_u64 << 10);
+    while tail < size && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id) {
+        tail *= 2;
+    }
+    let mut lines = read_tail(changelog, size, tail.min(size))?;
     while let Some(extent) = lines.read_line()? {
         if let Some(line) = ChangelogLine::parse(&lines.line).filter(|line| extent.has_newline && line.id >= first_id) {
             visit(&line, &lines.line)?;
         }
     }
     Ok(())
-}
-
-/// Returns the line of change `id` in a changelog. It reads little, however many changes follow.
-pub fn find_change(changelog: &mut (impl Read + Seek), id: u64) -> io::Result<Option<Vec<u8>>> {
-    let mut lines = read_from_before(changelog, id)?;
-    while let Some(found) = lines.next_change()?.map(|line| line.id).filter(|found| *found <= id) {
-        if found == id {
-            return Ok(Some(lines.line));
-        }
-    }
-    Ok(None)
-}
-
-/// Returns a reader that begins at change `id` or shortly before it. The search goes backwards from the end in growing steps, and then
-/// bisects the last step.
-fn read_from_before<F: Read + Seek>(changelog: &mut F, id: u64) -> io::Result<ChangelogReader<&mut F>> {
-    let size = changelog.seek(SeekFrom::End(0))?;
-    let (mut too_short, mut long_enough) = (0, size);
-    while long_enough - too_short > SEARCH_STEP_BYTES {
-        let tail = (2 * too_short).max(SEARCH_STEP_BYTES).min(u64::midpoint(too_short, long_enough));
-        if read_tail(changelog, size, tail)?.next_change()?.is_some_and(|line| line.id <= id) {
-            long_enough = tail;
-        } else {
-            too_short = tail;
-        }
-    }
-    read_tail(changelog, size, long_enough)
 }
 
 /// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size` bytes.
@@ -208,10 +183,6 @@ mod tests {
             };
             for_each_change_from(&mut Cursor::new(&text), first, collect).unwrap();
             assert_eq!(ids, Vec::from_iter(first.max(1)..20_000));
-            assert_eq!(
-                find_change(&mut Cursor::new(&text), first).unwrap(),
-                (1..20_000).contains(&first).then(|| change(first).into_bytes())
-            );
         }
     }
 }

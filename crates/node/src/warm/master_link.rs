@@ -90,6 +90,20 @@ impl MasterLink {
     }
 }
 
+/// An open connection to the client port, which shows whether the same run of mfsmaster still serves.
+pub struct MasterRunWatch(TcpStream);
+
+impl MasterRunWatch {
+    pub fn connect(settings: &HaSettings) -> io::Result<Self> {
+        connect_to_vip(settings, settings.master_port).map(Self)
+    }
+
+    /// Returns whether the connection is lost. mfsmaster closes it unless this is called every ten seconds.
+    pub fn has_ended(&mut self) -> bool {
+        MasterClient::query_info(&mut self.0).is_err()
+    }
+}
+
 /// Queries the status of the mfsmaster at the virtual IP.
 pub fn query_master_info(settings: &HaSettings) -> io::Result<MasterInfo> {
     let mut stream = connect_to_vip(settings, settings.master_port)?;

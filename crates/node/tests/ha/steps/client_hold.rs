@@ -94,20 +94,30 @@ fn an_endless_registration_does_not_cost_the_clients_their_sessions() {
     assert!(reason.contains("registration continues after 30 s"), "{reason}");
 }
 
-/// The fake mfsmaster closes its port at the first query, and the next start opens it again.
-#[test]
-fn the_hold_covers_a_cold_start_that_replaces_a_failed_warm_process() {
+/// Returns a node whose fake mfsmaster closes its port at the first query. The next start opens it again.
+fn node_whose_master_dies_once() -> MasterSandbox {
     let (master, node) = (TcpListener::bind("127.0.0.9:0").unwrap(), MasterSandbox::without_witnesses("node1"));
     let (port, tcp_table) = (master.local_addr().unwrap().port(), node.path("proc/net/tcp"));
     node.add_settings(&format!("MASTER_PORT={port}"));
     node.write("bin/systemctl", &node.read("bin/systemctl").replace("24CD", &format!("{port:04X}")));
-    node.write("run/warm-standby", "state=warm\nupdated_at=999999999\n");
     std::thread::spawn(move || {
         let first = master.accept()?;
         std::fs::write(tcp_table, "  sl\n")?;
         drop(first);
         answer_queries(master.accept()?.0, 1, |_| ABSENT)
     });
+    node
+}
+
+#[test]
+fn an_exit_during_the_registration_fails_the_start() {
+    node_whose_master_dies_once().assert_refuses(&["promote"], "mfsmaster stopped while its chunkservers were registering");
+}
+
+#[test]
+fn the_hold_covers_a_cold_start_that_replaces_a_failed_warm_process() {
+    let node = node_whose_master_dies_once();
+    node.write("run/warm-standby", "state=warm\nupdated_at=999999999\n");
     assert_succeeds(&node, "promote");
     assert!(node.read("log").contains("clients admitted: 0 of 1 chunkservers have registered"), "{}", node.read("log"));
 }

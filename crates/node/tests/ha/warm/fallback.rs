@@ -91,6 +91,11 @@ fn a_change_that_cannot_be_replayed_raises_an_alert_and_is_retried_after_its_cor
     pair.start_feeder();
     pair.wait_for_state(WarmStandbyState::ReplayFailed, &format!("cannot replay change {},", change.trim()));
     assert_eq!(pair.sh("cat alerts/* | grep -c warm-replay-failed"), "1\n");
-    pair.sh("f=data/mfs/changelog.0.mfs; sed 's/CREATE(9,second,/CREATE(1,second,/' $f >edited; cat edited 1<>$f");
+    std::thread::sleep(std::time::Duration::from_secs(20));
+    assert_eq!(pair.node.read("log").matches("warm standby: replay-failed").count(), 1, "the same run is not tried again");
+    assert_eq!(pair.status().map(|status| status.state), Some(WarmStandbyState::ReplayFailed));
+    pair.stop_active(Signal::KILL);
+    pair.sh("sed -i 's/CREATE(9,second,/CREATE(1,second,/' data/mfs/changelog.0.mfs");
+    pair.start_active(&["-a"]);
     pair.wait_for_state(WarmStandbyState::Warm, "");
 }
