@@ -31,7 +31,7 @@ pub struct ActionHistory {
     /// While DRBD waits for an answer: how much of that wait the core has seen in ticks, and when the wait began.
     pub pending_fence: Option<(Millis, Millis)>,
     /// Whether a witness has refused a request since the last fence request.
-    witness_refused: bool,
+    pub witness_refused: bool,
     /// Whether the node has claimed votes since the last fence request, and not released them.
     has_unreleased_claim: bool,
     /// A position of the disk that neither the peer nor a witness knows yet.

@@ -26,6 +26,8 @@ pub struct CheckpointHistory {
     /// in this way.
     pub owes_report: bool,
     has_reported_system_rollback: bool,
+    /// The start number of the HA agent that made the last checkpoint, and that checkpoint's sequence.
+    last_made: Option<(u32, u64)>,
 }
 
 impl Simulation {
@@ -73,7 +75,31 @@ impl Simulation {
         // A disk that has nothing beyond a checkpoint of both masters cannot be told from one that was rolled back with the system disk.
         let is_at_checkpoint =
             master.knowledge.lost_system_state && master.backing_disk.records.last() <= after.checkpoint.replicated_offset;
+        let peer_reply = if let CoreEvent::PeerReplied(reply) = call.event { reply } else { None };
+        let disk = master.backing_disk.position();
+        let hears_of_lost_changes = master.knowledge.lost_disk_state
+            && !master.drbd_up
+            && history.has_read_disk
+            && after.checkpoint.replicated_offset != 0
+            && peer_reply
+                .map(|reply| reply.replicated_position)
+                .is_some_and(|both| both.file_system == disk.file_system && both.offset > disk.offset);
+        let lacks_proof_of_age = peer_reply.is_some_and(|reply| {
+            let source = reply.serving_checkpoint.unwrap_or_default();
+            let was_replicated = source.position.file_system == disk.file_system
+                && master.knowledge.restored_offset <= source.replicated_offset.max(after.checkpoint.replicated_offset);
+            !was_replicated && !reply.has_last_journal_record
+        });
+        let follows_own_checkpoint =
+            is_new_checkpoint && history.last_made == Some((master.agent_start_number, before.checkpoint.sequence));
+        let trusted_offset = master.core.runtime.rollback_check.trusted_position.unwrap_or_default().offset;
         let rules = [
+            (hears_of_lost_changes && after.rolled_back_offset.is_none(), "trusts a disk that lacks what its peer has seen on both"),
+            (
+                actions.contains(&CoreAction::RunStep(FailoverStep::FullResync)) && lacks_proof_of_age,
+                "discards a disk that may not be older",
+            ),
+            (follows_own_checkpoint && trusted_offset < before.checkpoint.position.offset, "does not trust its own confirmed checkpoint"),
             (actions.contains(&CoreAction::RunStep(FailoverStep::DrbdUp)) && !has_waited, "brings DRBD up before the rollback check"),
             (asks_peer && !history.has_read_disk && actions.contains(&CoreAction::ReadDiskPosition), "reports before it has read its disk"),
             (is_new_checkpoint && !history.is_checkpoint_known, "makes a checkpoint before anybody knows the last one"),
@@ -109,6 +135,9 @@ impl Simulation {
         ];
         self.record_first_broken_rule(node, &rules);
         let master = &mut self.nodes[node];
+        if is_new_checkpoint {
+            master.checkpoints.last_made = Some((master.agent_start_number, master.core.persistent.checkpoint.sequence));
+        }
         master.checkpoints.is_checkpoint_known &= !is_new_checkpoint;
         master.checkpoints.has_reported_system_rollback |= reports(StatusEvent::SystemRolledBack);
         master.checkpoints.owes_report &= !(asks_peer && call.observed.is_connected());

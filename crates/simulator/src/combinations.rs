@@ -156,5 +156,17 @@ fn all_fault_combinations() -> Vec<FaultCombination> {
         vec![(0.0, F::DiskDetached(Standby), 150.0), (10.0, F::WitnessLosesDisk(0), 3.0)],
         // A witness is restored to the time before it voted, also while the standby has no disk.
         vec![(0.0, F::DiskDetached(Standby), 150.0), (10.0, F::WitnessRolledBack(0, 20_000), 3.0)],
+        // The only disk with the newest data fails while no witness can record that, and the outdated master returns.
+        vec![(0.0, witnesses_off(), 120.0), (1.0, F::CleanShutdown(Standby), 30.0), (20.0, F::DiskFails(Active), 150.0)],
+        // mfsmaster must be restarted without the witnesses, after a clean shutdown of the standby.
+        vec![(0.0, witnesses_off(), 120.0), (1.0, F::CleanShutdown(Standby), 100.0), (30.0, F::MasterExits, 0.1)],
+        // The standby is elected beside a diskless peer while the witnesses are down.
+        vec![(0.0, witnesses_off(), 60.0), (1.0, F::DiskFails(Active), 100.0)],
+        // The diskless standby is lost while the active master is still claiming the votes.
+        vec![(0.0, F::SlowWitnesses(vec![0, 1, 2]), 2.0), (0.5, F::DiskDetached(Standby), 60.0), (1.0, F::MastersPartitioned, 40.0)],
+        // The standby's agent learns of its failed disk and of its lost peer at the same time.
+        vec![(0.0, F::AgentFrozen(Standby), 8.0), (0.5, F::MastersPartitioned, 40.0), (1.0, F::DiskDetached(Standby), 60.0)],
+        // An operator tries to force a failover in a healthy cluster.
+        vec![(0.0, F::MistakenSeizure(Standby), 1.0), (5.0, F::MistakenSeizure(Active), 1.0)],
     ]
 }

@@ -116,6 +116,17 @@ impl Simulation {
         match *action {
             CoreAction::AnswerFence(_) => !is_fence_pending,
             CoreAction::Report(StatusEvent::VotesWon) => observed.is_connected(),
+            // A promotion beside a diskless peer must fail without a majority, instead of asking for ever.
+            CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. }
+                if matches!(call.event, CoreEvent::WitnessReplied { .. }) && observed.has_diskless_peer() =>
+            {
+                history.last_claim.is_some_and(|claim| claim.granted_by == 0)
+            }
+            // A peer that knows itself to be outdated cannot serve, so silent witnesses are no reason to give up.
+            CoreAction::Report(StatusEvent::FaultRaised(FaultCause::VotesDenied)) => {
+                let has_own_history = self.rollback_counts[node] == 0 && persistent.checkpoint.position.offset != 0;
+                !observed.is_connected() && !master.history.witness_refused && has_own_history
+            }
             // DRBD will send a fence request, and an earlier claim would take the active master's head start away.
             CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. } => {
                 !is_fence_pending
@@ -173,7 +184,11 @@ impl Simulation {
         let is_newest_unrecorded = continues_unrecorded || (has_outdated_peer && before.held_votes.is_none() && !before.data_outdated);
         let depends_on_peer = is_observation && observed.disk == DrbdDiskState::Diskless && observed.has_up_to_date_peer();
         let has_force_expired = !observed.is_primary() && master.forced_at.is_none_or(|at| self.uptime(node) >= at + 600_000);
+        let hears_of_newer_data = matches!(call.event, CoreEvent::PeerReplied(Some(reply)) if reply.has_newest_data_on_failed_disk);
+        let has_been_chosen = observed.is_primary() || before.held_votes.is_some();
         let rules = [
+            (hears_of_newer_data && !has_been_chosen && !after.data_outdated, "ignores that the newest data are on its peer's failed disk"),
+            (hears_of_newer_data && has_been_chosen && after.data_outdated && !before.data_outdated, "distrusts data that were chosen"),
             (is_newest_unrecorded && !after.newest_without_votes, "does not record that it has the newest data"),
             (after.newest_without_votes && !before.newest_without_votes && !is_newest_unrecorded, "takes its data for the newest"),
             (after.newest_without_votes && observed.is_in_sync(), "takes its data for newer than those of a peer that is in sync"),
@@ -244,6 +259,15 @@ impl Simulation {
         let runs_any_step = actions.iter().any(|action| matches!(action, CoreAction::RunStep(_)));
         let rules = [
             (has_hold_ended && lacks_only_mfsmaster && !runs_any_step && !raises_fault, "does not start mfsmaster after a hold"),
+            (
+                has_seized && call.persistent.votes_forced && persistent.votes_forced,
+                "does not record that the witnesses have confirmed a forced failover",
+            ),
+            (
+                is_fence_pending && call.persistent.held_votes.is_none() && persistent.held_votes.is_some() && !answers_fence,
+                "lets DRBD wait although another claim has won the votes",
+            ),
+            (is_accepted(OperatorCommand::SeizeVotes) && observed.has_up_to_date_peer(), "seizes the votes of a peer that can serve"),
             (has_won_fence && !answers_fence, "lets DRBD wait although it has a majority"),
             (
                 has_seized && (persistent.held_votes.is_none() || (persistent.data_uncertain && !call.persistent.votes_forced)),

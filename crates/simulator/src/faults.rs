@@ -70,6 +70,8 @@ pub enum InjectedFault {
     AgentUpgraded(FaultTarget),
     /// The standby is replaced by a new machine with empty disks.
     StandbyReinstalled,
+    /// An operator declares the peer of this master dead, although it works.
+    MistakenSeizure(FaultTarget),
     /// The HA agent is killed, and started again when the fault ends.
     AgentKilled(FaultTarget),
     /// The HA agent's process is stopped, until the fault ends or systemd's watchdog kills it.
@@ -129,6 +131,7 @@ impl InjectedFault {
                 | InjectedFault::SlowStart(..)
                 | InjectedFault::Hold(_)
                 | InjectedFault::NewWitnesses(_)
+                | InjectedFault::MistakenSeizure(_)
         )
     }
     /// Returns whether the master `active` must stay active if this is the only fault. The fault's target must already be resolved to an

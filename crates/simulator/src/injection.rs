@@ -246,6 +246,7 @@ impl Simulation {
                 );
             }
             InjectedFault::Hold(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::Hold(duration)),
+            InjectedFault::MistakenSeizure(target) => self.send_operator_command(self.resolve_target(target), OperatorCommand::SeizeVotes),
             InjectedFault::MasterRestart => self.send_operator_command(active, OperatorCommand::RestartMaster),
             InjectedFault::StayDown(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::StayDown),
             // The witnesses are changed only while both masters have all data, on one master after the other.

@@ -158,6 +158,9 @@ impl Simulation {
             fault if is_connected => process.follow_master(&peer.run.records, fault).is_ok(),
             _ => !has_master && now < *process.disconnected_at.get_or_insert(now) + MAX_TIME_WITHOUT_MASTER_MS,
         };
+        let last_record = process.records.last().filter(|record| **record != UNWRITTEN_RECORD);
+        let has_gap = is_connected && last_record.is_some_and(|record| peer.run.records.get(process.records.len() - 1) != Some(record));
+        self.record_first_broken_rule(node, &[(survives && has_gap, "keeps a warm process that has missed a change")]);
         self.nodes[node].warm_process = survives.then_some(process);
     }
 
