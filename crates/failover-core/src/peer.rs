@@ -8,6 +8,8 @@ use crate::votes::QueryPurpose;
 
 /// For how long after its request the cause of `StandAlone` is used. An older one may no longer be true.
 const STANDALONE_CAUSE_TIMEOUT_MS: Millis = 12_000;
+/// The reports of checkpoints normally show the witnesses' votes more often than this, but they stop while a disk hangs.
+const MAX_TIME_WITHOUT_QUERY_MS: Millis = 40_000;
 
 /// The state of this node's data relative to its peer's, as last observed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -204,9 +206,14 @@ impl FailoverCore {
         let Some(token) = self.persistent.held_votes.filter(|_| self.observed.is_primary() && self.observed.has_diskless_peer()) else {
             return;
         };
-        if self.can_claim_for_newest_data() && core::mem::take(&mut self.witness_memory.is_held_vote_missing) {
+        if !self.can_claim_for_newest_data() {
+            return;
+        }
+        if core::mem::take(&mut self.witness_memory.is_held_vote_missing) {
             self.peer.next_newest_data_claim_at = self.now + 5_000;
             self.send_claim(QueryPurpose::RefreshVotes, WitnessVerb::Claim, token, 0, self.timeouts.witness);
+        } else if self.now >= self.votes.last_query_at + MAX_TIME_WITHOUT_QUERY_MS {
+            self.query_witnesses(QueryPurpose::QuorumCheck, WitnessVerb::Get, 0, 0, self.timeouts.witness);
         }
     }
     fn can_claim_for_newest_data(&self) -> bool {

@@ -75,6 +75,7 @@ pub(crate) struct VoteTracker {
     is_clean: bool,
     next_cleanup_at: Millis,
     pub last_claim_at: Millis,
+    pub last_query_at: Millis,
     /// The id of the last query with the verb `Seize`.
     last_seizure_id: u64,
 }
@@ -109,6 +110,7 @@ impl FailoverCore {
         if members == 0 {
             return;
         }
+        self.votes.last_query_at = self.now;
         if verb == WitnessVerb::Seize {
             self.votes.last_seizure_id = query_id;
         }
