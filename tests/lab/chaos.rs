@@ -8,6 +8,7 @@
 
 pub mod bench;
 pub mod client;
+pub mod many_chunks;
 pub mod many_files;
 pub mod operators;
 pub mod overload;

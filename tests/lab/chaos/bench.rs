@@ -346,7 +346,8 @@ pub struct BenchLimit {
     pub required_rounds: &'static [&'static str],
     pub measured: Option<f64>,
     pub baseline: Option<(&'static str, Option<f64>)>,
-    pub maximum: f64,
+    /// `None` for a figure that is only reported.
+    pub maximum: Option<f64>,
 }
 
 impl BenchLimit {
@@ -355,11 +356,9 @@ impl BenchLimit {
         let (baseline_name, baseline_secs) = self.baseline.unwrap_or(("-", Some(0.0)));
         let [ours, baseline_secs] =
             [self.measured, baseline_secs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.3}")));
+        let maximum = self.maximum.map_or_else(|| "-".to_owned(), |maximum| maximum.to_string());
         let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
-        row.args([&self.title, &ours, "s", baseline_name, &baseline_secs, &self.maximum.to_string(), &rounds.to_string()])
-            .status()
-            .unwrap()
-            .success()
+        row.args([&self.title, &ours, "s", baseline_name, &baseline_secs, &maximum, &rounds.to_string()]).status().unwrap().success()
     }
 }
 
@@ -392,7 +391,7 @@ fn print_results_and_check_limits(results: &BTreeMap<&str, Vec<OutageMeasurement
         required_rounds: needs,
         measured: ours,
         baseline: peer,
-        maximum: most,
+        maximum: Some(most),
     };
     let floor = Some(("mfsmaster restarted in place", gap("floor")));
     let pair = |name: &str| Some(("hand-made pair", gap(name)));
