@@ -8,6 +8,7 @@ use crate::random::SeededRng;
 
 /// A list of faults, each with its offset from the beginning and its duration, both in seconds.
 pub type FaultCombination = Vec<(f64, F, f64)>;
+pub type CombinationPicker = fn(&mut SeededRng) -> FaultCombination;
 
 /// The number of combinations from which the first choice is made. Changing it gives the seeds of regression tests other schedules.
 const FIRST_CHOICE_COUNT: usize = 46;
@@ -18,6 +19,11 @@ pub fn pick_combination(random: &mut SeededRng) -> FaultCombination {
     let (mut combinations, first_choice) = (all_fault_combinations(), random.index(FIRST_CHOICE_COUNT));
     let replaces_choice = |index: &usize| SeededRng(random.0 ^ *index as u64).one_in(*index as u64 + 1);
     combinations.swap_remove((FIRST_CHOICE_COUNT..combinations.len()).rfind(replaces_choice).unwrap_or(first_choice))
+}
+
+/// Returns the first choice of [`pick_combination`], which no appended combination changes.
+pub fn pick_first_choice(random: &mut SeededRng) -> FaultCombination {
+    all_fault_combinations().swap_remove(random.index(FIRST_CHOICE_COUNT))
 }
 
 /// Returns every prepared combination.

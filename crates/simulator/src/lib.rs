@@ -299,10 +299,17 @@ macro_rules! log_timeline {
 impl Simulation {
     /// Creates the cluster and the random fault schedule that belong to `seed`.
     pub fn new(seed: u64) -> Simulation {
+        Simulation::from_seed(seed, combinations::pick_combination)
+    }
+    /// Like [`Self::new`], but the schedule stays the same when combinations of faults are appended. Regression tests need that.
+    pub fn with_stable_schedule(seed: u64) -> Simulation {
+        Simulation::from_seed(seed, combinations::pick_first_choice)
+    }
+    fn from_seed(seed: u64, pick_combination: combinations::CombinationPicker) -> Simulation {
         let mut random = SeededRng(seed);
         let witnesses = (1 << random.pick_weighted(probabilities::WITNESS_COUNT_WEIGHTS)) - 1;
         let mut simulation = Simulation::with_schedule(random, witnesses, Vec::new());
-        simulation.generate_schedule();
+        simulation.generate_schedule(pick_combination);
         simulation
     }
     /// Creates a cluster with the given witnesses and faults. Everything else that is random is drawn from `random`.
@@ -329,12 +336,12 @@ impl Simulation {
 
     /// Schedules up to four random faults, or one of the prepared combinations. In half of the runs a final power loss of the active master
     /// follows.
-    fn generate_schedule(&mut self) {
+    fn generate_schedule(&mut self, pick_combination: combinations::CombinationPicker) {
         let mut at = WARM_UP_MS + self.metadata_load_time + self.random.below(10_000);
         let mut count = self.random.pick_weighted(probabilities::FAULT_COUNT_WEIGHTS);
         if self.random.one_in(probabilities::COMBINATION_ONE_IN) {
             let millis = |seconds: f64| (seconds * 1000.0) as Millis;
-            for (after, fault, duration) in combinations::pick_combination(&mut self.random) {
+            for (after, fault, duration) in pick_combination(&mut self.random) {
                 self.add_fault(ScheduledFault { at: at + millis(after), fault, duration: millis(duration) });
             }
             count = 0;

@@ -39,7 +39,7 @@ fn rare_schedules_violate_no_invariant() {
         161_336, 187_732, 255_190, 262_713, 391_645, 460_467, 496_443, 605_992, 610_479, 643_640, 645_397, 688_921, 764_852, 882_978,
         905_605, 919_052,
     ] {
-        assert_no_violation(seed, Simulation::new);
+        assert_no_violation(seed, Simulation::with_stable_schedule);
     }
     for seed in [25_806, 131_423, 220_282, 290_442, 629_525] {
         assert_no_violation(seed, |seed| Simulation::during_upgrade(seed, false));
