@@ -59,8 +59,12 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("switchover_back_and_power_cut_lose_no_data", |w| assert_faults_lose_nothing(w, &["planned-switchover", "active-power-cut"])),
     ("snapshot_of_all_files_does_not_kill_mfsmaster", |w| {
-        let running = || MASTERS.map(|master| w.try_sh(master, "pgrep -x mfsmaster", 60).1);
+        // The warm standby's process does not count: it may start at any time after the reboot, and ends if memory runs short.
+        let list_masters = "for pid in $(pgrep -x mfsmaster); do grep -qs /mfs-warm.service /proc/$pid/cgroup || [ ! -e /proc/$pid ] || \
+            echo $pid; done";
+        let running = || MASTERS.map(|master| w.sh(master, list_masters));
         let before = running();
+        assert!(before.iter().any(|pids| !pids.is_empty()), "no mfsmaster runs");
         let (code, said) = w.try_sh(WRITER_NODE, "mfsmakesnapshot /mnt/mfs/many /mnt/mfs/copy", 900);
         // A client that gets no reply for ten seconds retries and then finds its own snapshot.
         assert!(code == 0 || said.contains("copy: File exists"), "{said}");
