@@ -488,7 +488,7 @@ fn join_scripts(names: &[&str]) -> String {
 
 /// Returns `mfs-adopt.sh` with its helpers, as nodes receive it.
 fn adopt_script() -> String {
-    join_scripts(&["examine.sh", "replace.sh", "mfs-adopt.sh"])
+    join_scripts(&["examine.sh", "replace.sh", "first-checkpoint.sh", "mfs-adopt.sh"])
 }
 
 /// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The closure returns whether the script succeeded,
@@ -509,6 +509,26 @@ fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, S
         let output = Command::new("sh").args(["-c", &script, "mfsctl"]).args(args).env("STATE", &root).output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     }
+}
+
+/// Otherwise the witnesses' copies of earlier checkpoints would make the HA agent report a rollback.
+#[test]
+fn an_adoption_after_an_undo_starts_with_a_later_checkpoint() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("systemctl", "#!/bin/sh\n");
+    node.write_stub("drbdadm", "#!/bin/sh\n");
+    node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
+    fs::write(node.path("unmounted"), "").unwrap();
+    let (adopt, root) = (adopt_script_runner(&node), node.root.path().display().to_string());
+    let checkpoint_when_adopted_at = |unix_time: u64| {
+        node.write_stub("date", &format!("#!/bin/sh\necho {unix_time}\n"));
+        assert_eq!(adopt(&["keep", "standby"]), (true, String::new()));
+        fs::read_to_string(node.path("var/mfs-ha/checkpoint")).unwrap()
+    };
+    assert_eq!(checkpoint_when_adopted_at(100), "100000 0 0 0\n");
+    assert_eq!(checkpoint_when_adopted_at(150), "100000 0 0 0\n", "a resumed adoption keeps its checkpoint");
+    assert_eq!(adopt(&["undo", "mfs", &root, &root]), (true, String::new()));
+    assert_eq!(checkpoint_when_adopted_at(200), "200000 0 0 0\n");
 }
 
 /// `stat` fails on a symbolic link to itself, as it does on a file on a failing disk.

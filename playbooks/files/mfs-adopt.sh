@@ -1,5 +1,5 @@
 # Takes a takeover that was built by hand away from a master, so that mfsctl's can come, and puts it back when that is wanted. Each word
-# may be cut off anywhere and be run again. Behind examine.sh and replace.sh.
+# may be cut off anywhere and be run again. Behind examine.sh, replace.sh and first-checkpoint.sh.
 #
 # usage: mfs-adopt.sh keep active|standby PATH...    keeps these files and the units' states, once; notes the present role
 #        mfs-adopt.sh release VIP PREFIX              ends keepalived; the virtual address stays where it is
@@ -62,6 +62,8 @@ keep() {
 		[ "$unit" != keepalived ] || ! pidof keepalived >/dev/null || active=active
 		echo "$unit $active $(systemctl is-enabled "$unit" 2>/dev/null)"
 	done >"$kept/units"
+	# The witnesses still remember the checkpoints of an adoption that was undone.
+	create_first_checkpoint /var/lib/mfs-ha/checkpoint || fail 'cannot write /var/lib/mfs-ha/checkpoint'
 	note "$role"
 }
 

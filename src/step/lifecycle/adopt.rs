@@ -61,6 +61,7 @@ pub const STEPS: &[StepDefinition] = &[
 const ADOPT_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/examine.sh"),
     include_str!("../../../playbooks/files/replace.sh"),
+    include_str!("../../../playbooks/files/first-checkpoint.sh"),
     include_str!("../../../playbooks/files/mfs-adopt.sh")
 );
 const MOVE_METADATA_SCRIPT: &str =

@@ -54,13 +54,13 @@ echo "$1 holds $found: nothing is written over it" >&2
 exit 1"#;
 /// Creates DRBD's metadata for resource `$1`, and then removes the tag `$3`, which marks a new volume, from the volume `$2`.
 ///
-/// A new machine first gets the checkpoint file `$4`, whose sequence number is the time in milliseconds. That exceeds all that a witness
-/// may remember of an earlier machine of this name, which would otherwise look like evidence of a rollback.
-const CREATE_METADATA_SCRIPT: &str = r#"[ -e "$4" ] || (
-  umask 077 && mkdir -p "${4%/*}" && echo "$(date +%s)000 0 0 0" | dd of="$4.first" conv=fsync status=none && mv "$4.first" "$4"
-) || exit
+/// A new machine first gets the checkpoint file `$4`.
+const CREATE_METADATA_SCRIPT: &str = concat!(
+    include_str!("../../../../playbooks/files/first-checkpoint.sh"),
+    r#"create_first_checkpoint "$4" || exit
 drbdadm create-md "$1" </dev/null || exit
-! lvs --noheadings -o lv_tags "$2" | grep -qw "$3" || lvchange -q --deltag "$3" "$2""#;
+! lvs --noheadings -o lv_tags "$2" | grep -qw "$3" || lvchange -q --deltag "$3" "$2""#
+);
 
 /// Plans the step `drbd-metadata`, which creates DRBD's metadata on the backing volume if that is empty.
 ///
