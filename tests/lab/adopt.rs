@@ -159,14 +159,18 @@ pub const SCENARIOS: &[LabScenario] = &[
         let lost = "journalctl -q --no-pager --since -15min | grep -c 'mfschunkserver.*connection timed out' || :";
         let lost: u32 = w.sh("node3", lost).trim().parse().unwrap();
         assert!(lost <= 8, "a chunkserver went on asking the old master: {lost}");
+        // A sequence number that is based on the time exceeds those of the adoption that was undone.
+        for node in ["node1", "node2"] {
+            w.sh(node, "read -r sequence _ </var/lib/mfs-ha/checkpoint && [ \"$sequence\" -gt 1000000000000 ]");
+        }
         assert_all_writes_present(w);
         w.sh("node2", "ip -o -4 addr | grep -q ' 172.16.0.47/' && systemctl -q is-active moosefs-master");
         w.sh("node2", "[ -e /data/drbd/mfs/metadata.mfs.back ] && ! ls /data/drbd/metadata* /data/drbd/changelog* 2>/dev/null");
         w.sh("node1", "! pgrep -x mfsmaster && ! ip -o -4 addr | grep -q ' 172.16.0.47/'");
     }),
     ("provision_and_adopt_have_nothing_left_to_do", |w| {
-        run_as_operator(w, &["provision", "--yes"], 600).assert_exit(0).assert_output(&["nothing to do"]);
-        run_as_operator(w, &["adopt", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        run_as_operator(w, &["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
+        run_as_operator(w, &["adopt", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         let status = run_as_operator(w, &["status", "--format", "json"], 180).json();
         let of = |severity: &str| -> Vec<String> {
             let findings = status["findings"].as_array().unwrap().iter().filter(|f| f["severity"] == severity);

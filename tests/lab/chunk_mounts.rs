@@ -28,7 +28,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs", "mount -o loop /var/tank.img /tank && systemctl restart moosefs-chunkserver");
         verify_files(w, "mounted");
         verify_files(w, "unmounted");
-        w.mfsctl(PROVISION, RESTORE_TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, RESTORE_TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
     ("a_new_disk_in_its_place_is_used", |w| {
         w.sh("cs", &format!("systemctl stop moosefs-chunkserver && umount /tank && {MOUNT_NEW_DISK}"));

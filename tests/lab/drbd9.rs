@@ -64,7 +64,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w.sh(node, "[ -z \"$(ls /var/lib/mfsctl/pending)\" ]");
         }
         w.mfsctl(&UPGRADE, 120).assert_exit(0).assert_output(&["nothing to do: DRBD 9."]);
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
     ("switchover_power_cuts_and_disk_failure_lose_no_data", |w| {
         assert_faults_lose_nothing(w, &["planned-switchover", "active-power-cut", "both-power-cut", "disk-fails"]);
@@ -73,7 +73,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("size: 512MiB", "size: 640MiB");
         w.mfsctl(&["grow", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.sh(&active_master(w), "[ $(df -m --output=size /data/drbd | tail -n 1) -gt 512 ]");
-        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("split_brain_is_reported_and_resolved", |w| {
         wait_until_in_sync(w, 120);

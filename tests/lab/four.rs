@@ -23,7 +23,7 @@ const TIMEOUT_SECS: u64 = 1500;
 pub const PROVISION_SCENARIOS: &[LabScenario] = &[("provision_succeeds_and_is_idempotent", |w| {
     w.boot_lab_with(&if w.name.ends_with("forky") { ["--suite", "forky"] } else { TRIXIE_ARGS });
     w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
-    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
     let status = w.mfsctl(&["status", "--format", "json"], 120).assert_exit(0).json();
     assert!(status.to_string().contains("\"version\":\"4."), "{status}");
     w.sh("m1", &format!("curl -fsS http://{VIP}:9425/ -o /dev/null"));
@@ -42,7 +42,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "echo mine >/mnt/t1/file && grep -q mine /mnt/mfs/t1/file && grep -q 9421/t1 /proc/mounts");
         w.mfsctl(&["tenant", "list"], 120).assert_exit(0).assert_output(&["EC4+1", "80 MiB"]);
         w.mfsctl(&["status", "-v"], 120).assert_exit(0).assert_output(&["/t1", "2, archived"]);
-        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["tenant", "remove", "t3", "--delete-data", "t3", "--yes"], 400).assert_exit(0);
     }),
     ("switchover_backup_rehearsal_maintenance_stop_and_start", |w| {
@@ -147,7 +147,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[
         }
         assert!(fs::read_to_string(w.inventory_path()).unwrap().contains("version: 4"), "the inventory follows");
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
-        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         assert_eq!(w.sh("cl", "mfsgetsclass /mnt/mfs/t1").trim(), "/mnt/mfs/t1: 2");
         w.mfsctl(&["upgrade", "all", "--to", "3.0.117", "--yes"], 400).assert_exit(3).assert_output(&["there is no way back"]);
         assert!(fs::read_dir(w.state_dir().join("mfsctl/before-moosefs-4")).unwrap().next().is_some(), "the way back is kept");

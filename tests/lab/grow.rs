@@ -23,7 +23,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.boot_lab_with(&["--spare", "m1:/dev/ubdc", "--spare", "m2:/dev/ubdc"]);
         w.edit_inventory(FOURTH_CHUNKSERVER, "");
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
-        w.mfsctl(&["grow", "--dry-run"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["grow", "--dry-run"], 120).assert_exit(0).assert_nothing_to_do();
         ensure_writer_runs(w);
     }),
     ("grow_is_refused_out_of_sync_for_a_smaller_size_or_without_space", |w| {
@@ -54,8 +54,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_volume_size(w, 640);
         w.mfsctl(&["provision", "--dry-run"], 300).assert_exit(3).assert_output(&["masters.size is 512.0 MiB"]);
         w.edit_inventory("size: 512MiB", "size: 640MiB");
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_output(&["nothing to do"]);
-        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
+        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("the_standby_loses_its_power_right_after_the_resize", |w| {
         let (active, standby) = active_and_standby(w);
@@ -91,7 +91,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&[&add[..], &["--overwrite", "m2:/dev/ubdc"]].concat(), 600).assert_exit(0).assert_output(&["size: 1200MiB"]);
         assert_volume_size(w, 1200);
         w.edit_inventory("size: 832MiB", "size: 1200MiB");
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
         assert!(w.sh(active, "df -B1 --output=size /data/drbd | tail -n 1").trim().parse::<u64>().unwrap() > 1100 << 20);
     }),
     ("enlarged_disks_are_used_once_both_masters_have_them", |w| {
@@ -115,8 +115,8 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert!(table.contains("last-lba: 4194270") && table.contains("4190208"), "{node}: {table}");
         }
         w.edit_inventory("size: 1200MiB", "size: 1600MiB");
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_output(&["nothing to do"]);
-        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
+        w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("all_written_files_are_intact", |w| {
         println!("  {} files as they were written", verify_written_files(w));

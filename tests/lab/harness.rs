@@ -90,6 +90,14 @@ impl MfsctlRun {
         self
     }
 
+    /// Asserts that the command had nothing to do on any host. The words alone also appear for each idle host of a run with changes.
+    #[track_caller]
+    pub fn assert_nothing_to_do(self) -> Self {
+        let has_changes = self.stdout.lines().chain(self.stderr.lines()).any(|line| line.starts_with("done: "));
+        assert!(!has_changes, "the command changed something:\n{}\n{}", self.stdout, self.stderr);
+        self.assert_output(&["nothing to do"])
+    }
+
     /// Parses stdout as JSON, and panics if it is invalid.
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {

@@ -36,7 +36,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let ran =
             w.mfsctl(&[PROVISION, &["--overwrite", "m1:/dev/ubdb", "--overwrite", "m2:/dev/ubdb"]].concat(), TIMEOUT_SECS).assert_exit(0);
         println!("  provisioned in {:.0} s", ran.elapsed.as_secs_f64());
-        w.mfsctl(PROVISION, 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 400).assert_exit(0).assert_nothing_to_do();
         w.sh("cl1", "head -c 4M /dev/urandom >/mnt/mfs/data && sync /mnt/mfs/data && cd /mnt/mfs && sha256sum data >/root/sum");
         w.sh("cl1", "echo seen >/mnt/mfs/word && sync /mnt/mfs/word");
         w.wait_until("cl2", "grep -q seen /mnt/mfs/word", 60);
@@ -95,7 +95,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         // At boot, cloud-init rewrites the host names and device mapper recreates its disk.
         w.lab().reboot("cs2").unwrap();
         w.wait_until("cs2", "grep -q ' /mnt/mfs1 ' /proc/mounts && pgrep -x mfschunkserver", 120);
-        w.mfsctl(PROVISION, 600).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 600).assert_exit(0).assert_nothing_to_do();
         w.wait_until("cl1", VERIFY_CHECKSUM, 60);
     }),
     ("the_next_release_is_installed", |w| {
@@ -106,7 +106,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert_eq!(w.sh(node, "dpkg-query -W -f '${Version}\\n' 'moosefs-*' | sort -u").trim(), "3.0.118-1", "{node}");
         }
         w.wait_until("cl1", VERIFY_CHECKSUM, 60);
-        w.mfsctl(PROVISION, 600).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 600).assert_exit(0).assert_nothing_to_do();
     }),
 ];
 

@@ -39,7 +39,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let lacks: Vec<&str> = lacks.iter().map(String::as_str).collect();
         println!("  lacks: {lacks:#?}");
         first.assert_output(&lacks);
-        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]).assert_output(&lacks);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do().assert_output(&lacks);
         w.mfsctl(&["provision", "--dry-run"], 400).assert_exit(0).assert_output(&lacks);
     }),
     ("status_and_doctor_work_with_old_version", |w| {
@@ -92,7 +92,7 @@ pub const UPGRADE_SCENARIOS: &[LabScenario] = &[("an_older_version_is_upgraded_w
     w.mfsctl(&upgrade, TIMEOUT_SECS).assert_exit(0);
     assert_ne!(installed_version(w), before);
     w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
-    let last = w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+    let last = w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
     assert!(expected_limitations(w).is_empty() && !last.stderr.contains("cannot"), "{}", last.stderr);
     w.sh("cl", "grep -qx seen /mnt/mfs/seen && cd /mnt/mfs/told && sha256sum -c --quiet /root/sums.told");
     w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);

@@ -56,7 +56,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&command, TIMEOUT_SECS).assert_exit(0);
         let has_rebooted: Vec<bool> = old_ids.into_iter().zip(read_boot_ids(w)).map(|(old, new)| old != new).collect();
         assert_eq!(has_rebooted, NODES.map(|node| node == "cl"));
-        w.mfsctl(&command, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&command, 120).assert_exit(0).assert_nothing_to_do();
     }),
 ];
 

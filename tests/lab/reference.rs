@@ -131,7 +131,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(pids_and_start_times(w, "node1", "mfsmaster"), masters, "the master was reloaded, not restarted");
         assert_ne!(w.sh("node8", PRINT_TENANT_MOUNT_PROCESS), mounts);
         w.sh("node8", "grep -q b /mnt/business2/b");
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("a_changed_config_key_reloads_only_that", |w| {
         let master = pids_and_start_times(w, "node1", "mfsmaster");
@@ -145,7 +145,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("    HDD_LEAVE_SPACE_DEFAULT: 128MiB", "    HDD_LEAVE_SPACE_DEFAULT: 96MiB");
         assert_eq!(nodes_with_planned_changes(w), ["node3", "node4", "node5"]);
         w.mfsctl(PROVISION, 240).assert_exit(0);
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["status"], 120).assert_exit(0);
     }),
     ("one_more_chunkserver_and_one_more_mount", |w| {
@@ -159,11 +159,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(PROVISION, 300).assert_exit(0);
         w.sh("node8", "mountpoint -q /mnt/second && cat /mnt/second/hello");
         w.mfsctl(&["status", "-v"], 120).assert_exit(0).assert_output(&["node8"]);
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("limit_restricts_provision_to_the_named_nodes", |w| {
         w.edit_inventory("mounts: [/mnt/mfs, /mnt/second]", "mounts: [/mnt/mfs, {path: /mnt/second, present: false}]");
-        w.mfsctl(&["provision", "--yes", "--limit", "node7"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes", "--limit", "node7"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["provision", "--yes", "--limit", "nodeX"], 60).assert_exit(2).assert_output(&["nodeX"]);
         w.mfsctl(&["provision", "--yes", "--only", "nonsense"], 60)
             .assert_exit(2)
@@ -201,7 +201,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
         w.sh("node6", "echo again >>/mnt/mfs/hello && sync /mnt/mfs/hello");
         w.mfsctl(PROVISION, 240).assert_exit(0);
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("down_leaves_nothing", |w| {
         let name = w.name.clone();

@@ -31,7 +31,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.boot_lab();
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.mfsctl(&["backup-meta", "--to", backup_dir(w).to_str().unwrap()], 300).assert_exit(0);
-        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         w.program = today;
         for node in ["m1", "m2"] {
             let program = if release_commit(w) == THIRD_RELEASE { NODE_PROGRAM } else { "" };
@@ -114,7 +114,7 @@ fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
     let stall = client.finish_and_assert_no_loss("provision");
     assert!(stall < MAX_STALL_SECS, "an operation took {stall:.1} s");
     assert_eq!(serving_master(w), active, "nobody asked for a move");
-    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
 }
 
 /// Returns the commit of the release that this group tests.

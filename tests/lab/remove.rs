@@ -61,7 +61,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(w.sh(&active, "ip -o -4 addr show | grep -c '172.16.1.47/' || :").trim(), "0");
         assert_eq!(self::active_master(w), active, "the service did not move");
         assert!(!finding_ids(w, "status").contains("vip-earlier"));
-        w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
         // Add the old address again by hand.
         w.sh(&active, "ip addr add 172.16.1.47/32 dev $(ip -o -4 addr show | awk '$4 ~ /^172.16.1.48\\// { print $2 }')");
         apply_remedy(w, "vip-earlier");
@@ -102,7 +102,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("provision_brings_the_cluster_back_with_its_files", |w| {
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.sh("cl", "seq 100000 | cmp - /mnt/mfs/kept/numbers");
-        w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
     }),
     ("delete_data_removes_the_cluster_permanently", |w| {
         let words = ["remove-cluster", "--delete-data", "small", "--yes"];

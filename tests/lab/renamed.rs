@@ -80,7 +80,7 @@ fn provision_with_one_kill(w: &LabWorld) {
     println!("{}{}", run.stdout, run.stderr);
     run.assert_exit(0);
     w.wait_until("m1", DRBD_UP_TO_DATE, 60);
-    w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
 }
 
 /// Waits until only the permanent findings remain, and asserts that the writer saw no error.

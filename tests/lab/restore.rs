@@ -105,7 +105,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_nothing_lost(&client.finish());
         w.lab().boot(&active).unwrap();
         wait_until_in_sync(w, 300);
-        w.mfsctl(RESTORE, 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(RESTORE, 300).assert_exit(0).assert_nothing_to_do();
     }),
     ("torn_changelog_tail_rolls_back_plain_mfsmaster_but_not_restore", |w| {
         let client = start_recorder(w, "torn");

@@ -33,13 +33,13 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_returns_with_its_files_on_the_right_disk", |w| {
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         verify_checksums(w, "c1");
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
     }),
     ("abandoned_node_removal_leaves_nothing_behind", |w| {
         wait_until_fully_replicated(w);
         w.sh("c2", "systemd-run -q --unit=busy -p WorkingDirectory=/mnt/mfs sleep 1800");
         w.mfsctl(REMOVE_SECOND_MACHINE, 300).assert_exit(4).assert_output(&["/mnt/mfs is in use by"]);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         let marks = w.sh("c2", "cat /var/lib/mfsctl/leaving 2>/dev/null; grep '^\\*' /etc/mfs/mfshdd.cfg || :");
         assert_eq!(marks, "", "it is still being removed");
         w.sh("c2", "systemctl is-active busy && grep ' /mnt/mfs fuse' /proc/mounts");
@@ -63,7 +63,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["node", "add", "c2", "--yes"], 600)
             .assert_exit(0)
             .assert_output(&["done: c2 is part of the cluster, and seen by the master"]);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         verify_checksums(w, "c2");
     }),
     ("a_directory_gets_another_disk_while_the_old_one_is_attached", |w| {
@@ -81,7 +81,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&add, 300).assert_exit(0).assert_output(&["done: c1 uses /mnt/mfs2"]);
         // The kernel may mistake the superblock for a partition table: see `BlockDeviceFacts::is_same_device`.
         assert_eq!(w.sh("c1", "findmnt -no SOURCE /mnt/mfs2").trim().trim_end_matches(char::is_numeric), "/dev/ubdd");
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         verify_checksums(w, "c1");
     }),
 ];

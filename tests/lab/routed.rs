@@ -38,7 +38,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let run = w.mfsctl(&["provision", "--yes", "--diff", "-v"], 1200).assert_exit(0).assert_output(&["the failover test passed"]);
         assert!(!(run.stdout + &run.stderr).contains("router-password"));
         assert_eq!([w.sh("m1", "uniq /root/events"), w.sh("m2", "uniq /root/events")], ["gain\nlose\ngain\n", "gain\nlose\n"]);
-        w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("a_routed_virtual_ip_moves_after_a_power_cut", |w| assert_survives_power_cut(w, &active_master(w), &standby_master(w))),
     ("a_failing_vip_command_is_reported_and_retried", |w| {

@@ -35,8 +35,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["node", "add", "cs4", "--yes"], 900)
             .assert_exit(0)
             .assert_output(&["done: cs4 is part of the cluster, and seen by the master"]);
-        w.mfsctl(&["node", "add", "cs4", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["node", "add", "cs4", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
     }),
     ("disk_removal_is_cancelled_and_then_completed", |w| {
         wait_until_fully_replicated(w);
@@ -59,7 +59,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs1", "! grep -q /mnt/mfs2 /etc/mfs/mfshdd.cfg && ! grep -q /mnt/mfs2 /etc/fstab && ! mountpoint -q /mnt/mfs2");
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(3).assert_output(&["mfsctl disk add cs1 /mnt/mfs2"]);
         w.edit_inventory(TWO_DISKS, "");
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        // The node remembers the disk's mount point for as long as the inventory lists the disk.
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["change /etc/mfs/chunk-mounts", "done: 1 action on 1 host"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
     }),
     ("chunkserver_removal_survives_being_killed", |w| {
         w.sh("cs3", "systemctl stop moosefs-chunkserver");
@@ -94,7 +96,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         for master in ["m1", "m2"] {
             w.sh(master, "! grep -q 172.16.6.44 /etc/mfs-ha.conf");
         }
-        w.mfsctl(&["node", "remove", "cs2", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["node", "remove", "cs2", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(3).assert_output(&["cs2 was removed from the cluster"]);
         w.mfsctl(&["provision", "--only", "chunkservers", "--yes"], 300).assert_exit(0);
         w.sh("cs2", "! systemctl is-active -q moosefs-chunkserver");
@@ -102,13 +104,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  {} files as they were written", verify_written_files(w));
         w.edit_inventory(SECOND_CHUNKSERVER, "");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
     }),
     ("removed_chunkserver_can_be_added_again", |w| {
         w.edit_inventory("  cs3: {address", &format!("{SECOND_CHUNKSERVER}  cs3: {{address"));
         w.mfsctl(&["node", "add", "cs2", "--yes"], 600).assert_exit(0).assert_output(&["seen by the master"]);
         w.sh("m1", "grep -q '^WITNESSES=.*172.16.6.44' /etc/mfs-ha.conf && mfs-ha votes | grep -q '^172.16.6.44: nobody'");
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         println!("  {} files as they were written", verify_written_files(w));
     }),
 ];

@@ -26,7 +26,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.boot_lab();
         let [_, heartbeats] = web_servers(w);
         w.mfsctl(PROVISION, 900).assert_exit(0);
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
         write_files(w, "shop");
         wait_for("every job succeeds", 300, || {
             read_state(w, "m1").records.values().filter(|record| record.last_success.is_some()).count() == 12
@@ -160,7 +160,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
         let oldest = format!("c2:{}", w.sh("c2", "ls -d /var/backups/mfs/jobs-*/ | head -n 1").trim());
         w.mfsctl(&["restore-meta", "--rehearse", "--from", &oldest], 300).assert_exit(0).assert_output(&["backup c2:", "can be restored"]);
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["status"], 120).assert_exit(0).assert_output(&["jobs-unscheduled"]);
     }),
 ];

@@ -41,7 +41,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(restart_and_disconnect_fingerprint(w), before, "mfsmaster was restarted, or DRBD's connection was lost");
         assert_client_undisturbed(&client, "by hand");
         assert_secrets_deployed(w, &MANUAL_REPLACEMENTS.map(|(_, new)| new));
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
     ("new_secrets_are_made_and_none_is_shown", |w| {
         let text = std::fs::read_to_string(w.inventory_path()).unwrap();
@@ -58,7 +58,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert!(MANUAL_REPLACEMENTS.iter().all(|(_, old)| !new.contains(&(*old).to_owned())), "{new:?}");
         assert!(new.iter().all(|secret| !ran.stdout.contains(secret) && !ran.stderr.contains(secret)), "{}{}", ran.stdout, ran.stderr);
         assert_secrets_deployed(w, &new.iter().map(String::as_str).collect::<Vec<_>>());
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
         let told = w.mfsctl(&["status", "-v"], 120);
         assert!(!told.stdout.contains("AUTH_CODE"), "{}", told.stdout);
     }),
@@ -94,7 +94,7 @@ pub const SCENARIOS: &[LabScenario] = &[
                 assert_client_undisturbed(&client, &format!("killed at {node}"));
             }
             assert_secrets_deployed(w, &[&inventory_secrets(w)[0]]);
-            w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+            w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
         }
     }),
     ("a_password_in_use_changes_when_its_mount_is_free", |w| {
@@ -110,7 +110,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert_eq!(w.sh(master, "grep -c secrets-export /etc/mfs/mfsexports.cfg || :").trim(), "0");
         }
         w.sh("cl", "touch /mnt/mfs/written && sync -f /mnt/mfs/written");
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     }),
 ];
 

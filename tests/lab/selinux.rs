@@ -25,7 +25,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("selinux_allows_provision_and_two_switchovers", |w| {
         w.mfsctl(&["provision", "--yes"], 1800).assert_exit(0).assert_output(&["SELinux policy module", "the failover test passed"]);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         assert_nothing_denied(w);
     }),
     ("selinux_allows_the_failover_after_a_power_cut", |w| {

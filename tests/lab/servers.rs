@@ -65,7 +65,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&standby, "! systemctl -q is-active mfs-fence-test && drbd | grep -q UpToDate/UpToDate", 60);
         w.wait_until_unlocked(["m1", "m2"]);
         apply_remedy(w, "failover-untested");
-        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_nothing_to_do();
         w.wait_until_healthy(120);
         w.sh("m1", "ip -o addr show dev storage | grep 10.31.0.47 && grep ubdb /etc/lvm/devices/system.devices");
         assert!(w.sh("m1", "getent ahostsv4 m1").lines().all(|line| line.starts_with("172.16.31.41")));

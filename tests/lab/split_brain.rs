@@ -15,7 +15,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.sh("cl", "for i in 1 2 3; do echo both$i >/mnt/mfs/both$i; done; sync");
         w.mfsctl(&["split-brain", "show"], 120).assert_exit(0).assert_output(&["no split brain", "same data"]);
-        w.mfsctl(RESOLVE_KEEPING_M1, 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(RESOLVE_KEEPING_M1, 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["ha", "status"], 120).assert_exit(0).assert_output(&["automatic failover is healthy", "available: 1 of 1", "cs: free"]);
     }),
     ("hold_suspends_failover_on_both_masters", |w| {
@@ -158,7 +158,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
     }),
     ("a_second_resolve_has_nothing_to_do", |w| {
-        w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["split-brain", "show"], 120).assert_exit(0);
         w.mfsctl(&["ha", "status"], 120).assert_exit(0);
     }),

@@ -85,7 +85,7 @@ fn everything_stops(w: &mut LabWorld) {
     let run = w.mfsctl(STOP, TIMEOUT_SECS).assert_exit(0).assert_output(&["metadata-stored-whole", "done: stop startstop"]);
     println!("  stopped in {:.0} s", run.elapsed.as_secs_f64());
     assert_cluster_stopped(w);
-    w.mfsctl(STOP, 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(STOP, 180).assert_exit(0).assert_nothing_to_do();
     w.mfsctl(&["status", "--format", "json"], 120).assert_exit(1).assert_output(&["stopped on purpose since 20", "power works"]);
     w.mfsctl(&["ha", "status", "--format", "json"], 120).assert_exit(1).assert_output(&["stopped on purpose since 20"]);
     // Give keepalived the time to elect a master.
@@ -113,20 +113,20 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
     let run = w.mfsctl(START, TIMEOUT_SECS).assert_exit(0).assert_output(&["no-chunk-missing", "done: start startstop"]);
     println!("  started in {:.0} s", run.elapsed.as_secs_f64());
     assert_files_unchanged(w);
-    w.mfsctl(START, 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(START, 180).assert_exit(0).assert_nothing_to_do();
     w.wait_until_healthy(120);
 }
 
 fn stop_and_start_one_chunkserver(w: &mut LabWorld) {
     w.mfsctl(&["stop", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_eq!(w.try_sh("cs1", "pgrep -x mfschunkserver", 20).0, 1);
-    w.mfsctl(&["stop", "cs1", "--yes"], 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["stop", "cs1", "--yes"], 180).assert_exit(0).assert_nothing_to_do();
     w.mfsctl(&["status", "--exit-zero", "--format", "json"], 120).assert_exit(0).assert_output(&["stopped cleanly"]);
     w.mfsctl(&["stop", "cs2", "--yes"], 180).assert_exit(3).assert_output(&["other-chunkservers", "not connected: cs1", "--unsafe cs2"]);
     w.sh("cs2", "pgrep -x mfschunkserver");
     assert_files_unchanged(w);
     w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["chunkservers-seen"]);
-    w.mfsctl(&["start", "chunkservers", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["start", "chunkservers", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
     wait_until_fully_replicated(w);
 }
 

@@ -49,7 +49,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  {from} -> {to}: {:.1} s, gap {:.1} s", told["receipt"]["total_ms"].as_f64().unwrap() / 1000.0, gap as f64 / 1000.0);
         assert!(told["receipt"]["phases"].as_array().unwrap().len() >= 10, "{told:#}");
         assert_passive(w, &from);
-        w.mfsctl(&["failover", "--to", &to, "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["failover", "--to", &to, "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["history"], 30).assert_exit(0).assert_output(&["failover", "done"]);
         assert_all_writes_present(w);
     }),
@@ -84,6 +84,8 @@ pub const SCENARIOS: &[LabScenario] = &[
             let (from, to) = (serving_master(w), non_serving_master(w));
             wait_until_ready_to_take_over(w, &to);
             w.wait_until_unlocked(["m1", "m2"]);
+            // The timeline of an earlier switchover would meet a condition at once.
+            w.sh(&from, "rm -f /run/mfs-ha/timeline");
             let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["failover", "--yes"]);
             let node = if point.on_target { &to } else { &from };
             let begin = Instant::now();
@@ -98,7 +100,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             println!("  killed {}: {:?}, then {:.0} s", point.name, killed.code, ran.elapsed.as_secs_f64());
             w.sh(&to, IS_SERVING);
             assert_passive(w, &from);
-            w.mfsctl(&["failover", "--to", &to, "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+            w.mfsctl(&["failover", "--to", &to, "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         }
         assert_all_writes_present(w);
     }),
@@ -123,13 +125,13 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("failback_returns_to_the_preferred_master", |w| {
         if serving_master(w) == "m1" {
-            w.mfsctl(&["failback", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+            w.mfsctl(&["failback", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
             w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
         }
         wait_until_ready_to_take_over(w, "m1");
         w.mfsctl(&["failback", "--wait", "--yes"], TIMEOUT_SECS).assert_exit(0);
         w.sh("m1", IS_SERVING);
-        w.mfsctl(&["failback", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["failback", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.sh("cl", "touch /root/stop");
         assert_all_writes_present(w);
     }),

@@ -41,10 +41,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["client", "umount", "c1", "--path", "/mnt/mfs", "--yes"], 120).assert_exit(0);
         assert_eq!(mount_states(w), ["c1 /mnt/mfs not-mounted"]);
         w.sh("c1", "! df /mnt/mfs | grep -q mfs#; grep -q '/mnt/mfs' /etc/fstab");
-        w.mfsctl(&["client", "umount", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["client", "umount", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["client", "mount", "--yes"], 180).assert_exit(0);
         assert_eq!(w.sh("c1", "cat /mnt/mfs/kept").trim(), "kept");
-        w.mfsctl(&["client", "mount", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["client", "mount", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["client", "umount", "--path", "/mnt/none", "--yes"], 120)
             .assert_exit(2)
             .assert_output(&["MooseFS is not mounted there on any of these clients"]);
@@ -72,9 +72,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(w.sh("c1", "mfsgetgoal /mnt/mfs/t1; mfsgettrashtime /mnt/mfs/t1").trim(), "/mnt/mfs/t1: 2\n/mnt/mfs/t1: 3600");
         assert!(w.sh("c1", "mfsgetquota -n /mnt/mfs/t1").contains("83886080"));
         w.sh("c2", "[ \"$(stat -c %a /etc/mfs/mounts/mnt-t1.cfg)\" = 600 ] && ! grep -q password /etc/fstab");
-        w.mfsctl(&["tenant", "add", "t1", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["tenant", "add", "t1", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["tenant", "add", "t1", "--quota", "1GiB"], 120).assert_exit(2).assert_output(&["is in the inventory already"]);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["tenant", "list"], 120).assert_exit(0).assert_output(&["t1", "with a password", "80 MiB"]);
     }),
     ("tenant_client_is_confined_by_export_password_and_quota", |w| {
@@ -111,7 +111,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("tenants:\n", "tenants:\n  - {name: t4, clients: [c2]}\n");
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0);
         w.sh("c2", "touch /mnt/t4/file");
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         w.sh("c1", "[ \"$(stat -c %a /mnt/mfs/t4)\" = 751 ]");
         w.mfsctl(&["tenant", "remove", "t4", "--yes"], 300).assert_exit(0);
     }),
@@ -130,7 +130,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_for_exit(w.spawn_mfsctl(&w.inventory_arg(), args), Duration::from_secs(300), args).assert_exit(0);
         w.sh("c2", "echo two >/mnt/t2/file; cat /mnt/t1/file");
         w.sh("c1", "[ \"$(stat -c %a /mnt/mfs/t2)\" = 770 ]");
-        w.mfsctl(&["tenant", "add", "t2", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["tenant", "add", "t2", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
     ("tenant_removal_keeps_data_unless_delete_data_is_given", |w| {
         w.sh("c2", "setsid sh -c 'cd /mnt/t1; exec sleep 600' >/dev/null 2>&1 & sleep 1");
@@ -149,7 +149,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["tenant", "remove", "t2", "--delete-data", "t2", "--yes"], 300).assert_exit(0).assert_output(&["/t2 is deleted"]);
         w.sh("c1", "[ ! -e /mnt/mfs/t2 ] && [ -e /mnt/mfs/t1/file ]");
         w.mfsctl(&["tenant", "remove", "t2", "--yes"], 120).assert_exit(2).assert_output(&["no tenant t2"]);
-        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         // A master that reloads its exports may drop a mount's last message. The session then expires by itself.
         let mut states = mount_states(w);
         states.retain(|state| !state.ends_with(" left-over"));

@@ -41,7 +41,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["maintenance", "show", "--format", "json"], 120).assert_exit(0);
     }),
     ("there_is_nothing_to_upgrade_to_and_what_is_not_offered_is_refused", |w| {
-        w.mfsctl(&["upgrade", "all", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["upgrade", "all", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["upgrade", "chunkservers", "--to", "3.0.118", "--yes"], 400).assert_exit(3).assert_output(&["3.0.118 is not offered"]);
     }),
     ("each_refusal_changes_nothing", |w| {
@@ -84,7 +84,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert_eq!(w.sh(node, "dpkg-query -W -f '${Version}' moosefs-master"), NEXT_VERSION);
             assert_eq!(w.sh(node, "dpkg-query -W -f '${Version}' moosefs-metalogger"), NEXT_VERSION);
         }
-        w.mfsctl(&["upgrade", "masters", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["upgrade", "masters", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
     }),
     ("failed_chunkserver_halts_the_upgrade_and_the_others_are_untouched", |w| {
         let began = CHUNKSERVERS.map(|s| w.sh(s, PRINT_START_TIME));
@@ -154,7 +154,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(w.sh("cl2", "dpkg-query -W -f '${Version}' moosefs-client"), NEXT_VERSION, "the others are done");
         w.sh("cl1", "systemctl stop holder");
         w.mfsctl(&["upgrade", "all", "--yes"], TIMEOUT_SECS).assert_exit(0);
-        w.mfsctl(&["upgrade", "all", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(&["upgrade", "all", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["upgrade", "all", "--to", "3.0.117", "--yes"], 400).assert_exit(3).assert_output(&["not-older"]);
         w.sh("cl1", "rm -r /mnt/mfs/three");
     }),
@@ -228,5 +228,5 @@ fn assert_chunkservers_upgraded(w: &LabWorld) {
     }
     let list = w.sh("m1", "mfscli -n -H 172.16.9.47 -SCS -s '|'");
     assert!(!list.contains("maintenance_on"), "{list}");
-    w.mfsctl(&["upgrade", "chunkservers", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["upgrade", "chunkservers", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
 }

@@ -91,7 +91,7 @@ pub const SCENARIOS: &[LabScenario] = &[
             w.sh(master, "systemctl restart mfs-ha");
         }
         wait_until_recovered(w);
-        w.mfsctl(REPAIR, 300).assert_exit(0).assert_output(&["nothing to do"]);
+        w.mfsctl(REPAIR, 300).assert_exit(0).assert_nothing_to_do();
     }),
     ("a_volume_that_cannot_be_mounted_is_saved_as_an_image_and_repaired", |w| {
         write_files(w, "b");
