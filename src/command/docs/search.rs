@@ -5,9 +5,11 @@
 //! the typed word. A comment `<!-- also: … -->` under a heading or in a row lists alternative wordings, which are indexed but never
 //! displayed.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
-use std::{panic, thread};
+
+use compact_str::CompactString;
+use foldhash::{HashMap, HashSet};
 
 use crate::inventory::suggest::edit_distance;
 
@@ -174,10 +176,10 @@ const MIN_RELATED_SCORE: f64 = 8.0;
 const CLOSE_MATCH_RATIO: f64 = 0.6;
 
 /// The synonyms of each word in [`SYNONYM_GROUPS`], all as stems.
-static SYNONYMS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
-    let mut others = BTreeMap::<String, BTreeSet<String>>::new();
+static SYNONYMS: LazyLock<BTreeMap<Stem, BTreeSet<Stem>>> = LazyLock::new(|| {
+    let mut others = BTreeMap::<Stem, BTreeSet<Stem>>::new();
     for line in SYNONYM_GROUPS.lines() {
-        let words: Vec<String> = stem_words(line).collect();
+        let words: Vec<Stem> = stem_words(line).collect();
         for word in &words {
             others.entry(word.clone()).or_default().extend(words.iter().filter(|other| *other != word).cloned());
         }
@@ -189,7 +191,7 @@ static SYNONYMS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(||
 pub struct SearchIndex {
     passages: Vec<ManualPassage>,
     /// The inverse document frequency of each stem.
-    rarity: BTreeMap<String, f64>,
+    rarity: BTreeMap<Stem, f64>,
     /// The mean length of a passage, in indexed words.
     mean_length: f64,
 }
@@ -209,7 +211,7 @@ struct ManualPassage {
     section_words: Arc<SectionWords>,
     length: f64,
     /// The stems of each question that the passage answers: its heading, the first cell of its row, and the alternative wordings.
-    questions: Vec<Vec<String>>,
+    questions: Vec<Vec<Stem>>,
     /// Program messages that the passage explains, taken from its heading or the first cell of its row. Each is a list of the fixed
     /// fragments between its variable parts.
     messages: Vec<Vec<String>>,
@@ -221,40 +223,40 @@ struct SectionWords {
     /// The weights of the words in the heading, the page's title and the alternative wordings.
     headings: WordWeights,
     /// All words of the section's text.
-    body: HashSet<String>,
+    body: HashSet<Stem>,
 }
 
+/// A word without its inflection. It is stored inline, because an allocation for each word would dominate the time of a search.
+type Stem = CompactString;
+
 /// Maps stems to their weights.
-type WordWeights = HashMap<String, f64>;
+type WordWeights = HashMap<Stem, f64>;
 
 /// One word of a query, as the indexed stems that match it, each with its weight. The typed word comes first if it is indexed.
-type QueryTerm = Vec<(String, f64)>;
+type QueryTerm = Vec<(Stem, f64)>;
 
 impl SearchIndex {
     /// Builds the index from pairs of a page name and its text.
     ///
     /// Of translated pages only the non-ASCII words are indexed, so that a query finds the page in its own language.
     pub fn new(pages: &[(&'static str, &'static str)]) -> Self {
-        let mut passages: Vec<ManualPassage> = thread::scope(|scope| {
-            let workers: Vec<_> = pages.iter().map(|(name, text)| scope.spawn(|| parse_passages(name, text))).collect();
-            workers.into_iter().flat_map(|worker| worker.join().unwrap_or_else(|payload| panic::resume_unwind(payload))).collect()
-        });
+        let mut passages: Vec<ManualPassage> = pages.iter().flat_map(|(name, text)| parse_passages(name, text)).collect();
         for passage in passages.iter_mut().filter(|passage| passage.page.ends_with("-zh")) {
             passage.questions.iter_mut().for_each(|question| question.retain(|word| !word.is_ascii()));
             passage.messages.clear();
         }
-        let mut passage_counts = HashMap::<&str, f64>::new();
+        let mut passage_counts = HashMap::<&str, f64>::default();
         for passage in &passages {
             let heading_words = passage.section_words.headings.keys().filter(|word| !passage.weights.contains_key(*word));
             passage.weights.keys().chain(heading_words).for_each(|word| *passage_counts.entry(word).or_default() += 1.0);
         }
         let count = passages.len() as f64;
-        let weak_words: BTreeSet<String> = stem_words(WEAK_WORDS).collect();
+        let weak_words: BTreeSet<Stem> = stem_words(WEAK_WORDS).collect();
         let rarity = |(word, passage_counts): (&str, f64)| {
             let factor = if weak_words.contains(word) || word.ends_with("ly") { WEAK_WORD_WEIGHT } else { 1.0 };
-            (word.to_owned(), factor * (1.0 + (count - passage_counts + 0.5) / (passage_counts + 0.5)).ln())
+            (Stem::from(word), factor * (1.0 + (count - passage_counts + 0.5) / (passage_counts + 0.5)).ln())
         };
-        let rarity = passage_counts.into_iter().map(rarity).chain([(NEGATION_WORD.to_owned(), NEGATION_RARITY)]).collect();
+        let rarity = passage_counts.into_iter().map(rarity).chain([(NEGATION_WORD.into(), NEGATION_RARITY)]).collect();
         let mean = passages.iter().map(|passage| passage.length).sum::<f64>() / count;
         Self { passages, rarity, mean_length: mean }
     }
@@ -363,9 +365,9 @@ impl SearchIndex {
     }
 
     /// Returns the similarity, from 0 to 1, of the query's `terms` and the stems of `question`, weighted by rarity.
-    fn question_similarity(&self, terms: &[QueryTerm], rarities: &[f64], question: &[String]) -> f64 {
-        let rarity = |word: &String| self.rarity.get(word).copied().unwrap_or_default();
-        let overlap = |word: &String| {
+    fn question_similarity(&self, terms: &[QueryTerm], rarities: &[f64], question: &[Stem]) -> f64 {
+        let rarity = |word: &Stem| self.rarity.get(word).copied().unwrap_or_default();
+        let overlap = |word: &Stem| {
             let term_overlap = |(terms, term_rarity): (&QueryTerm, &f64)| {
                 Some(terms.iter().find(|(other, _)| other == word)?.1 * term_rarity.min(rarity(word)))
             };
@@ -384,14 +386,14 @@ impl SearchIndex {
     fn parse_query_terms(&self, phrase: &str) -> Vec<QueryTerm> {
         // A path that the manual does not mention is the operator's own, and is useless for the search.
         let is_known = |word: &&str| !word.starts_with('/') || self.passages.iter().any(|passage| passage.section.contains(word));
-        let typed: Vec<String> = stem_words(&phrase.split(' ').filter(is_known).collect::<Vec<_>>().join(" ")).collect();
-        let mut significant: Vec<&String> = typed.iter().filter(|word| !is_stop_word(word)).collect();
+        let typed: Vec<Stem> = stem_words(&phrase.split(' ').filter(is_known).collect::<Vec<_>>().join(" ")).collect();
+        let mut significant: Vec<&Stem> = typed.iter().filter(|word| !is_stop_word(word)).collect();
         if significant.is_empty() {
             significant = typed.iter().collect();
         }
         let mut seen = BTreeSet::new();
         significant.retain(|word| seen.insert(*word));
-        let expand = |word: &String| {
+        let expand = |word: &Stem| {
             let synonyms = SYNONYMS.get(word).into_iter().flatten().map(|other| (other.clone(), SYNONYM_WEIGHT));
             let mut term: QueryTerm = [(word.clone(), 1.0)].into_iter().chain(synonyms).collect();
             term.retain(|(word, _)| self.rarity.contains_key(word));
@@ -462,7 +464,7 @@ impl ManualPassage {
 }
 
 /// Returns the stems of the words in `text`, without stop words.
-fn significant_stems(text: &str) -> impl Iterator<Item = String> {
+fn significant_stems(text: &str) -> impl Iterator<Item = Stem> {
     stem_words(text).filter(|word| !is_stop_word(word))
 }
 
@@ -484,11 +486,12 @@ pub fn split_into_sections(page: &'static str) -> impl Iterator<Item = &'static 
 /// Splits the Markdown `text` of the page named `page` into indexed passages: one for each section, paragraph, list item and table row.
 fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> {
     let title = text.lines().next().unwrap_or_default().trim_start_matches("# ");
-    let is_indexed = |word: &String| word != NEGATION_WORD && !(page.ends_with("-zh") && word.is_ascii());
+    let is_indexed = |word: &Stem| word != NEGATION_WORD && !(page.ends_with("-zh") && word.is_ascii());
     // Returns the number of significant words in `text`.
     let add_weights = |weights: &mut WordWeights, text: &str, weight: f64| {
-        let words: Vec<String> = significant_stems(text).collect();
+        let words: Vec<Stem> = significant_stems(text).collect();
         let count = words.len() as f64;
+        weights.reserve(words.len());
         words.into_iter().filter(is_indexed).for_each(|word| *weights.entry(word).or_default() += weight);
         count
     };
@@ -497,7 +500,7 @@ fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> 
         let (first, body) = section.split_once('\n').unwrap_or((section, ""));
         let heading = first.trim_start_matches(['#', ' ']);
         let (also, body) = body.trim_start().strip_prefix("<!-- also:").and_then(|rest| rest.split_once("-->")).unwrap_or(("", body));
-        let mut headings = WordWeights::new();
+        let mut headings = WordWeights::default();
         for (text, weight) in [(heading, HEADING_WEIGHT), (title, TITLE_WEIGHT), (also, ALTERNATIVE_WORDING_WEIGHT)] {
             add_weights(&mut headings, text, weight);
         }
@@ -592,38 +595,50 @@ fn is_stop_word(word: &str) -> bool {
 
 /// Applies [`PHRASE_REPLACEMENTS`] to a list of words in one pass.
 fn replace_phrases<'a>(mut words: &[&'a str]) -> Vec<&'a str> {
-    static PHRASES: LazyLock<Vec<(Vec<&str>, &str)>> =
-        LazyLock::new(|| PHRASE_REPLACEMENTS.iter().map(|(phrase, replacement)| (phrase.split(' ').collect(), *replacement)).collect());
+    /// The words of a phrase, and its replacement.
+    type Phrase = (Vec<&'static str>, &'static str);
+    static BY_FIRST_WORD: LazyLock<HashMap<&str, Vec<Phrase>>> = LazyLock::new(|| {
+        let mut phrases = HashMap::<&str, Vec<Phrase>>::default();
+        for (phrase, replacement) in PHRASE_REPLACEMENTS {
+            let words: Vec<&str> = phrase.split(' ').collect();
+            phrases.entry(words[0]).or_default().push((words, replacement));
+        }
+        phrases
+    });
     let mut replaced = Vec::with_capacity(words.len());
     while let Some(first) = words.first() {
-        let found = PHRASES.iter().find(|(phrase, _)| words.starts_with(phrase));
-        let (length, replacement) = found.map_or((1, *first), |(phrase, replacement)| (phrase.len(), *replacement));
-        replaced.extend(replacement.split(' '));
-        words = &words[length..];
+        if let Some((phrase, replacement)) = BY_FIRST_WORD.get(first).into_iter().flatten().find(|(phrase, _)| words.starts_with(phrase)) {
+            replaced.extend(replacement.split(' '));
+            words = &words[phrase.len()..];
+        } else {
+            replaced.push(*first);
+            words = &words[1..];
+        }
     }
     replaced
 }
 
 /// Splits `text` into lower-case word stems, so that `hangs`, `hanging` and `hang` are equal. [`PHRASE_REPLACEMENTS`] are applied first.
-fn stem_words(text: &str) -> impl Iterator<Item = String> {
+fn stem_words(text: &str) -> impl Iterator<Item = Stem> {
     let text = text.to_lowercase();
-    let words: Vec<&str> = text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
+    let mut words = Vec::with_capacity(text.len() / 4);
+    words.extend(text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty()));
     let mut stems = Vec::with_capacity(words.len());
     for word in replace_phrases(&words) {
         if word.is_ascii() || word.chars().count() < 2 {
             stems.push(stem_word(word));
         } else {
             // Chinese has no spaces between words, so each pair of adjacent characters counts as a word.
-            stems.extend(word.chars().zip(word.chars().skip(1)).map(|(first, second)| String::from_iter([first, second])));
+            stems.extend(word.chars().zip(word.chars().skip(1)).map(|(first, second)| Stem::from_iter([first, second])));
         }
     }
     stems.into_iter()
 }
 
 /// Removes the inflection or number at the end of a lower-case word. Stop words stay unchanged.
-fn stem_word(word: &str) -> String {
+fn stem_word(word: &str) -> Stem {
     if is_stop_word(word) {
-        return word.to_owned();
+        return word.into();
     }
     // node1, drbd0
     let word = Some(word.trim_end_matches(|character: char| character.is_ascii_digit())).filter(|name| name.len() > 2).unwrap_or(word);
@@ -636,5 +651,5 @@ fn stem_word(word: &str) -> String {
         && stem.as_bytes().windows(2).last().is_some_and(|two| two[0] == two[1] && two[0] != b'l');
     let stem = stem.get(..stem.len() - usize::from(doubled)).unwrap_or(stem);
     // copies, copy
-    stem.strip_suffix('i').map_or_else(|| stem.to_owned(), |stem| format!("{stem}y"))
+    stem.strip_suffix('i').map_or_else(|| stem.into(), |stem| Stem::from(stem) + "y")
 }
