@@ -337,6 +337,16 @@ fn an_unavailable_package_is_reported_after_one_refresh() {
 }
 
 #[test]
+fn apt_is_queried_once_for_all_packages_and_alternatives() {
+    let sandbox = AptSandbox::new();
+    sandbox.assert_installs(PACKAGE, "the lists are fetched");
+    sandbox.write_stub("apt-cache", "#!/bin/sh\necho query >>\"$ROOM/queries\"\nexec /usr/bin/apt-cache \"$@\"\n");
+    // The first alternative is a prefix of the offered name.
+    sandbox.assert_installs(&format!("moosefs|moosefs-nothing=3.0.1|{PACKAGE}"), "the third is offered");
+    assert_eq!(fs::read_to_string(sandbox.path("queries")).unwrap(), "query\n");
+}
+
+#[test]
 fn the_first_available_of_several_alternatives_is_installed() {
     let sandbox = AptSandbox::new();
     sandbox.assert_installs(&format!("moosefs-nothing|{PACKAGE}"), "the second is offered");

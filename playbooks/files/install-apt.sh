@@ -57,41 +57,48 @@ reread() {
 	errors=$(grep '^Err:\|^[EW]: ' "$log" | head -n 5)
 }
 
-# What apt knows of packages given as name or name=version.
-offered() {
+# query_candidates PACKAGE...: sets `candidates` to ` name=version` for each package or alternative that apt offers. One query serves all
+# checks, because apt may rebuild its cache for each.
+query_candidates() {
 	for word do
 		shift
-		set -- "$@" "${word%%=*}"
+		while set -- "$@" "${word%%[=|]*}" && [ "$word" != "${word#*|}" ]; do
+			word=${word#*|}
+		done
 	done
-	apt apt-cache policy "$@" >"$log" 2>/dev/null
+	candidates=$(apt apt-cache policy "$@" 2>/dev/null |
+		awk '/^[^ ]/ { name = substr($1, 1, length($1) - 1) } $1 == "Candidate:" && $2 != "(none)" { printf " %s=%s", name, $2 }')
 }
 
-# Names, of those given, that apt offers no version of.
-unknown() {
-	offered "$@"
-	for name do
-		name=${name%%=*}
-		awk -v name="$name:" '$0 == name { here = 1; next } /^[^ ]/ { here = 0 } here && $1 == "Candidate:" && $2 != "(none)" { found = 1 } END { exit !found }' "$log" || printf '%s ' "$name"
-	done
+# Succeeds if apt offers the package $1, or the first of its alternatives.
+is_offered() {
+	case $candidates in *" ${1%%[=|]*}="*) ;; *) return 1 ;; esac
 }
 
-# The packages wanted, one a line: of several to choose from the first that apt offers, or the first of all.
-chosen() {
+# choose_packages PACKAGE...: sets `wanted` to the first offered alternative of each package, and `missing` to the packages that have none.
+choose_packages() {
+	query_candidates "$@"
+	wanted='' missing=''
 	for word do
 		rest=$word
-		while [ "$rest" != "${rest#*|}" ] && [ -n "$(unknown "${rest%%|*}")" ]; do
+		while [ "$rest" != "${rest#*|}" ] && ! is_offered "$rest"; do
 			rest=${rest#*|}
 		done
-		[ -z "$(unknown "${rest%%|*}")" ] || rest=$word
-		printf '%s\n' "${rest%%|*}"
+		if is_offered "$rest"; then wanted="$wanted ${rest%%|*}"; else missing="$missing${word%%[=|]*} "; fi
 	done
 }
 
-# Fails when apt would take a MooseFS of another line, where no whole version is wanted.
-of_that_line() {
-	offered "$@"
-	wrong=$(awk -v line="$line" -v exact=" $* " '/^[^ ]/ { name = substr($1, 1, length($1) - 1) }
-		name ~ /^moosefs-/ && !index(exact, " " name "=") && $1 == "Candidate:" { version = $2; sub(/^[0-9]+:/, "", version); if (index(version, line) != 1) printf "%s %s; ", name, $2 }' "$log")
+# check_version_line PACKAGE...: fails if apt would install another major version of MooseFS. Packages with an exact version are exempt.
+check_version_line() {
+	wrong=
+	for candidate in $candidates; do
+		name=${candidate%%=*} version=${candidate#*=}
+		case " $* " in *" $name "*) ;; *) continue ;; esac
+		case $name=${version#*:} in
+		*="$line"*) ;;
+		moosefs-*) wrong="$wrong$name $version; " ;;
+		esac
+	done
 	[ -z "$wrong" ] || fail "the inventory says MooseFS ${line%.}, but the repositories of this host offer: ${wrong%; }" \
 		"\`apt-cache policy ${wrong%% *}\` shows which: take that one away, or correct moosefs.version or repositories.moosefs in the inventory"
 }
@@ -127,14 +134,10 @@ if [ -n "$(dpkg --audit 2>/dev/null)" ] || [ -n "$(ls /var/lib/dpkg/updates 2>/d
 	dpkg --configure -a --force-confdef --force-confold >"$log" 2>&1 </dev/null || explain "an installation that was interrupted earlier cannot be completed"
 fi
 
-wanted=$(chosen "$@")
-# shellcheck disable=SC2086 # names
-missing=$(unknown $wanted)
+choose_packages "$@"
 if [ -n "$missing" ]; then
 	reread
-	wanted=$(chosen "$@")
-	# shellcheck disable=SC2086 # names
-	missing=$(unknown $wanted)
+	choose_packages "$@"
 	[ -z "$missing" ] || fail "no repository of this host offers: $missing" "$errors"
 fi
 # shellcheck disable=SC2086 # names
@@ -143,8 +146,9 @@ set -- $wanted
 if [ -n "$preferences" ] && ! apt apt-get -q -s install -- "$@" >/dev/null 2>&1 </dev/null; then
 	rm -f -- "$preferences"
 	preferences=
+	query_candidates "$@"
 fi
-of_that_line "$@"
+check_version_line "$@"
 
 install() {
 	apt apt-get -q -y --no-install-recommends -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold \
@@ -157,7 +161,8 @@ if ! install "$@"; then
 		explain "apt-get install failed"
 	fi
 	reread
-	of_that_line "$@"
+	query_candidates "$@"
+	check_version_line "$@"
 	install "$@" || explain "apt-get install failed, even after the package lists were updated"
 fi
 

@@ -32,8 +32,7 @@ const FILES_WRITTEN_PREFIX: &str = "mfsctl: files in place before that: ";
 const WRITE_FILES_SCRIPT: &str = concat!(
     "set -eu\n",
     include_str!("../../playbooks/files/replace.sh"),
-    r#"sum_of() { sha256sum | cut -d' ' -f1; }
-pending=$1 kept='' written=0
+    r#"pending=$1 kept='' written=0
 shift
 trap 'rm -f -- "$draft" "$kept"; [ "$written" = 0 ] || echo "$IN_PLACE$written" >&2' EXIT
 trap 'exit 1' HUP INT TERM
@@ -41,14 +40,15 @@ while [ $# -gt 0 ]; do
   path=$1 mode=$2 owner=$3 group=$4 length=$5 sum=$6 before=$7 marks=$8
   shift 8
   umask 022
-  mkdir -p -- "${path%/*}/"
+  [ -d "${path%/*}/" ] || mkdir -p -- "${path%/*}/"
   umask 077
   prepare "$path"
   head -c "$length" >"$draft"
-  [ "$(sum_of <"$draft")" = "$sum" ] || { echo "content arrived damaged" >&2; exit 1; }
-  if [ -e "$path" ]; then now=$(sum_of <"$path"); else now=-; fi
+  [ "$(sha256sum <"$draft")" = "$sum  -" ] || { echo "content arrived damaged" >&2; exit 1; }
+  if [ -e "$path" ]; then now=$(sha256sum <"$path"); else now=-; fi
+  now=${now%% *}
   for sample in "$path.sample" "$path.dist"; do
-    [ "$before" != - ] || [ ! -f "$sample" ] || [ "$now" != "$(sum_of <"$sample")" ] || now=-
+    [ "$before" != - ] || [ ! -f "$sample" ] || [ "$now  -" != "$(sha256sum <"$sample")" ] || now=-
   done
   if [ "$now" != "$before" ] && [ "$now" != "$sum" ]; then echo "$CHANGED" >&2; exit 1; fi
   while [ "$marks" -gt 0 ]; do

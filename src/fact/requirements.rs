@@ -10,7 +10,7 @@ pub const NAME: &str = "requirements";
 /// The arguments are the addresses to which the node's routes are wanted.
 const SCRIPT: &str = r#"echo '== clock'; date +%s
 echo '== missing'; for program in bash flock timeout ip semodule; do command -v $program >/dev/null 2>&1 || echo $program; done
-echo '== container'; if kind=$(systemd-detect-virt --container 2>/dev/null); then echo "$kind"; fi
+echo '== container'; if [ "$needs_modules" = true ] && kind=$(systemd-detect-virt --container 2>/dev/null); then echo "$kind"; fi
 echo '== kernel'; for path in /proc/modules /proc/drbd /dev/fuse; do [ ! -e $path ] || echo $path; done
 echo '== addresses'; ip -o -4 addr show 2>/dev/null
 echo '== routes'; for address; do ip -o -4 route get "$address" 2>/dev/null; done
@@ -52,7 +52,7 @@ pub struct RequirementFacts {
     /// The node's clock, in whole seconds since 1970.
     pub clock: f64,
     pub missing_programs: Vec<String>,
-    /// The kind of container, such as `lxc`, if the node is one.
+    /// The kind of container, such as `lxc`, if the node is one and needs kernel modules.
     pub container: Option<String>,
     pub has_module_support: bool,
     pub has_drbd: bool,
@@ -64,10 +64,10 @@ pub struct RequirementFacts {
     pub interference: Vec<Interference>,
 }
 
-/// Builds the probe, including the routes to `destinations`.
-pub fn requirements_probe(destinations: impl Iterator<Item = Ipv4Addr>) -> ShellProbe {
+/// Builds the probe, including the routes to `destinations`. The slow detection of containers runs only if the node `needs_modules`.
+pub fn requirements_probe(destinations: impl Iterator<Item = Ipv4Addr>, needs_modules: bool) -> ShellProbe {
     let arguments: Vec<String> = destinations.map(|address| address.to_string()).collect();
-    ShellProbe { name: NAME.to_owned(), script: format!("set -- {}\n{SCRIPT}", arguments.join(" ")) }
+    ShellProbe { name: NAME.to_owned(), script: format!("needs_modules={needs_modules}\nset -- {}\n{SCRIPT}", arguments.join(" ")) }
 }
 
 /// Parses the output of [`requirements_probe`].
@@ -106,7 +106,7 @@ mod tests {
         let node = FakeNodeDir::with_programs(&[("ip", ip), ("systemd-detect-virt", "echo lxc"), ("apt-config", ":")]);
         node.symlink("systemd/system/timers.target.wants/dnf-automatic.timer", "/dev/null");
         let (own, other) = (Ipv4Addr::new(10, 0, 0, 5), Ipv4Addr::new(10, 1, 0, 9));
-        let script = requirements_probe([other].into_iter()).script.replace("/etc/", &format!("{node}/"));
+        let script = requirements_probe([other].into_iter(), true).script.replace("/etc/", &format!("{node}/"));
         let probe = |dnf_settings: &str| {
             node.write("dnf/automatic.conf", dnf_settings);
             parse_requirements(&run_shell(&format!("PATH={node}:$PATH\n{script}"))).unwrap()

@@ -16,7 +16,7 @@ use crate::fact::requirements::{RequirementFacts, parse_requirements, requiremen
 use crate::fact::{FactError, ShellProbe};
 use crate::health::preflight::CheckName;
 use crate::health::requirements::{self, UnmetRequirement};
-use crate::inventory::model::{Cluster, Node};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::ClusterPlan;
 use crate::report::format::format_count;
 use crate::step::{ClusterState, facts_of};
@@ -103,7 +103,8 @@ fn probe_node(
     node: &Node,
     transport: &mut dyn Transport,
 ) -> std::result::Result<(RequirementFacts, RangeInclusive<f64>), String> {
-    let probe = requirements_probe(requirements::route_destinations(cluster, node).map(|other| other.address));
+    let needs_modules = node.has_role(NodeRole::Master) || !node.mounts.is_empty();
+    let probe = requirements_probe(requirements::route_destinations(cluster, node).map(|other| other.address), needs_modules);
     let sent_at = unix_time_now();
     let facts = run_probe(node, transport, probe, PROBE_TIMEOUT, parse_requirements)?;
     let offset = facts.clock - unix_time_now()..=facts.clock + 1.0 - sent_at;

@@ -89,7 +89,7 @@ mod tests {
         let mut world = StepFixture::new();
         let outcome = world.plan_and_apply("node2", plan_web_monitor);
         insta::assert_snapshot!(render_outcome(&StepOutcome::Actions(vec![planned_actions(&outcome)[0].clone()])));
-        let rest = ["reload systemd's unit files", "enable and start moosefs-cgiserv", "wait until moosefs-cgiserv listens on port 9425"];
+        let rest = ["enable and start moosefs-cgiserv", "wait until moosefs-cgiserv listens on port 9425"];
         assert_eq!(action_titles(&outcome)[1..], rest);
         world.set_unit("node2", "moosefs-cgiserv.service", "active", "enabled");
         world.facts_mut("node2").moosefs.cgi_modes.insert("/usr/share/moosefs-cgi/mfs.cgi".into(), 0o755);
@@ -111,16 +111,16 @@ mod tests {
         world.resurvey();
         assert!(matches!(world.plan("node1", plan_web_monitor), StepOutcome::Unchanged(_)));
         world.install_package("node1", "moosefs-cgiserv", "4.57.5-1");
-        assert_eq!(action_titles(&world.plan("node1", plan_web_monitor))[2], "enable and start moosefs-cgiserv");
+        assert_eq!(action_titles(&world.plan("node1", plan_web_monitor))[1], "enable and start moosefs-cgiserv");
         world.facts_mut("node1").packages.installed.clear();
         world.install_package("node1", "moosefs-gui", "4.59.2-1");
         let outcome = world.plan("node1", plan_web_monitor);
         assert_eq!(action_titles(&outcome)[0], "write /etc/mfs/mfsgui.cfg");
-        assert_eq!(action_titles(&outcome)[2], "enable and start moosefs-gui");
+        assert_eq!(action_titles(&outcome)[1], "enable and start moosefs-gui");
         let left = UnitFacts { load: "not-found".into(), active: "active".into(), ..UnitFacts::default() };
         world.facts_mut("node1").units.0.insert("moosefs-cgiserv.service".into(), left);
         let outcome = world.plan("node1", plan_web_monitor);
         assert_eq!(action_titles(&outcome)[1], "stop moosefs-cgiserv, which moosefs-gui replaces");
-        assert_eq!(action_titles(&outcome)[3], "enable and start moosefs-gui");
+        assert_eq!(action_titles(&outcome)[2], "enable and start moosefs-gui");
     }
 }

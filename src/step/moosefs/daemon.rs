@@ -10,9 +10,15 @@ use crate::step::action::UnitOperation;
 use crate::step::{ActionImpact, HostAction, StepRefusal, StepView};
 
 const WAIT_UNIT: &str = include_str!("../../../playbooks/files/mfs-wait-unit.sh");
-/// Enables and starts the unit `$1`. It skips `enable` if possible, because Debian's packages enable their units on installation and the
-/// command is slow there. If the start fails it prints the unit's log, which alone has the reason.
-const START_SCRIPT: &str = r#"systemctl is-enabled --quiet "$1" || systemctl enable "$1" || exit
+/// Enables and starts the unit `$1`. If the start fails, it prints the unit's log, which has the reason.
+///
+/// systemd reloads its unit files at most once: as part of `enable`, or if `$2` is `reload`. Updating SysV links would take two more
+/// reloads, so that is done only for a service that cannot be enabled otherwise.
+const START_SCRIPT: &str = r#"if systemctl is-enabled --quiet "$1"; then
+  [ "${2-}" != reload ] || systemctl daemon-reload || exit
+else
+  SYSTEMCTL_SKIP_SYSV=1 systemctl enable "$1" 2>/dev/null || systemctl enable "$1" || exit
+fi
 systemctl start "$1" && exit
 systemctl status --no-pager --full --lines=10 "$1" >&2
 exit 1"#;
@@ -100,18 +106,19 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
         let argv = ["install", "-d", "-o", "mfs", "-g", "mfs", "-m", "0755", dir];
         actions.push(HostAction::run(format!("recreate the missing directory {dir}"), argv));
     }
-    if is_pending("daemon-reload") || fact.needs_reload {
-        let action = HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]);
-        actions.push(action.clears_marker(marker_for("daemon-reload")));
-    }
+    let needs_reload = is_pending("daemon-reload") || fact.needs_reload;
     let stray = stop_stray_daemon_action(view, unit);
     if !fact.is_active() || stray.is_some() {
         actions.extend(stray);
-        actions.push(with_markers_cleared(
-            HostAction::run(format!("enable and start {name}"), script_command(START_SCRIPT, &[unit]))
-                .with_unit_operation(UnitOperation::Start),
-        ));
+        let arguments: &[&str] = if needs_reload { &[unit, "reload"] } else { &[unit] };
+        let start = HostAction::run(format!("enable and start {name}"), script_command(START_SCRIPT, arguments));
+        let start = with_markers_cleared(start.with_unit_operation(UnitOperation::Start));
+        actions.push(if needs_reload { start.clears_marker(marker_for("daemon-reload")) } else { start });
         return actions;
+    }
+    if needs_reload {
+        let action = HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]);
+        actions.push(action.clears_marker(marker_for("daemon-reload")));
     }
     if !fact.is_enabled() {
         actions.push(HostAction::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
@@ -143,7 +150,7 @@ pub fn stop_stray_daemon_action(view: &StepView, unit: &str) -> Option<HostActio
     )
 }
 
-/// Returns whether `actions` start or restart a unit, which must then be waited for. It recognizes them by their titles.
+/// Returns whether `actions` start or restart a unit, which must then be waited for.
 pub fn starts_unit(actions: &[HostAction]) -> bool {
     actions.iter().any(|action| matches!(action.unit_operation(), Some(UnitOperation::Start | UnitOperation::Restart)))
 }
@@ -276,5 +283,16 @@ mod tests {
         // This process has no cgroup file.
         proc.write("7/comm", "mfsmaster\n");
         assert_eq!(check(), (false, "mfsmaster runs: pid 5 7\n".to_owned()));
+    }
+
+    #[test]
+    fn a_start_reloads_systemd_at_most_once() {
+        let calls = |enabled_status: u8, arguments: &str| {
+            let systemctl = format!(r#"systemctl() {{ [ "$1" != is-enabled ] || return {enabled_status}; echo "$1"; }}"#);
+            crate::fact::testing::run_shell(&format!("{systemctl}\nset -- {arguments}\n{START_SCRIPT}"))
+        };
+        assert_eq!(calls(1, "unit reload"), "enable\nstart\n");
+        assert_eq!(calls(0, "unit reload"), "daemon-reload\nstart\n");
+        assert_eq!(calls(0, "unit"), "start\n");
     }
 }
