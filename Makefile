@@ -42,7 +42,7 @@ bench: build
 	cargo build --release
 	@SUDO="$(SUDO)" scripts/bench
 
-# Every check that a release must pass; takes about nine hours, and continues after an interruption. CHECKS='lint lab-small' runs only these.
+# Every check that a release must pass; takes many hours, and continues after an interruption. CHECKS='lint lab-small' runs only these.
 release-check: setup
 	@scripts/release-check $(CHECKS)
 
