@@ -1,1 +1,1 @@
-# Generation of these scripts: 55
+# Generation of these scripts: 56

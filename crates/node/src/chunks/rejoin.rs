@@ -72,7 +72,8 @@ impl ChunkserverRejoin<'_> {
                 sleep(SECOND / 2);
                 if self.master_connections() == current {
                     self.markers.iter().for_each(|marker| drop(fs::remove_file(marker)));
-                    if self.is_any_chunkserver_registering() == Ok(false) {
+                    // The master also reports no registration when the chunkserver has disconnected meanwhile.
+                    if self.is_any_chunkserver_registering() == Ok(false) && self.master_connections() == current {
                         return Ok(());
                     }
                 }

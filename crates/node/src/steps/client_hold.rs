@@ -12,7 +12,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use moosefs::protocol::{ChunkMatrix, MasterClient};
+use moosefs::protocol::{ChunkMatrix, ChunkserverInfo, MasterClient};
 
 use super::context::{StepContext, UptimeStopwatch, run_with_timeout};
 use crate::{log_message, subprocess};
@@ -106,15 +106,17 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         let servers = MasterClient::query_chunkservers(&mut master)?;
         let connected = servers.iter().filter(|server| server.connected).count();
         let summary = format!("{connected} of {} chunkservers", servers.len());
-        let are_all_connected =
-            servers.iter().all(|server| server.connected || unreachable.contains(&SocketAddr::from((server.address, server.port))));
         // Only a new maximum is progress, so that a chunkserver that keeps reconnecting cannot prolong the hold.
         let copies = MasterClient::query_info(&mut master)?.chunk_copies;
         let progress = (connected.max(best_progress.0), copies.max(best_progress.1));
         if progress != best_progress {
             (best_progress, stalled_for) = (progress, UptimeStopwatch::start());
         }
-        if are_all_connected && has_registration_ended(&MasterClient::query_chunk_matrix(&mut master)?, stalled_for.elapsed_ms()) {
+        // The list is queried again, because mfsmaster also reports no registration when the chunkserver has disconnected meanwhile.
+        if are_all_connected(&servers, &unreachable)
+            && has_registration_ended(&MasterClient::query_chunk_matrix(&mut master)?, stalled_for.elapsed_ms())
+            && are_all_connected(&MasterClient::query_chunkservers(&mut master)?, &unreachable)
+        {
             return Ok(format!("{summary} have registered"));
         }
         if stalled_for.has_elapsed(STALL_TIMEOUT_SECONDS) {
@@ -126,6 +128,11 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         thread::sleep(POLL_INTERVAL);
     }
     Ok("the start was cancelled".to_owned())
+}
+
+/// Returns whether every chunkserver is connected, except the `unreachable` ones.
+fn are_all_connected(servers: &[ChunkserverInfo], unreachable: &[SocketAddr]) -> bool {
+    servers.iter().all(|server| server.connected || unreachable.contains(&SocketAddr::from((server.address, server.port))))
 }
 
 /// Returns whether the connected chunkservers have reported their chunks, given for how long no new copy has been counted.

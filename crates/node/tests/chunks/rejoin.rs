@@ -1,7 +1,7 @@
 //! Tests `chunks rejoin`, which reloads a connected chunkserver and waits until it is back at the master.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -63,6 +63,27 @@ fn a_chunkserver_is_waited_for_until_the_master_has_its_chunks_again() {
     assert_eq!(rejoin_with_reconnect(&node, port, node.closed_port(), 60), Ok(()));
     assert_eq!(fs::read_to_string(node.path("reloaded")).unwrap(), "reload a.service\n");
     assert_eq!(master_requests.load(Ordering::SeqCst), 4);
+}
+
+#[test]
+fn a_chunkserver_that_disconnects_while_the_master_is_queried_is_not_back() {
+    let (node, servers) = (ChunksSandbox::new(), TcpListener::bind((LOOPBACK, 0)).unwrap());
+    let (master, reloaded, (sender, new_connection)) = (servers.local_addr().unwrap(), node.path("reloaded"), std::sync::mpsc::channel());
+    std::thread::spawn(move || {
+        while !reloaded.exists() {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        sender.send(TcpStream::connect(master).unwrap())
+    });
+    let (port, master_requests) = start_counting_daemon(CHUNKS_MATRIX, move |before| {
+        if before == 1 {
+            new_connection.recv().unwrap().shutdown(Shutdown::Both).unwrap();
+        }
+        empty_counters_response(false)
+    });
+    let result = run_rejoin(&node, [port, master.port(), node.closed_port()], 5, "");
+    assert!(result.unwrap_err().contains("not back at the master with all its chunks"));
+    assert_eq!(master_requests.load(Ordering::SeqCst), 2);
 }
 
 #[test]

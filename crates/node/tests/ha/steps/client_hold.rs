@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use super::{ACTIVE, assert_succeeds, held_resources, prepend_to_fake};
@@ -130,8 +131,11 @@ fn an_unreachable_chunkserver_is_not_waited_for() {
 
 #[test]
 fn a_chunkserver_that_stays_away_or_keeps_reconnecting_ends_the_hold() {
-    let flapping: RegistrationSchedule = |seconds| {
-        let is_connected = seconds.fract() > 0.5;
+    static QUERIES: AtomicUsize = AtomicUsize::new(0);
+    // Of every 20 queries, the first one to ten see the chunkserver, so it disconnects at different points of a poll.
+    let flapping: RegistrationSchedule = |_| {
+        let query = QUERIES.fetch_add(1, Ordering::Relaxed);
+        let is_connected = query % 20 <= query / 20 % 10;
         Registration { is_connected, is_sending_chunks: is_connected, known_copies: 0, chunk_copies: u32::from(is_connected) }
     };
     for schedule in [|_| ABSENT, flapping] {
