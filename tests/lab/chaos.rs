@@ -110,10 +110,13 @@ pub fn provision_or_attach() -> LabWorld {
         return LabWorld::attach(&name);
     }
     let mut world = LabWorld::new("chaos-hours", include_str!("chaos.yaml"));
+    let file_count = env_number("FILES", 0);
     if env_number("WARM", 0) > 0 {
         warm::enable_warm_standby(&world);
+    } else if file_count > 0 {
+        // With many files, the default would start a warm standby.
+        world.edit_inventory("ha: {", "ha: {warm_standby: no, ");
     }
-    let file_count = env_number("FILES", 0);
     many_files::provision_for_file_count(&mut world, file_count);
     if file_count > 0 {
         many_files::grow_to_file_count(&world, file_count);
