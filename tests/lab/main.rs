@@ -7,6 +7,8 @@
 //!
 //! For developing a scenario, `MFSCTL_TEST_KEEP=1` leaves the lab `test-GROUP` running, and `MFSCTL_TEST_LAB=test-GROUP` runs only the
 //! named scenarios on that lab. After `MFSCTL_TEST_UNTIL` (seconds since 1970), no scenario is started, and the skipped ones are reported.
+//!
+//! A failed scenario ends its group. With `MFSCTL_TEST_KEEP_GOING=1`, the group continues until two scenarios in a row have failed.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 
@@ -195,6 +197,7 @@ fn main() -> ExitCode {
     let filters: Vec<String> = arguments.into_iter().filter(|a| !a.starts_with('-') && a != "never").collect();
     let existing_lab = std::env::var("MFSCTL_TEST_LAB").ok().filter(|lab| !lab.is_empty());
     let begin = Instant::now();
+    let keeps_going = std::env::var_os("MFSCTL_TEST_KEEP_GOING").is_some();
     let is_group = |word: &str| GROUPS.iter().any(|g| g.name == word);
     let deadline = std::env::var("MFSCTL_TEST_UNTIL").ok().and_then(|at| at.parse().ok()).map(|at| UNIX_EPOCH + Duration::from_secs(at));
     let is_past_deadline = || deadline.is_some_and(|deadline| SystemTime::now() > deadline);
@@ -220,6 +223,7 @@ fn main() -> ExitCode {
             continue;
         }
         let mut world = existing_lab.as_ref().map_or_else(|| LabWorld::new(group.name, group.inventory), |lab| LabWorld::attach(lab));
+        let mut has_previous_passed = false;
         for (name, scenario) in scenarios[..=last].iter().filter(|(name, _)| existing_lab.is_none() || is_selected(name)) {
             if is_past_deadline() {
                 println!("test {}::{name} and what follows ... left out, the time is over", group.name);
@@ -235,11 +239,12 @@ fn main() -> ExitCode {
                     failed.push(format!("{}::{name}", group.name));
                     world.print_node_diagnostics();
                     // Later scenarios depend on this one, unless they were selected to run on an existing lab.
-                    if existing_lab.is_none() {
+                    if existing_lab.is_none() && !(keeps_going && has_previous_passed) {
                         break;
                     }
                 }
             }
+            has_previous_passed = result.is_ok();
         }
         drop(world);
     }
