@@ -32,3 +32,4 @@ pub mod switchover;
 pub mod testing;
 pub mod usage;
 pub mod vip_probe;
+pub mod witnesses;

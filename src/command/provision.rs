@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use self::failover_test::FailoverTest;
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
+use crate::engine::run;
 use crate::error::{Error, Result};
 use crate::health::preflight::CheckName;
 use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
@@ -27,6 +28,7 @@ use crate::workflow::outcome::finish_convergence;
 use crate::workflow::requirements::RequirementReport;
 use crate::workflow::resync_source;
 use crate::workflow::vip_probe::ensure_unassigned_vip_is_free;
+use crate::workflow::witnesses::wait_until_no_witness_abstains;
 
 /// Turn bare servers into the cluster that the inventory describes
 ///
@@ -192,7 +194,17 @@ fn apply_and_verify(
         }
         test.record_decision(operation)?;
     }
+    // The witnesses of a new cluster vote from the start.
+    let may_leave_abstention = failover_test.is_none() && job.plan.hosts.iter().any(|host| host.has_work_in_step("witness"));
+    let observed_masters: Vec<&Node> =
+        operation.cluster.nodes_with_role(NodeRole::Master).filter(|master| facts_of(&job.state, &master.name).is_some()).collect();
     let mut results = operation.converge(job)?;
+    if may_leave_abstention
+        && run::all_succeeded(&results)
+        && let Err(reason) = wait_until_no_witness_abstains(operation, &observed_masters)
+    {
+        operation.monitor.print_note(&format!("warning: {reason}"));
+    }
     if !operation.interrupt.is_requested() {
         requirements.check_opened_ports(operation);
     }

@@ -1,6 +1,7 @@
 //! Queries the HA agent on both masters by running `mfs-ha`. The entry point is [`query_ha_reports`].
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
@@ -37,8 +38,7 @@ pub fn query_ha_reports_rechecking_quorum(cluster: &Cluster, fleet: &mut Fleet) 
     if in_doubt.is_empty() {
         return reports;
     }
-    let mut second_votes: BTreeMap<_, _> =
-        run_ha_query(&in_doubt, fleet, "votes", VOTES_TIMEOUT, ha_report::parse_votes).into_iter().collect();
+    let mut second_votes: BTreeMap<_, _> = query_votes(&in_doubt, fleet).into_iter().collect();
     for (node, report) in &mut reports {
         // A witness that responded either time counts as reachable. Without a second response the first one stands.
         if let (Ok(HaReport { votes: Some(votes), .. }), Some(Ok(second_votes))) = (report, second_votes.remove(node.as_str())) {
@@ -46,6 +46,14 @@ pub fn query_ha_reports_rechecking_quorum(cluster: &Cluster, fleet: &mut Fleet) 
         }
     }
     reports
+}
+
+/// The state of each witness's vote, by the witness's address.
+type WitnessVotes = BTreeMap<Ipv4Addr, WitnessVoteState>;
+
+/// Fetches the votes as each of `masters` sees them.
+pub fn query_votes(masters: &[&Node], fleet: &mut Fleet) -> Vec<(String, Result<WitnessVotes, AgentQueryError>)> {
+    run_ha_query(masters, fleet, "votes", VOTES_TIMEOUT, ha_report::parse_votes)
 }
 
 /// Refuses a command if the HA agent of `master` has found that its DRBD disk was rolled back.

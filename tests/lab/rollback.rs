@@ -80,8 +80,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         change_witnesses(w, &pair, ALL_WITNESSES, ONE_WITNESS);
         w.sh(&pair.standby, "cp -p /etc/mfs-ha.conf /root/mfs-ha.conf.old");
         change_witnesses(w, &pair, ONE_WITNESS, ALL_WITNESSES);
-        // New witnesses abstain until they have seen the masters in sync for some seconds.
-        thread::sleep(Duration::from_secs(20));
+        assert_eq!(w.sh(&pair.active, "mfs-ha votes").matches(": nobody").count(), 3, "provision waits until the new witnesses vote");
         w.wait_until_healthy(TIMEOUT_SECS);
         w.sh(&pair.standby, "cp -p /root/mfs-ha.conf.old /etc/mfs-ha.conf && systemctl restart mfs-ha");
         // This succeeds once the HA agent accepts commands again.
