@@ -49,6 +49,8 @@ pub struct StepView<'a> {
     pub state: &'a ClusterState,
     /// The markers that are pending on this node: those found there, and those that earlier steps of this plan set.
     pub pending_markers: &'a BTreeSet<String>,
+    /// The text of `/etc/fstab` as an earlier step of this plan writes it, if one does. Several steps edit that file.
+    pub planned_fstab: Option<&'a str>,
     /// What the operator requested and permitted for this run.
     pub options: &'a RunOptions,
 }

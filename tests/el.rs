@@ -222,6 +222,7 @@ impl RpmInstallRoot {
             facts,
             state: &self.state,
             pending_markers: &pending,
+            planned_fstab: None,
             options: &self.options,
         })
     }

@@ -238,7 +238,15 @@ fn compute_target_size(
             let reason = step::survey_failure_reason(state, &node.name);
             Error::new(ErrorKind::Refused, format!("{}: {reason}", node.name)).nothing_changed().hint("both masters must be reachable")
         })?;
-        views.push(StepView { cluster: direction.cluster, node, facts, state, pending_markers: &pending, options: &options });
+        views.push(StepView {
+            cluster: direction.cluster,
+            node,
+            facts,
+            state,
+            pending_markers: &pending,
+            planned_fstab: None,
+            options: &options,
+        });
     }
     grow::compute_target_size(&views, request, layers).map_err(|r| Error::refused(r.found).hint(r.fix))
 }

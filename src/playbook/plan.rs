@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::{Playbook, PlaybookStage};
 use crate::error::{Error, Result, quote_if_needed};
+use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
 use crate::step::config::file::ManagedFile;
 use crate::step::{self, ActionCommand, ClusterState, HostAction, RunOptions, StepOutcome, StepRefusal, StepView};
@@ -216,6 +217,7 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
         return HostPlan { node: node.name.clone(), unknown, stages };
     };
     let mut pending = facts.pending.clone();
+    let mut fstab: Option<String> = None;
     let mut refused = false;
     let plan_stage = |stage: &PlaybookStage| {
         let mut steps = Vec::new();
@@ -223,10 +225,14 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
             if refused {
                 break;
             }
-            let outcome = step::plan_step(definition, &StepView { cluster, node, facts, state, pending_markers: &pending, options });
+            let view = StepView { cluster, node, facts, state, pending_markers: &pending, planned_fstab: fstab.as_deref(), options };
+            let outcome = step::plan_step(definition, &view);
             log_outcome(&node.name, &stage.id, definition.name, &outcome);
             refused = matches!(outcome, StepOutcome::Refused(_));
             update_pending_markers(outcome.actions(), &mut pending);
+            if let Some(write) = outcome.actions().iter().filter_map(HostAction::file).rfind(|write| write.path == FSTAB) {
+                fstab = Some(write.content.clone());
+            }
             steps.push(PlannedStep { name: definition.name, outcome });
         }
         if !stage.run.is_empty() && !refused {
@@ -234,7 +240,8 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
             steps.push(PlannedStep { name: "run", outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]) });
         }
         let undo = |definition: &'static step::StepDefinition| {
-            let outcome = (definition.plan)(&StepView { cluster, node, facts, state, pending_markers: &pending, options });
+            let outcome =
+                (definition.plan)(&StepView { cluster, node, facts, state, pending_markers: &pending, planned_fstab: None, options });
             PlannedStep { name: definition.name, outcome }
         };
         let undo = stage.undo.iter().filter_map(|name| step::find_step(name)).map(undo).collect();

@@ -260,6 +260,7 @@ impl StepFixture {
             facts: self.state[node].as_ref().unwrap(),
             state: &self.state,
             pending_markers: &self.pending_markers,
+            planned_fstab: None,
             options: &self.options,
         }
     }

@@ -249,8 +249,16 @@ fn probe_all_releases(operation: &mut Operation, state: &ClusterState, refresh_r
         let facts = step::facts_of(state, &node.name).ok_or_else(|| step::survey_failure_reason(state, &node.name))?;
         let family = facts.system.os.family().ok_or("its distribution is not known")?;
         let options = RunOptions::default();
-        let next = pending_apt_sources_list(&StepView { cluster, node, facts, state, pending_markers: &facts.pending, options: &options })
-            .unwrap_or_default();
+        let next = pending_apt_sources_list(&StepView {
+            cluster,
+            node,
+            facts,
+            state,
+            pending_markers: &facts.pending,
+            planned_fstab: None,
+            options: &options,
+        })
+        .unwrap_or_default();
         let script_args =
             [package_tool(family), exclusive_apt_sources(cluster), if refresh_repositories { "refresh" } else { "-" }, next.as_str()];
         let request = CommandRequest::new(script_command(release::SCRIPT, &script_args)).with_timeout(RELEASE_PROBE_TIMEOUT);

@@ -96,27 +96,16 @@ fn parse_source_and_target((line_number, line): (usize, &str)) -> Option<(usize,
 
 /// Returns the action that makes `block` of `/etc/fstab` hold exactly `entries`, or `None` if it already does. Refuses if a line outside
 /// mfsctl's blocks has one of the same mount points.
-///
-/// All steps of one plan see the same facts. So if the block of chunk disks is written earlier in this plan (its marker is pending), the
-/// block of client mounts is planned on top of that change. `chunk_disks` holds the entries of the earlier block.
-pub fn ensure_block(
-    view: &StepView,
-    block: FstabBlock,
-    entries: &[FstabEntry],
-    chunk_disks: &[FstabEntry],
-) -> Result<Option<HostAction>, StepRefusal> {
-    let mut text = view.facts.files.content(FSTAB).unwrap_or_default().to_owned();
-    if block == FstabBlock::ClientMounts && view.pending_markers.contains(&FstabBlock::ChunkDisks.marker()) {
-        text = FstabBlock::ChunkDisks.replace_in(&text, chunk_disks)?;
-    }
-    for (line, source, target) in foreign_entries(&text) {
+pub fn ensure_block(view: &StepView, block: FstabBlock, entries: &[FstabEntry]) -> Result<Option<HostAction>, StepRefusal> {
+    let text = view.planned_fstab.or(view.facts.files.content(FSTAB)).unwrap_or_default();
+    for (line, source, target) in foreign_entries(text) {
         if entries.iter().any(|e| is_same_mount_point(&e.target, &target)) {
             let found = format!("{FSTAB}: line {line} mounts {source} on {target} already");
             return Err(StepRefusal { found, fix: format!("remove that line from {FSTAB}, or {target} from the inventory") });
         }
     }
-    let edited = block.replace_in(&text, entries)?;
-    managed_block::ensure_edited_file(view, FSTAB, &text, edited, Some(&block.marker()))
+    let edited = block.replace_in(text, entries)?;
+    managed_block::ensure_edited_file(view, FSTAB, text, edited, Some(&block.marker()))
 }
 
 /// Returns the action that makes systemd reread `/etc/fstab` and clears the markers of both blocks. Returns `None` unless `changed` is set
@@ -155,9 +144,9 @@ fn escape_field(field: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::playbook::plan::PlanScope;
     use crate::step::StepOutcome;
-    use crate::step::storage::filesystem;
-    use crate::step::testing::{StepFixture, planned_actions, render_outcome};
+    use crate::step::testing::{StepFixture, render_outcome};
 
     const ROOT_ONLY_FSTAB: &str = "# made by the installer\nUUID=1f4c\t/  ext4 errors=remount-ro 0 1\n";
 
@@ -175,12 +164,12 @@ mod tests {
     #[test]
     fn foreign_lines_and_the_mode_are_kept() {
         let mut world = fixture_with_fstab(ROOT_ONLY_FSTAB);
-        let action = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")], &[]).unwrap().unwrap();
+        let action = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")]).unwrap().unwrap();
         let outcome = StepOutcome::Actions(vec![action]);
         insta::assert_snapshot!(render_outcome(&outcome));
         world.apply_writes("node6", &outcome);
-        assert_eq!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")], &[]).unwrap(), None);
-        let gone = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[], &[]).unwrap().unwrap();
+        assert_eq!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")]).unwrap(), None);
+        let gone = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[]).unwrap().unwrap();
         assert_eq!(gone.file().unwrap().content, ROOT_ONLY_FSTAB);
     }
 
@@ -188,35 +177,37 @@ mod tests {
     fn foreign_line_with_the_same_mount_point_is_refused() {
         let world =
             fixture_with_fstab(&format!("{ROOT_ONLY_FSTAB}/dev/sdz1 /mnt/mfs/ xfs defaults 0 0\n#/dev/sdy1 /mnt/other xfs defaults 0 0\n"));
-        let refusal = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &[]).unwrap_err();
+        let refusal = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")]).unwrap_err();
         assert_eq!(refusal.found, "/etc/fstab: line 3 mounts /dev/sdz1 on /mnt/mfs/ already");
-        assert!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/other")], &[]).is_ok());
+        assert!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/other")]).is_ok());
     }
 
     #[test]
-    fn both_blocks_can_be_written_in_one_plan() {
-        let mut world = fixture_with_fstab(ROOT_ONLY_FSTAB);
-        world.node_mut("node6").disks = world.cluster.node("node3").unwrap().disks.clone();
-        let entries = filesystem::chunk_fstab_entries(&world.view("node6"));
-        let first = StepOutcome::Actions(vec![ensure_block(&world.view("node6"), FstabBlock::ChunkDisks, &entries, &[]).unwrap().unwrap()]);
-        world.pending_markers.insert(FstabBlock::ChunkDisks.marker());
-        let second = StepOutcome::Actions(vec![
-            ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &entries).unwrap().unwrap(),
-        ]);
-        let (one, two) = (planned_actions(&first)[0].file().unwrap(), planned_actions(&second)[0].file().unwrap());
-        assert_eq!(two.previous_content.as_ref(), Some(&one.content));
-        assert!(two.content.starts_with(&one.content) && two.content.contains("/mnt/mfs fuse"));
-        assert_eq!(reload_systemd_if_changed(&world.view("node6"), false).unwrap().cleared_markers.len(), 2);
+    fn a_chunkserver_with_client_mounts_gets_both_blocks_and_a_reload_after_each() {
+        let mut world = StepFixture::new();
+        let client = world.cluster.node("node6").unwrap().clone();
+        world.node_mut("node3").roles.extend(client.roles);
+        world.node_mut("node3").mounts = client.mounts;
+        world.resurvey();
+        world.set_file("node3", FSTAB, ROOT_ONLY_FSTAB, 0o644);
+        for stages in [&["chunkservers"][..], &["chunkservers", "clients"]] {
+            let plan = world.plan_playbook("provision", &PlanScope::for_stages(stages));
+            let host = plan.host("node3").unwrap();
+            let writes: Vec<_> = host.files_to_write().filter(|write| write.path == FSTAB).collect();
+            let reloads = host.actions().filter(|action| action.cleared_markers.contains(&FstabBlock::ChunkDisks.marker()));
+            assert_eq!((writes.len(), reloads.count()), (stages.len(), stages.len()), "{:?}", host.first_refusal());
+            if let [disks, mounts] = writes[..] {
+                assert_eq!(mounts.previous_content.as_ref(), Some(&disks.content));
+                assert!(mounts.content.starts_with(&disks.content) && mounts.content.contains("# mfsctl begin mounts"));
+            }
+        }
     }
 
     #[test]
     fn a_broken_block_is_refused() {
         let world = fixture_with_fstab("# mfsctl begin mounts\n");
         assert!(
-            ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &[])
-                .unwrap_err()
-                .found
-                .contains("line 1")
+            ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")]).unwrap_err().found.contains("line 1")
         );
     }
 

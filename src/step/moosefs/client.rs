@@ -24,7 +24,6 @@ use crate::step::config::fstab::{self, FstabBlock, FstabEntry};
 use crate::step::config::managed_block;
 use crate::step::moosefs::departure;
 use crate::step::moosefs::unmount::unmount_action;
-use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 /// The suffix of the marker for a mount that an upgrade has unmounted.
@@ -96,7 +95,7 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
     let differs =
         |mount: &ClientMount| ![MountForm::Classic, MountForm::Nfs].iter().any(|form| is_there(&mount_fstab_entry(view, mount, *form)));
     let changed: Vec<String> = present_mounts.iter().filter(|m| differs(m)).map(|m| remount_marker(&m.path)).collect();
-    let mut fstab_write = fstab::ensure_block(view, FstabBlock::ClientMounts, &entries, &chunk_fstab_entries(view))?;
+    let mut fstab_write = fstab::ensure_block(view, FstabBlock::ClientMounts, &entries)?;
     if let Some(ActionKind::Write(write)) = fstab_write.as_mut().map(|a| &mut a.kind) {
         write.markers.extend(changed);
     }

@@ -226,13 +226,10 @@ pub fn prepare_chunk_disks(view: &StepView) -> Result<Vec<HostAction>, StepRefus
         mounts.extend(mount);
     }
     let entries = chunk_fstab_entries(view);
-    let fstab_write = fstab::ensure_block(view, FstabBlock::ChunkDisks, &entries, &entries)?;
+    let fstab_write = fstab::ensure_block(view, FstabBlock::ChunkDisks, &entries)?;
     let changed = fstab_write.is_some();
     actions.extend(fstab_write);
-    // If client mounts follow in the same plan, their step sees this block's marker and reloads systemd once for both blocks.
-    if view.node.mounts.is_empty() {
-        actions.extend(fstab::reload_systemd_if_changed(view, changed));
-    }
+    actions.extend(fstab::reload_systemd_if_changed(view, changed));
     actions.extend(mounts);
     Ok(actions)
 }
@@ -872,9 +869,9 @@ mod tests {
     }
 
     #[test]
-    fn daemon_reload_is_left_to_the_client_mounts_step() {
+    fn systemd_is_reloaded_also_on_a_node_with_client_mounts() {
         let mut world = chunkserver_fixture();
         world.node_mut("node3").mounts = world.cluster.node("node6").unwrap().mounts.clone();
-        assert!(!render_outcome(&plan_chunks(&world, "node3")).contains("daemon-reload"));
+        assert!(render_outcome(&plan_chunks(&world, "node3")).contains("daemon-reload"));
     }
 }

@@ -10,7 +10,6 @@ use crate::step::config::managed_block::{self, replace_block};
 use crate::step::moosefs::daemon::script_command;
 use crate::step::os::firewall::{self as rules, FirewallOpening};
 use crate::step::os::host_names;
-use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
 /// The files that belong to the system and in which mfsctl manages only some lines.
@@ -26,7 +25,7 @@ pub fn plan_remove_fstab_mounts(view: &StepView) -> StepOutcome {
     if view.facts.files.content(FSTAB).is_none() {
         return StepOutcome::Unchanged("there is no /etc/fstab".to_owned());
     }
-    let table = fstab::ensure_block(view, FstabBlock::ClientMounts, &[], &chunk_fstab_entries(view)).map(|change| {
+    let table = fstab::ensure_block(view, FstabBlock::ClientMounts, &[]).map(|change| {
         let changed = change.is_some();
         change.into_iter().chain(fstab::reload_systemd_if_changed(view, changed))
     });
