@@ -205,20 +205,18 @@ fn unmountable_side_is_saved_as_an_image(w: &mut LabWorld) {
     w.wait_until("cl", "timeout 20 sh -c 'grep -qx both1 /mnt/mfs/both1 && ! test -e /mnt/mfs/only-on-m1'", 120);
 }
 
-/// Starts `split-brain resolve` and kills it once it has finished `step`, unless it ends earlier. Returns a description of how it ended.
+/// Starts `split-brain resolve` and kills it once it has finished `step`. Returns a description of how it ended.
 fn kill_resolve_after_step(w: &LabWorld, step: &str) -> String {
     w.wait_until_unlocked(["m1", "m2"]);
     let mut child = w.spawn_mfsctl(&w.inventory_arg(), RESOLVE_KEEPING_M1);
     let lines = stream_lines(child.stderr.take().unwrap());
-    let begin = Instant::now();
-    while begin.elapsed() < Duration::from_secs(120) {
-        match lines.recv_timeout(Duration::from_millis(200)) {
-            Ok(line) if line.contains(step) && line.trim_end().ends_with(" s)") => break,
-            Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => break,
-            _ => {}
-        }
-    }
+    let deadline = Instant::now() + Duration::from_secs(120);
+    let mut output = Vec::new();
+    let has_finished_step = std::iter::from_fn(|| lines.recv_timeout(deadline.saturating_duration_since(Instant::now())).ok())
+        .inspect(|line| output.push(line.clone()))
+        .any(|line| line.contains(step) && line.trim_end().ends_with(" s)"));
     let _ = child.kill();
+    assert!(has_finished_step, "the step {step:?} never finished:\n{}", output.join("\n"));
     wait_for_exit(child, Duration::from_secs(30), RESOLVE_KEEPING_M1)
         .code
         .map_or_else(|| "killed".to_owned(), |code| format!("it had ended with {code}"))
