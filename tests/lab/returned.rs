@@ -63,6 +63,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["node", "add", "c2", "--yes"], 600)
             .assert_exit(0)
             .assert_output(&["done: c2 is part of the cluster, and seen by the master"]);
+        let votes = w.sh("m1", "mfs-ha votes");
+        assert_eq!(votes.matches(": nobody").count(), 2, "{votes}");
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         verify_checksums(w, "c2");
     }),
