@@ -111,6 +111,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
         // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.
         w.sh(&from, "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. metadata.mfs.back.tmp");
+        let began_at = w.sh(&to, "date +%s");
         w.sh(&from, &format!("setsid sh -c '{THROTTLE_MASTER}' >/dev/null 2>&1 </dev/null &"));
         w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
@@ -118,7 +119,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  mfsmaster stopped after {stop_seconds:?} s");
         assert!(stop_seconds.is_some_and(|seconds| seconds > 10.0), "the save did not outlast STOP_WAIT:\n{said}");
         assert!(!said.contains("killing"), "{said}");
-        w.sh(&to, "journalctl -u moosefs-master --no-pager -o cat | grep 'start option' | tail -n 1 | grep -q none");
+        // Only a finished final save leaves `metadata.mfs`. If the client was in the middle of a write, the start also releases that lock.
+        let start = w.sh(&to, &format!("journalctl -u moosefs-master --since @{} --no-pager -o cat | grep 'metadata: '", began_at.trim()));
+        println!("  {}", start.trim());
+        let has_released_locks = start.contains("metadata: metadata.mfs at version") && start.contains("their locks are released");
+        assert!(start.contains("start option: none") || has_released_locks, "{start}");
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let (code, said) = w.try_sh("cl", "cd /mnt/mfs/many && mfsrmsnapshot s[0-9]* && cd / && rm -r /mnt/mfs/many", 600);
         assert_eq!(code, 0, "{said}");
