@@ -119,11 +119,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  mfsmaster stopped after {stop_seconds:?} s");
         assert!(stop_seconds.is_some_and(|seconds| seconds > 10.0), "the save did not outlast STOP_WAIT:\n{said}");
         assert!(!said.contains("killing"), "{said}");
-        // Only a finished final save leaves `metadata.mfs`. If the client was in the middle of a write, the start also releases that lock.
         let start = w.sh(&to, &format!("journalctl -u moosefs-master --since @{} --no-pager -o cat | grep 'metadata: '", began_at.trim()));
-        println!("  {}", start.trim());
-        let has_released_locks = start.contains("metadata: metadata.mfs at version") && start.contains("their locks are released");
-        assert!(start.contains("start option: none") || has_released_locks, "{start}");
+        assert!(start.lines().rfind(|line| line.contains("start option")).is_some_and(|line| line.ends_with("none")), "{start}");
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         let (code, said) = w.try_sh("cl", "cd /mnt/mfs/many && mfsrmsnapshot s[0-9]* && cd / && rm -r /mnt/mfs/many", 600);
         assert_eq!(code, 0, "{said}");
