@@ -198,9 +198,11 @@ mod tests {
             assert_eq!((writes.len(), reloads.count()), (stages.len(), stages.len()), "{:?}", host.first_refusal());
             if let [disks, mounts] = writes[..] {
                 assert_eq!(mounts.previous_content.as_ref(), Some(&disks.content));
-                assert!(mounts.content.starts_with(&disks.content) && mounts.content.contains("# mfsctl begin mounts"));
+                assert!(mounts.content.starts_with(&disks.content) && mounts.content.contains("/mnt/mfs fuse"));
             }
         }
+        world.pending_markers.insert(FstabBlock::ChunkDisks.marker());
+        assert_eq!(reload_systemd_if_changed(&world.view("node3"), false).unwrap().cleared_markers.len(), 2);
     }
 
     #[test]
