@@ -46,7 +46,14 @@ impl<'a> Fleet<'a> {
         let nodes: Vec<&Node> = self.cluster.nodes.iter().filter(|n| hosts.contains(&n.name)).collect();
         let mut taken: Vec<(&Node, ConnectionSlot)> =
             nodes.into_iter().map(|n| (n, self.slots.remove(&n.name).unwrap_or_default())).collect();
-        let (work, semaphore) = (&work, &self.jobs);
+        let (connector, semaphore) = (self.connector, &self.jobs);
+        let work = &|node: &Node, slot: &mut ConnectionSlot| {
+            slot.reconnect_if_needed(connector, node);
+            let result = work(node, slot, semaphore);
+            // The operator lock would expire on a broken connection while the other hosts work.
+            slot.reconnect_if_needed(connector, node);
+            result
+        };
         let active = &ActiveWorkers { count: Mutex::new(taken.len()), done: Condvar::new() };
         let idle = &mut self.slots;
         let barrier = &StartBarrier::default();
@@ -56,7 +63,7 @@ impl<'a> Fleet<'a> {
             for (node, slot) in &mut taken {
                 workers.push(scope.spawn(move || {
                     barrier.wait();
-                    (node.name.clone(), active.run_then_keep_alive(slot, |slot| work(node, slot, semaphore)))
+                    (node.name.clone(), active.run_then_keep_alive(slot, |slot| work(node, slot)))
                 }));
             }
             if idle.values_mut().any(|slot| slot.transport().is_some()) {
@@ -104,7 +111,11 @@ impl<'a> Fleet<'a> {
 
     /// Returns the connection slot of a host, for work on the calling thread.
     pub fn slot(&mut self, node: &str) -> &mut ConnectionSlot {
-        self.slots.entry(node.to_owned()).or_default()
+        let slot = self.slots.entry(node.to_owned()).or_default();
+        if let Some(node) = self.cluster.node(node) {
+            slot.reconnect_if_needed(self.connector, node);
+        }
+        slot
     }
 
     /// Stops connecting to the selected hosts that could not be observed in `state`. Each further observation would otherwise wait for
@@ -342,6 +353,26 @@ mod tests {
         // They are the same connections, not new ones.
         assert!(fleet.slot("node1").transport().is_some());
         assert!(!fake.host("node1").history().iter().any(|call| matches!(call, RecordedCall::Close)));
+    }
+
+    #[test]
+    fn a_connection_that_a_tunnel_broke_is_replaced_with_its_lock() {
+        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let mut fleet = Fleet::new(&cluster, &fake, 4);
+        fleet.slot("node1").connect(&fake, cluster.node("node1").unwrap()).unwrap();
+        fleet.slot("node1").set_relock(Box::new(|_, transport| transport.start_held_command(&CommandRequest::new(["lock"])).map(drop)));
+        let break_connection = |slot: &mut ConnectionSlot| {
+            fake.host("node1").time_out_next_tunnel();
+            assert!(slot.transport().unwrap().open_tcp("172.16.0.47", 9421, Duration::ZERO).is_err());
+        };
+        let holds_lock = |slot: &mut ConnectionSlot| slot.transport().unwrap().send_line("alive").is_ok();
+
+        break_connection(fleet.slot("node1"));
+        assert!(holds_lock(fleet.slot("node1")));
+        break_connection(fleet.slot("node1"));
+        assert_eq!(fleet.with_slot("node1", holds_lock), Some(true));
+        fleet.with_slot("node1", break_connection);
+        assert!(holds_lock(fleet.slots.get_mut("node1").unwrap()), "the lock must be taken again before the next use");
     }
 
     #[test]

@@ -156,6 +156,10 @@ impl Transport for LoggedTransport {
         self.inner.attach_terminal(command)
     }
 
+    fn needs_reconnect(&self) -> bool {
+        self.inner.needs_reconnect()
+    }
+
     fn open_tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         let (node, address, started) = (self.node.as_str(), format!("{host}:{port}"), Instant::now());
         let result = self.inner.open_tcp(host, port, deadline);

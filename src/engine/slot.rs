@@ -19,10 +19,10 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionSlot {
-    /// Returns the connection, opening one if there is none. If the lost connection held the operator lock, the new one must obtain it too,
-    /// or the call fails.
+    /// Returns the connection, opening one if there is none or if a tunnel has broken it. If the lost connection held the operator lock,
+    /// the new one must obtain it too, or the call fails.
     pub fn connect(&mut self, connector: &dyn Connector, node: &Node) -> Result<&mut (dyn Transport + 'static), RemoteError> {
-        let transport = match (self.transport.take(), &self.abandoned) {
+        let transport = match (self.transport.take().filter(|open| !open.needs_reconnect()), &self.abandoned) {
             (Some(open), _) => open,
             (None, Some(reason)) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
             (None, None) => {
@@ -34,6 +34,16 @@ impl ConnectionSlot {
             }
         };
         Ok(self.transport.insert(transport).as_mut())
+    }
+
+    /// Replaces a connection that a timed-out tunnel has broken, so that its next user does not take the node for unreachable. The slot is
+    /// left empty if that fails.
+    pub(super) fn reconnect_if_needed(&mut self, connector: &dyn Connector, node: &Node) {
+        if self.transport.as_ref().is_some_and(|open| open.needs_reconnect())
+            && let Err(error) = self.connect(connector, node)
+        {
+            tracing::debug!(target: "ssh", node = node.name, %error, "cannot reconnect after a tunnel timed out");
+        }
     }
 
     /// Returns the current connection without opening one.

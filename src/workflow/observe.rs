@@ -190,15 +190,9 @@ fn query_master_from_other_nodes(cluster: &Cluster, nodes: &[NodeView], fleet: &
     let candidates: BTreeSet<String> =
         Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
     let mut last_error = MasterQueryError::Failed("no node could be reached".to_owned());
-    let connector = fleet.connector();
-    let reply = fleet.for_each_host(&candidates, |node, slot, _| {
+    let reply = fleet.for_each_host(&candidates, |_, slot, _| {
         let transport = slot.transport().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
-        let reply = query_master(cluster, &[cluster.vip.address], transport);
-        // Reconnect, so that later code does not take this node for unreachable: a restore would leave out its copy.
-        if slot.keep_alive().is_err() {
-            let _ = slot.connect(connector, node);
-        }
-        reply
+        query_master(cluster, &[cluster.vip.address], transport)
     });
     for (through, response) in reply {
         match response {

@@ -343,6 +343,29 @@ fn tcp_goes_through_the_node() {
     run_with_timeout(30, || assert_tcp_tunnel_works(&mut SshdSandbox::start_default().connect()));
 }
 
+/// Opens a tunnel to a port that never answers, and asserts that this times out.
+fn assert_tunnel_times_out(node: &mut dyn Transport) {
+    // One connection fills the accept queue, so no further one is answered.
+    let full = TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::listen(&full, 0).unwrap();
+    let address = full.local_addr().unwrap();
+    let _first = TcpStream::connect(address).unwrap();
+    let late = node.open_tcp("127.0.0.1", address.port(), Duration::from_secs(1)).err().unwrap();
+    assert!(late.to_string().contains("no answer from 127.0.0.1:"), "{late}");
+}
+
+#[test]
+fn only_a_tunnel_that_times_out_requires_a_new_connection() {
+    run_with_timeout(30, || {
+        let server = SshdSandbox::start_default();
+        let mut node = server.connect();
+        assert!(node.open_tcp("127.0.0.1", free_port(), Duration::from_secs(5)).is_err());
+        assert!(!node.needs_reconnect());
+        assert_tunnel_times_out(node.as_mut());
+        assert!(node.needs_reconnect());
+    });
+}
+
 #[test]
 fn tcp_goes_through_a_node_that_forbids_forwarding() {
     run_with_timeout(60, || {
@@ -352,13 +375,8 @@ fn tcp_goes_through_a_node_that_forbids_forwarding() {
             let mut node = server.connector().connect(&target).unwrap();
             node.start_held_command(&CommandRequest::new(["sh", "-c", "echo ready; cat >/dev/null"])).unwrap();
             assert_tcp_tunnel_works(&mut node);
-            // One connection fills the accept queue, so no further one is answered.
-            let full = TcpListener::bind("127.0.0.1:0").unwrap();
-            rustix::net::listen(&full, 0).unwrap();
-            let address = full.local_addr().unwrap();
-            let _first = TcpStream::connect(address).unwrap();
-            let late = node.open_tcp("127.0.0.1", address.port(), Duration::from_secs(1)).err().unwrap();
-            assert!(late.to_string().contains("no answer from 127.0.0.1:"), "{late}");
+            assert_tunnel_times_out(node.as_mut());
+            assert!(!node.needs_reconnect());
             // The connection stays idle for longer than its connect timeout.
             let mut stream = node.open_tcp("127.0.0.1", start_echo_server(), Duration::from_secs(1)).unwrap();
             std::thread::sleep(Duration::from_secs(2));

@@ -348,6 +348,11 @@ pub trait Transport: Send {
     fn open_tcp<'a>(&'a mut self, _host: &str, _port: u16, _timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         Err(RemoteError::Settings { node: String::new(), reason: "this connection does not support forwarding".to_owned() })
     }
+
+    /// Returns whether this transport is unusable because [`Transport::open_tcp`] timed out. The node itself may be healthy.
+    fn needs_reconnect(&self) -> bool {
+        false
+    }
 }
 
 /// Opens transports to nodes. All worker threads share one connector.

@@ -41,6 +41,7 @@ pub(super) struct FakeHostState {
     default_reply: Option<FakeReply>,
     pub(super) down: Option<RemoteError>,
     pub(super) forbids_forwarding: bool,
+    pub(super) next_tunnel_times_out: bool,
     pub(super) hold_result: Option<Result<String, RemoteError>>,
     pub(super) held_command_ended: bool,
     pub(super) services: BTreeMap<u16, FakeTcpService>,
@@ -83,6 +84,12 @@ impl FakeHost {
     /// Takes the node down: new connections fail with `error`, and open ones are lost. `None` brings the node back up.
     pub fn set_down(&self, error: Option<RemoteError>) -> &Self {
         lock_ignoring_poison(&self.state).down = error;
+        self
+    }
+
+    /// Makes the next TCP connection through this node time out, which leaves its transport unusable.
+    pub fn time_out_next_tunnel(&self) -> &Self {
+        lock_ignoring_poison(&self.state).next_tunnel_times_out = true;
         self
     }
 

@@ -14,6 +14,8 @@ use crate::{
     Transport, TunnelStream, lock_ignoring_poison,
 };
 
+const TUNNEL_TIMED_OUT: &str = "no answer while opening a tunnel";
+
 /// Connects to fake nodes. Clones share the nodes.
 #[derive(Clone, Default)]
 pub struct FakeConnector {
@@ -159,11 +161,19 @@ impl Transport for FakeTransport {
         if self.has_held_command { self.check_held_command() } else { Ok(()) }
     }
 
+    fn needs_reconnect(&self) -> bool {
+        self.lost_reason.as_deref() == Some(TUNNEL_TIMED_OUT)
+    }
+
     fn open_tcp<'a>(&'a mut self, host: &str, port: u16, _deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         self.host.record(RecordedCall::Tcp(host.to_owned(), port));
         self.check_connected()?;
         if lock_ignoring_poison(&self.host.state).forbids_forwarding {
             return Err(RemoteError::ForwardingForbidden { node: self.host.name.clone(), reason: "bash: not found".to_owned() });
+        }
+        if std::mem::take(&mut lock_ignoring_poison(&self.host.state).next_tunnel_times_out) {
+            self.lost_reason = Some(TUNNEL_TIMED_OUT.to_owned());
+            return Err(RemoteError::Unreachable { node: self.host.name.clone(), reason: TUNNEL_TIMED_OUT.to_owned() });
         }
         let service = lock_ignoring_poison(&self.host.state).services.get(&port).cloned();
         let address = format!("{host}:{port}");

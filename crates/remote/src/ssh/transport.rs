@@ -49,6 +49,8 @@ pub(super) struct SshTransport {
     output_limit: usize,
     /// The command that was started in the background, until its result is collected.
     background_command: Option<(CommandRequest, RunningCommand)>,
+    /// Whether opening a tunnel has timed out. libssh2 cannot cancel that, so the session cannot open another channel.
+    has_half_open_tunnel: bool,
 }
 
 /// A command that has been sent to the node and whose result has not been collected.
@@ -76,6 +78,7 @@ impl SshTransport {
             markers: OutputMarkers::new(),
             output_limit,
             background_command: None,
+            has_half_open_tunnel: false,
         }
     }
 
@@ -354,6 +357,10 @@ impl Transport for SshTransport {
         super::terminal::run_interactive_session(&mut self.link, command)
     }
 
+    fn needs_reconnect(&self) -> bool {
+        self.has_half_open_tunnel
+    }
+
     fn open_tcp<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         self.link.keep_alive()?;
         let deadline = Instant::now() + timeout;
@@ -366,6 +373,7 @@ impl Transport for SshTransport {
             Err(LinkFailure::TimedOut) => {
                 // A half-open channel would be handed to the next caller that opens one.
                 self.link.mark_lost(format!("no answer while connecting to {address}"));
+                self.has_half_open_tunnel = true;
                 Err(connect_timeout_error(&node, &address, timeout))
             }
             // This means `AllowTcpForwarding no`. sshd 7.4 also reports it when there is no route.
