@@ -152,6 +152,10 @@ fn check_addresses(cluster: &Cluster, node: &Node, facts: &RequirementFacts) -> 
     for other in route_destinations(cluster, node) {
         let name = &other.name;
         unmet.extend(match facts.routes.get(&other.address) {
+            None if facts.is_dynamic_by_address.contains_key(&other.address) => {
+                let fix = format!("remove that address from this node, or correct the `address` of {name} in the inventory");
+                Some(warning(format!("the node also has the address of {name} ({})", other.address), &fix).blocking_if(is_master))
+            }
             None => Some(warning(format!("the node has no route to {name} ({})", other.address), "add a route").blocking_if(is_master)),
             Some(route) if route.source != address => {
                 let fix = "give all nodes their addresses in one network, and put the management address into `ssh.host`";
@@ -245,6 +249,17 @@ mod tests {
             let describe = |unmet: &UnmetRequirement| format!("{} {}", unmet.name, if unmet.blocks { "blocks" } else { "warns" });
             assert_eq!(check_node(&cluster, node, &system, &facts).iter().map(describe).collect::<String>(), expected, "case {index}");
         }
+    }
+
+    #[test]
+    fn another_nodes_address_on_this_node_is_not_reported_as_a_missing_route() {
+        let cluster = reference_cluster();
+        let [node, peer] = ["node1", "node2"].map(|name| cluster.node(name).unwrap());
+        let is_dynamic_by_address = [(node.address, false), (peer.address, false)].into();
+        let facts = RequirementFacts { is_dynamic_by_address, ..RequirementFacts::default() };
+        let unmet = check_node(&cluster, node, &SystemFacts::default(), &facts);
+        let about_peer = unmet.iter().find(|unmet| unmet.found.contains("node2")).unwrap();
+        assert!(about_peer.blocks && about_peer.found.contains("also has the address of node2"), "{}", about_peer.found);
     }
 
     #[test]
