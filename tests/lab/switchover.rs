@@ -7,8 +7,10 @@ use std::time::{Duration, Instant};
 use crate::LabScenario;
 use crate::harness::{LabWorld, wait_for_exit};
 
-/// Appends one number at a time and counts it as written only after syncing it. Errors go to a separate log.
+/// Appends one number at a time and counts it as written only after syncing it. Errors go to a separate log. It pauses between two
+/// writes while `/root/pause` exists.
 const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); \
+    if [ -e /root/pause ]; then touch /root/paused; while [ -e /root/pause ]; do sleep 0.2; done; fi; \
     if echo $n >>/mnt/mfs/numbers && sync /mnt/mfs/numbers; then echo $n >/root/written; else echo $n >>/root/errors; fi; sleep 0.2; done";
 /// Creates a million files, so that mfsmaster needs several seconds to save its metadata.
 const CREATE_MILLION_FILES: &str = "mkdir -p /mnt/mfs/many/seed && cd /mnt/mfs/many/seed && seq 5000 | sed 's/^/a_name_of_usual_length_/' | xargs touch && cd .. \
@@ -105,23 +107,22 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_all_writes_present(w);
     }),
     ("master_saving_for_longer_than_stop_wait_is_not_killed", |w| {
-        let (from, to) = (serving_master(w), non_serving_master(w));
-        wait_until_ready_to_take_over(w, &to);
         w.try_sh_with_input("cl", "sh", CREATE_MILLION_FILES.as_bytes(), 600);
-        w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
-        // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.
-        w.sh(&from, "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. metadata.mfs.back.tmp");
-        let began_at = w.sh(&to, "date +%s");
-        w.sh(&from, &format!("setsid sh -c '{THROTTLE_MASTER}' >/dev/null 2>&1 </dev/null &"));
-        w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
-        let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
-        let stop_seconds: Option<f64> = said.split_once("mfsmaster stopped [+").and_then(|(_, rest)| rest.split_once('s')?.0.parse().ok());
-        println!("  mfsmaster stopped after {stop_seconds:?} s");
-        assert!(stop_seconds.is_some_and(|seconds| seconds > 10.0), "the save did not outlast STOP_WAIT:\n{said}");
-        assert!(!said.contains("killing"), "{said}");
-        let start = w.sh(&to, &format!("journalctl -u moosefs-master --since @{} --no-pager -o cat | grep 'metadata: '", began_at.trim()));
+
+        // The start option depends on whether a chunk is locked when mfsmaster stops, so both cases are arranged.
+        w.sh("cl", "touch /root/pause");
+        w.wait_until("cl", "[ -e /root/paused ]", 60);
+        let start = switch_over_with_slow_save(w);
         assert!(start.lines().rfind(|line| line.contains("start option")).is_some_and(|line| line.ends_with("none")), "{start}");
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.sh("cl", "rm /root/pause /root/paused");
+
+        abandon_write_lock(w);
+        let start = switch_over_with_slow_save(w);
+        assert!(start.contains("their locks are released"), "{start}");
+        assert!(start.contains("metadata: metadata.mfs at version"), "the final save was not used:\n{start}");
+        assert!(start.lines().rfind(|line| line.contains("start option")).is_some_and(|line| line.ends_with("-a")), "{start}");
+        assert_all_writes_present(w);
+
         let (code, said) = w.try_sh("cl", "cd /mnt/mfs/many && mfsrmsnapshot s[0-9]* && cd / && rm -r /mnt/mfs/many", 600);
         assert_eq!(code, 0, "{said}");
     }),
@@ -259,4 +260,39 @@ fn assert_all_writes_present(w: &LabWorld) {
     let count: u64 =
         w.sh("cl", &format!("awk '$1 + 0 >= 1 && $1 + 0 <= {written}' /mnt/mfs/numbers | sort -un | wc -l")).trim().parse().unwrap();
     assert_eq!(count, written, "acknowledged numbers are missing");
+}
+
+/// Switches over while the final save outlasts `STOP_WAIT`, and asserts that mfsmaster was not killed. Returns what the new master logged
+/// about its metadata.
+fn switch_over_with_slow_save(w: &LabWorld) -> String {
+    let (from, to) = (serving_master(w), non_serving_master(w));
+    wait_until_ready_to_take_over(w, &to);
+    w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
+    // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.
+    w.sh(&from, "cd /data/drbd/mfs && touch metadata.mfs.back.tmp && chown --reference=. metadata.mfs.back.tmp");
+    let began_at = w.sh(&to, "date +%s");
+    // mfsmaster has the nice value -19. Without real-time priority, the script could not stop it again before the save has ended.
+    w.sh(&from, &format!("chrt -f 50 setsid -f sh -c '{THROTTLE_MASTER}' >/dev/null 2>&1 </dev/null"));
+    w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
+    let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");
+    let stop_seconds: Option<f64> = said.split_once("mfsmaster stopped [+").and_then(|(_, rest)| rest.split_once('s')?.0.parse().ok());
+    println!("  mfsmaster stopped after {stop_seconds:?} s");
+    assert!(stop_seconds.is_some_and(|seconds| seconds > 10.0), "the save did not outlast STOP_WAIT:\n{said}");
+    assert!(!said.contains("killing"), "{said}");
+    let start = w.sh(&to, &format!("journalctl -u moosefs-master --since @{} --no-pager -o cat | grep 'metadata: '", began_at.trim()));
+    w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+    start
+}
+
+/// Leaves a chunk locked for two minutes, by killing a second mount while its write waits for the chunkserver.
+fn abandon_write_lock(w: &LabWorld) {
+    wait_until_ready_to_take_over(w, &non_serving_master(w));
+    let active = serving_master(w);
+    w.sh("cl", "mkdir -p /mnt/second && mfsmount /mnt/second -H mfsmaster && echo first >/mnt/second/locked");
+    let inode = w.sh("cl", "stat -c %i /mnt/second/locked");
+    w.sh("cs", "pkill -STOP -x mfschunkserver");
+    w.sh("cl", "setsid sh -c 'echo second >>/mnt/second/locked' >/dev/null 2>&1 </dev/null &");
+    w.wait_until(&active, &format!("[ $(grep -c '|WRITE({},' /data/drbd/mfs/changelog.0.mfs) -ge 2 ]", inode.trim()), 10);
+    w.sh("cl", "pkill -KILL -nx mfsmount && umount -l /mnt/second");
+    w.sh("cs", "pkill -CONT -x mfschunkserver");
 }
