@@ -51,6 +51,8 @@ pub struct StepView<'a> {
     pub pending_markers: &'a BTreeSet<String>,
     /// The text of `/etc/fstab` as an earlier step of this plan writes it, if one does. Several steps edit that file.
     pub planned_fstab: Option<&'a str>,
+    /// The nodes that refuse a step of this plan, and so will not finish it.
+    pub refused_nodes: &'a [String],
     /// What the operator requested and permitted for this run.
     pub options: &'a RunOptions,
 }

@@ -223,6 +223,7 @@ impl RpmInstallRoot {
             state: &self.state,
             pending_markers: &pending,
             planned_fstab: None,
+            refused_nodes: &[],
             options: &self.options,
         })
     }

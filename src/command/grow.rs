@@ -245,6 +245,7 @@ fn compute_target_size(
             state,
             pending_markers: &pending,
             planned_fstab: None,
+            refused_nodes: &[],
             options: &options,
         });
     }

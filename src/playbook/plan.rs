@@ -167,8 +167,15 @@ pub fn build_plan(
     let is_selected = |s: &&PlaybookStage| (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id);
     let mut stages: Vec<PlaybookStage> = playbook.stages.iter().filter(is_selected).cloned().collect();
     let in_scope = |n: &&Node| scope.hosts.as_ref().is_none_or(|hosts| hosts.contains(&n.name));
-    let hosts: Vec<HostPlan> =
-        cluster.nodes.iter().filter(in_scope).map(|n| build_host_plan(&stages, cluster, state, options, n)).collect();
+    let plan_hosts = |refused_nodes: &[String]| -> Vec<HostPlan> {
+        cluster.nodes.iter().filter(in_scope).map(|n| build_host_plan(&stages, cluster, state, options, refused_nodes, n)).collect()
+    };
+    let mut hosts = plan_hosts(&[]);
+    let refused_nodes: Vec<String> = hosts.iter().filter(|host| host.first_refusal().is_some()).map(|host| host.node.clone()).collect();
+    if !refused_nodes.is_empty() {
+        // Plan again, so that the other nodes do not wait for these.
+        hosts = plan_hosts(&refused_nodes);
+    }
     let directories_first = playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
     for stage in &mut stages {
         // Otherwise no client could mount while the first client is switched off.
@@ -209,7 +216,14 @@ fn log_outcome(node: &str, stage: &str, step: &str, outcome: &StepOutcome) {
 
 /// Plans the stages that apply to one node. After the first refusal no further steps are planned, and a node without facts gets stages
 /// without steps.
-fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterState, options: &RunOptions, node: &Node) -> HostPlan {
+fn build_host_plan(
+    stages: &[PlaybookStage],
+    cluster: &Cluster,
+    state: &ClusterState,
+    options: &RunOptions,
+    refused_nodes: &[String],
+    node: &Node,
+) -> HostPlan {
     let applicable = stages.iter().filter(|s| s.on.matches(cluster, state, node));
     let Some(facts) = step::facts_of(state, &node.name) else {
         let unknown = Some(step::survey_failure_reason(state, &node.name).to_owned());
@@ -225,7 +239,16 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
             if refused {
                 break;
             }
-            let view = StepView { cluster, node, facts, state, pending_markers: &pending, planned_fstab: fstab.as_deref(), options };
+            let view = StepView {
+                cluster,
+                node,
+                facts,
+                state,
+                pending_markers: &pending,
+                planned_fstab: fstab.as_deref(),
+                refused_nodes,
+                options,
+            };
             let outcome = step::plan_step(definition, &view);
             log_outcome(&node.name, &stage.id, definition.name, &outcome);
             refused = matches!(outcome, StepOutcome::Refused(_));
@@ -240,8 +263,16 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
             steps.push(PlannedStep { name: "run", outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]) });
         }
         let undo = |definition: &'static step::StepDefinition| {
-            let outcome =
-                (definition.plan)(&StepView { cluster, node, facts, state, pending_markers: &pending, planned_fstab: None, options });
+            let outcome = (definition.plan)(&StepView {
+                cluster,
+                node,
+                facts,
+                state,
+                pending_markers: &pending,
+                planned_fstab: None,
+                refused_nodes,
+                options,
+            });
             PlannedStep { name: definition.name, outcome }
         };
         let undo = stage.undo.iter().filter_map(|name| step::find_step(name)).map(undo).collect();
@@ -302,6 +333,16 @@ mod tests {
         let plan = plan_chunkserver_restart(&mut world, &["node3", "node4"]);
         let refused = plan.hosts.iter().filter_map(|host| Some(host.first_refusal()?.2.found.as_str()));
         assert_eq!(refused.collect::<Vec<_>>(), ["node4 has the CPU architecture s390x, for which this mfsctl has no node program"]);
+    }
+
+    #[test]
+    fn the_master_does_not_wait_for_a_chunkserver_whose_plan_is_refused() {
+        let mut world = StepFixture::new();
+        world.node_mut("node4").disks[0].device = Some("/dev/missing".into());
+        let plan = world.plan_playbook("provision", &PlanScope::for_stages(&["chunkservers", "joined"]));
+        assert!(plan.host("node4").unwrap().first_refusal().is_some());
+        let wait = format!("{:?}", plan.host("node1").unwrap().stages[0].steps[0].outcome);
+        assert!(wait.contains("node3=") && !wait.contains("node4="), "{wait}");
     }
 
     /// Otherwise clients would be mounted before any master is active.

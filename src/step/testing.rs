@@ -261,6 +261,7 @@ impl StepFixture {
             state: &self.state,
             pending_markers: &self.pending_markers,
             planned_fstab: None,
+            refused_nodes: &[],
             options: &self.options,
         }
     }

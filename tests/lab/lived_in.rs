@@ -31,11 +31,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
     }),
     ("provision_makes_the_cluster_and_then_finds_nothing_to_do", |w| {
-        // Leftover data that a new partition would expose is protected until the operator allows overwriting it.
+        // Leftover data is protected until the operator allows overwriting it. Only the refusal of a master stops the other nodes.
         w.mfsctl(PROVISION, 400).assert_exit(3).assert_output(&["m1:/dev/ubdb", "m2:/dev/ubdb", "--overwrite", "nothing was changed"]);
-        let ran =
-            w.mfsctl(&[PROVISION, &["--overwrite", "m1:/dev/ubdb", "--overwrite", "m2:/dev/ubdb"]].concat(), TIMEOUT_SECS).assert_exit(0);
-        println!("  provisioned in {:.0} s", ran.elapsed.as_secs_f64());
+        let ran = w
+            .mfsctl(&[PROVISION, &["--overwrite", "m1:/dev/ubdb", "--overwrite", "m2:/dev/ubdb"]].concat(), TIMEOUT_SECS)
+            .assert_exit(4)
+            .assert_output(&["not finished on cs1\n", "--overwrite cs1:/dev/ubdb"]);
+        println!("  provisioned all nodes except cs1 in {:.0} s", ran.elapsed.as_secs_f64());
+        w.mfsctl(&[PROVISION, &["--overwrite", "cs1:/dev/ubdb"]].concat(), TIMEOUT_SECS).assert_exit(0);
         w.mfsctl(PROVISION, 400).assert_exit(0).assert_nothing_to_do();
         w.sh("cl1", "head -c 4M /dev/urandom >/mnt/mfs/data && sync /mnt/mfs/data && cd /mnt/mfs && sha256sum data >/root/sum");
         w.sh("cl1", "echo seen >/mnt/mfs/word && sync /mnt/mfs/word");

@@ -256,6 +256,7 @@ fn probe_all_releases(operation: &mut Operation, state: &ClusterState, refresh_r
             state,
             pending_markers: &facts.pending,
             planned_fstab: None,
+            refused_nodes: &[],
             options: &options,
         })
         .unwrap_or_default();

@@ -281,14 +281,15 @@ pub(in crate::step) fn serialized_rejoin_action(view: &StepView, title: &str, ve
     ]))
 }
 
-/// Plans `chunkservers-joined`: waits until the master sees every chunkserver.
+/// Plans `chunkservers-joined`: waits until the master sees every chunkserver, except those whose plan is refused.
 ///
 /// Nothing is planned if the facts show a connection from each of them to the master's chunkserver port. Otherwise the action queries the
 /// master itself.
 fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     let port = moosefs_layout::port_for_chunkservers(view.cluster);
     let peers = view.facts.moosefs.peers.get(&port);
-    let servers = expected_chunkservers(view);
+    let mut servers = expected_chunkservers(view);
+    servers.retain(|server| !view.refused_nodes.contains(&server.name));
     if are_all_connected(view, peers, &servers) {
         return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
