@@ -18,7 +18,8 @@ pub fn wait_until_no_witness_abstains(operation: &mut Operation, masters: &[&Nod
     operation.wait_until("no witness abstains", ABSTENTION_TIMEOUT, |operation, _| check_no_witness_abstains(masters, &mut operation.fleet))
 }
 
-fn check_no_witness_abstains(masters: &[&Node], fleet: &mut Fleet) -> Result<(), String> {
+/// Fails with the reason if one of `masters` sees a witness that abstains, or does not report the votes.
+pub fn check_no_witness_abstains(masters: &[&Node], fleet: &mut Fleet) -> Result<(), String> {
     query_votes(masters, fleet).into_iter().try_for_each(|(master, votes)| match votes {
         Ok(votes) => match votes.iter().find(|(_, vote)| **vote == WitnessVoteState::Abstains) {
             Some((address, _)) => Err(format!("the witness {address} does not vote yet; see `mfsctl ha status`")),

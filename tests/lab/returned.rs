@@ -68,6 +68,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         verify_checksums(w, "c2");
     }),
+    ("repeated_node_add_waits_for_a_witness_that_still_abstains", |w| {
+        w.sh("c2", r"printf -- '- -\n1000 abstains\n' >/var/lib/mfs-witness/mfs");
+        w.mfsctl(&["node", "add", "c2", "--yes"], 300).assert_exit(0);
+        let votes = w.sh("m1", "mfs-ha votes");
+        assert_eq!(votes.matches(": nobody").count(), 2, "{votes}");
+        w.mfsctl(&["node", "add", "c2", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
+    }),
     ("a_directory_gets_another_disk_while_the_old_one_is_attached", |w| {
         let add = ["disk", "add", "c1", "/mnt/mfs2", "--yes"];
         w.edit_inventory(FIRST_DISK, &format!("{FIRST_DISK}{SECOND_DISK}"));

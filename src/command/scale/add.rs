@@ -25,7 +25,7 @@ use crate::workflow::observe::{start_operation_with_snapshot, take_snapshot_quie
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished_error;
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
-use crate::workflow::witnesses::wait_until_no_witness_abstains;
+use crate::workflow::witnesses::{check_no_witness_abstains, wait_until_no_witness_abstains};
 
 /// Maximum time for an added node or data directory to appear in the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(150);
@@ -89,7 +89,8 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         Some(path) => format!("{} uses {path}", node.name),
         None => format!("{} is part of the cluster, and seen by the master", node.name),
     };
-    if count == 0 && pending.is_empty() {
+    let adds_witness = request.disk.is_none() && cluster.ha.witnesses.contains(&node.name);
+    if count == 0 && pending.is_empty() && (!adds_witness || check_no_witness_abstains(&cluster.masters(), &mut operation.fleet).is_ok()) {
         return print_scale_result(&operation, request, "nothing to do", &success_message, None);
     }
     for plan in plans.iter().filter(|p| !p.is_empty()) {
@@ -122,7 +123,7 @@ pub fn add_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Res
         if pending.is_empty() { Ok(()) } else { Err(pending.join("; ")) }
     });
     observed.map_err(|reason| unfinished_error(&operation, &reason))?;
-    if request.disk.is_none() && cluster.ha.witnesses.contains(&node.name) {
+    if adds_witness {
         wait_until_no_witness_abstains(&mut operation, &cluster.masters()).map_err(|reason| unfinished_error(&operation, &reason))?;
     }
     print_scale_result(&operation, request, "done", &success_message, None)
