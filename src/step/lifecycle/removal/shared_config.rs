@@ -4,7 +4,6 @@
 use crate::fact::firewall::FirewallBackend;
 use crate::inventory::layout::storage::{FSTAB, HOSTS, HOSTS_TEMPLATES};
 use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
-use crate::inventory::model::NodeRole;
 use crate::step::config::fstab::{self, FstabBlock};
 use crate::step::config::managed_block::{self, replace_block};
 use crate::step::moosefs::daemon::script_command;
@@ -32,12 +31,11 @@ pub fn plan_remove_fstab_mounts(view: &StepView) -> StepOutcome {
     StepOutcome::from_result(table, "/etc/fstab has no mfsctl entries")
 }
 
-/// Returns the actions that remove the chunk disks from `/etc/fstab`. On a client they assume that the MooseFS mounts were removed first.
+/// Returns the actions that remove the chunk disks from `/etc/fstab`.
 pub fn fstab_disk_removal_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let Some(text) = view.facts.files.content(FSTAB) else { return Ok(Vec::new()) };
-    let planned = if view.node.has_role(NodeRole::Client) { FstabBlock::ClientMounts.replace_in(text, &[])? } else { text.to_owned() };
-    let edited = FstabBlock::ChunkDisks.replace_in(&planned, &[])?;
-    let change = managed_block::ensure_edited_file(view, FSTAB, &planned, edited, None)?;
+    let Some(planned) = view.planned_fstab.or(view.facts.files.content(FSTAB)) else { return Ok(Vec::new()) };
+    let edited = FstabBlock::ChunkDisks.replace_in(planned, &[])?;
+    let change = managed_block::ensure_edited_file(view, FSTAB, planned, edited, None)?;
     let reread = change.is_some().then(|| HostAction::run("reload systemd for the new /etc/fstab", ["systemctl", "daemon-reload"]));
     Ok(change.into_iter().chain(reread).collect())
 }
