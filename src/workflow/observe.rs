@@ -190,9 +190,15 @@ fn query_master_from_other_nodes(cluster: &Cluster, nodes: &[NodeView], fleet: &
     let candidates: BTreeSet<String> =
         Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
     let mut last_error = MasterQueryError::Failed("no node could be reached".to_owned());
-    let reply = fleet.for_each_host(&candidates, |_, slot, _| {
+    let connector = fleet.connector();
+    let reply = fleet.for_each_host(&candidates, |node, slot, _| {
         let transport = slot.transport().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
-        query_master(cluster, &[cluster.vip.address], transport)
+        let reply = query_master(cluster, &[cluster.vip.address], transport);
+        // The node answered a moment ago. If it now counted as unreachable, a restore would leave out its copy of the metadata.
+        if slot.keep_alive().is_err() {
+            let _ = slot.connect(connector, node);
+        }
+        reply
     });
     for (through, response) in reply {
         match response {
@@ -274,7 +280,8 @@ mod tests {
 
     use std::net::Ipv4Addr;
 
-    use remote::fake::{FakeConnector, RecordedCall};
+    use remote::CommandRequest;
+    use remote::fake::{FakeConnector, FakeReply, RecordedCall};
 
     use super::*;
     use crate::fact::moosefs::DaemonProcess;
@@ -312,6 +319,19 @@ mod tests {
             MasterQueryResult::Silent { reason } => reason.to_string(),
             MasterQueryResult::Answered { .. } => "it answered".to_owned(),
         }
+    }
+
+    #[test]
+    fn a_node_that_loses_its_connection_while_it_queries_the_vip_is_reconnected() {
+        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        fake.host("node1").set_down(Some(RemoteError::Unreachable { node: "node1".to_owned(), reason: "no route".to_owned() }));
+        fake.host("node3").on_command("reset", FakeReply::lose_connection());
+        let observe_then_reset = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
+            let _ = transport.run(&CommandRequest::new(["reset"]));
+            reference_facts(cluster, node, transport)
+        };
+        collect_cluster_report(&cluster, &fake, 32, &observe_then_reset);
+        assert_eq!((fake.host("node3").connection_count(), fake.host("node4").connection_count()), (2, 1));
     }
 
     #[test]
