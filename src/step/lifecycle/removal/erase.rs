@@ -8,6 +8,7 @@ use crate::fact::block::DeviceScan;
 use crate::fact::drbd::IS_DRBD9_FUNCTION;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{ChunkDisk, DiskLayout, NodeRole};
+use crate::step::config::fstab::FstabBlock;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::storage::{disk, filesystem, lvm};
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
@@ -66,7 +67,7 @@ const DELETE_CHUNKS_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Plans `removal-disks`: removes the chunk disks from `/etc/fstab` and unmounts them. On request it also deletes the chunks and the
 /// daemons' state.
 pub fn plan_remove_chunk_disks(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let mut actions = shared_config::fstab_disk_removal_actions(view)?;
+    let mut actions = shared_config::fstab_removal_actions(view, FstabBlock::ChunkDisks)?;
     actions.extend(view.node.disks.iter().flat_map(|disk| disk_removal_actions(view, disk)));
     actions.extend(daemon_state_deletion_actions(view));
     Ok(StepOutcome::from_actions(

@@ -24,20 +24,14 @@ pub fn plan_remove_fstab_mounts(view: &StepView) -> StepOutcome {
     if view.facts.files.content(FSTAB).is_none() {
         return StepOutcome::Unchanged("there is no /etc/fstab".to_owned());
     }
-    let table = fstab::ensure_block(view, FstabBlock::ClientMounts, &[]).map(|change| {
-        let changed = change.is_some();
-        change.into_iter().chain(fstab::reload_systemd_if_changed(view, changed))
-    });
-    StepOutcome::from_result(table, "/etc/fstab has no mfsctl entries")
+    StepOutcome::from_result(fstab_removal_actions(view, FstabBlock::ClientMounts), "/etc/fstab has no mfsctl entries")
 }
 
-/// Returns the actions that remove the chunk disks from `/etc/fstab`.
-pub fn fstab_disk_removal_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let Some(planned) = view.planned_fstab.or(view.facts.files.content(FSTAB)) else { return Ok(Vec::new()) };
-    let edited = FstabBlock::ChunkDisks.replace_in(planned, &[])?;
-    let change = managed_block::ensure_edited_file(view, FSTAB, planned, edited, None)?;
-    let reread = change.is_some().then(|| HostAction::run("reload systemd for the new /etc/fstab", ["systemctl", "daemon-reload"]));
-    Ok(change.into_iter().chain(reread).collect())
+/// Returns the actions that remove `block` from `/etc/fstab` and reload systemd. They include a reload that an interrupted run left out.
+pub fn fstab_removal_actions(view: &StepView, block: FstabBlock) -> Result<Vec<HostAction>, StepRefusal> {
+    let change = fstab::ensure_block(view, block, &[])?;
+    let reload = fstab::reload_systemd_if_changed(view, change.is_some());
+    Ok(change.into_iter().chain(reload).collect())
 }
 
 /// Plans `removal-names`: removes the cluster's names from `/etc/hosts` and its templates.
@@ -101,4 +95,27 @@ pub fn plan_remove_firewall_rules(view: &StepView) -> Result<StepOutcome, StepRe
         actions.extend(managed_block::ensure_edited_file(view, path, text, replace_block(path, text, rules::NFTABLES_BLOCK, &[])?, None)?);
     }
     Ok(StepOutcome::from_actions(actions, "no firewall has mfsctl rules"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::config::fstab::FstabEntry;
+    use crate::step::testing::{StepFixture, action_titles, planned_actions, step_planner};
+
+    #[test]
+    fn a_removal_that_was_interrupted_after_editing_fstab_still_reloads_systemd() {
+        for (node, step, block) in
+            [("node3", "removal-disks", FstabBlock::ChunkDisks), ("node6", "removal-mounts", FstabBlock::ClientMounts)]
+        {
+            let mut world = StepFixture::new();
+            let entry = FstabEntry { source: "LABEL=a".into(), target: "/mnt/a".into(), fs: "xfs".into(), options: "nofail".into() };
+            world.set_file(node, FSTAB, &block.replace_in("LABEL=root / ext4 defaults 0 1\n", &[entry]).unwrap(), 0o644);
+            let first_run = world.plan_and_apply(node, step_planner(step));
+            let markers = planned_actions(&first_run)[0].file().unwrap().markers.clone();
+            world.pending_markers.extend(markers);
+            let second_run = world.plan(node, step_planner(step));
+            assert_eq!(action_titles(&second_run), ["reload systemd for the new /etc/fstab"], "{step}");
+        }
+    }
 }
