@@ -5,6 +5,7 @@
 //! hosts directly.
 
 pub mod act;
+mod compression;
 pub mod converge;
 pub mod error;
 pub mod event;

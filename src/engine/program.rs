@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use remote::{CommandOutput, CommandRequest, Transport};
 
+use super::compression::compress_stdin;
 use super::error::ActionError;
 use crate::fact::node_program;
 
@@ -18,7 +19,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 /// The node cannot be reached, the upload fails, or this mfsctl has no program for the node's architecture.
 pub fn ensure_node_program(transport: &mut dyn Transport) -> Result<(), ActionError> {
     let Some(bytes) = find_missing_program(transport)? else { return Ok(()) };
-    run_script(transport, CommandRequest { stdin: bytes.to_vec(), ..CommandRequest::new(node_program::upload_command(bytes)) }).map(drop)
+    run_script(transport, upload_request(node_program::upload_command(bytes), bytes)).map(drop)
 }
 
 /// Runs the program with these arguments without installing it, for checks that must change nothing. A node that lacks it gets a temporary copy.
@@ -27,10 +28,15 @@ pub fn ensure_node_program(transport: &mut dyn Transport) -> Result<(), ActionEr
 /// The node cannot be reached, or this mfsctl has no program for it.
 pub fn run_without_installing(transport: &mut dyn Transport, args: &[String]) -> Result<CommandOutput, ActionError> {
     let request = match find_missing_program(transport)? {
-        Some(bytes) => CommandRequest { stdin: bytes.to_vec(), ..CommandRequest::new(node_program::run_from_stdin_command(bytes, args)) },
+        Some(bytes) => upload_request(node_program::run_from_stdin_command(bytes, args), bytes),
         None => CommandRequest::new(node_program::resolve_command(&node_program::node_program_call(args))),
     };
     Ok(transport.run(&request.with_timeout(COMMAND_TIMEOUT))?)
+}
+
+/// Builds the request that sends `program` to the standard input of `argv`.
+fn upload_request(argv: Vec<String>, program: &[u8]) -> CommandRequest {
+    compress_stdin(CommandRequest { stdin: program.to_vec(), ..CommandRequest::new(argv) })
 }
 
 /// Returns the program for the node's architecture, or `None` if the node has it already.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use moosefs::metadata::sha256_hex;
 use remote::{CommandRequest, LogDetail, shell};
 
+use super::compression::compress_stdin;
 use crate::fact::{self, node_program};
 use crate::inventory::layout::PENDING_DIR;
 use crate::step::config::file::ManagedFile;
@@ -77,12 +78,11 @@ trap - EXIT
 pub fn build_request(action: &HostAction) -> CommandRequest {
     let mut request = match &action.kind {
         // An action prints messages, which the operator also sees when it fails.
-        ActionKind::Run(run) => CommandRequest {
-            argv: node_program::resolve_command(&run.argv),
-            stdin: run.stdin.clone(),
-            timeout: run.timeout,
-            log_detail: LogDetail::Full,
-        },
+        ActionKind::Run(run) => {
+            let argv = node_program::resolve_command(&run.argv);
+            let request = CommandRequest { argv, stdin: run.stdin.clone(), timeout: run.timeout, log_detail: LogDetail::Full };
+            if run.compresses_stdin { compress_stdin(request) } else { request }
+        }
         ActionKind::Write(write) => build_write_request([write]),
     };
     if action.is_guarded() || !action.cleared_markers.is_empty() {

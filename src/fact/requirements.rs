@@ -9,7 +9,7 @@ pub const NAME: &str = "requirements";
 
 /// The arguments are the addresses to which the node's routes are wanted.
 const SCRIPT: &str = r#"echo '== clock'; date +%s
-echo '== missing'; for program in bash flock timeout ip semodule; do command -v $program >/dev/null 2>&1 || echo $program; done
+echo '== missing'; for program in bash flock gzip timeout ip semodule; do command -v $program >/dev/null 2>&1 || echo $program; done
 echo '== container'; if [ "$needs_modules" = true ] && kind=$(systemd-detect-virt --container 2>/dev/null); then echo "$kind"; fi
 echo '== kernel'; for path in /proc/modules /proc/drbd /dev/fuse; do [ ! -e $path ] || echo $path; done
 echo '== addresses'; ip -o -4 addr show 2>/dev/null

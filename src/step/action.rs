@@ -34,6 +34,8 @@ pub struct ActionCommand {
     pub argv: Vec<String>,
     /// Standard input; never shown (it may hold a secret).
     pub stdin: Vec<u8>,
+    /// Whether standard input is compressed in transit. The command must verify its checksum, because a failed decompression truncates it.
+    pub compresses_stdin: bool,
     /// The longest time that the command may take, including all repetitions.
     pub timeout: Duration,
     /// The exit statuses that count as success.
@@ -203,6 +205,11 @@ impl HostAction {
     /// Sets the standard input of the command. It is never shown, so it may hold a secret.
     pub fn with_stdin(self, stdin: impl Into<Vec<u8>>) -> Self {
         self.modify_command(|run| run.stdin = stdin.into())
+    }
+
+    /// Sets a large standard input, which is compressed in transit. See [`ActionCommand::compresses_stdin`].
+    pub fn with_compressed_stdin(self, stdin: impl Into<Vec<u8>>) -> Self {
+        self.with_stdin(stdin).modify_command(|run| run.compresses_stdin = true)
     }
 
     /// Shows the progress of a DRBD resync, parsed from the output of a repeated command.

@@ -45,5 +45,5 @@ pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRe
     let program = require_embedded_binary(view)?;
     let install = script_command(INSTALL_SCRIPT, &[HA_PROGRAM, &sha256_hex(program), VERSION]);
     let verb = if view.facts.node_program.version.is_none() { "write" } else { "change" };
-    Ok(Some(HostAction::run(format!("{verb} {HA_PROGRAM}"), install).with_stdin(program).with_timeout(Duration::from_secs(300))))
+    Ok(Some(HostAction::run(format!("{verb} {HA_PROGRAM}"), install).with_compressed_stdin(program).with_timeout(Duration::from_secs(300))))
 }
