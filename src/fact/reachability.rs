@@ -47,36 +47,43 @@ impl PortReachability {
 /// The result of each connection attempt, by address and port.
 pub type ReachabilityByTarget = BTreeMap<(Ipv4Addr, u16), PortReachability>;
 
-/// The probe's script. bash opens a connection for a redirection to `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. `timeout` is
-/// from coreutils.
+/// Defines `try_batch SECONDS TARGET...`, which tries its targets in parallel. bash opens a connection for a redirection to
+/// `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. The attempts share one bash and one `timeout`, because starting these programs
+/// takes longer than connecting. `timeout` ends the whole process group, so an attempt that hangs prints no result.
 const SCRIPT: &str = r#"if ! command -v bash >/dev/null 2>&1 || ! command -v timeout >/dev/null 2>&1; then echo 'no tool'; return 0; fi
-try() {
-  words=$(timeout "$1" bash -c 'exec 3<>"/dev/tcp/$0/$1"' "${2%:*}" "${2##*:}" 2>&1); code=$?
-  case $code:$words in
-    0:*) result=open ;;
-    124:*|*'timed out'*) result=timeout ;;
-    *refused*) result=refused ;;
-    *'No route to host'*|*unreachable*|*'not permitted'*) result=unreachable ;;
-    *) result=unknown ;;
-  esac
-  echo "$result ${2%:*} ${2##*:}"
+try_batch() {
+  limit=$1 unfinished=unknown
+  shift
+  results=$(timeout "$limit" bash -c 'for target; do
+    {
+      message=$(exec 2>&1 3<>"/dev/tcp/${target%:*}/${target##*:}")
+      case $?:$message in
+        0:*) result=open ;;
+        *"timed out"*) result=timeout ;;
+        *refused*) result=refused ;;
+        *"No route to host"*|*unreachable*|*"not permitted"*) result=unreachable ;;
+        *) result=unknown ;;
+      esac
+      echo "<$target $result>"
+    } &
+  done
+  wait' bash "$@")
+  [ $? -ne 124 ] || unfinished=timeout
+  for target; do
+    case $results in *"<$target "*) result=${results#*"<$target "} ;; *) result=$unfinished ;; esac
+    echo "${result%%>*} ${target%:*} ${target##*:}"
+  done
 }
-limit=$1 width=$2 n=0
-shift 2
-for target; do
-  try "$limit" "$target" &
-  n=$((n + 1))
-  [ $((n % width)) -ne 0 ] || wait
-done
-wait
-:
 "#;
 
 /// Builds the probe that connects to all `targets` in parallel and closes each connection at once.
 pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {
-    let mut args = vec![CONNECT_TIMEOUT_SECS.to_string(), MAX_PARALLEL_ATTEMPTS.to_string()];
-    args.extend(targets.iter().map(|(address, port)| format!("{address}:{port}")));
-    ShellProbe { name: NAME.to_owned(), script: format!("set -- {}\n{SCRIPT}", shell::shell_join(&args)) }
+    let mut script = SCRIPT.to_owned();
+    for batch in targets.chunks(MAX_PARALLEL_ATTEMPTS) {
+        let batch: Vec<String> = batch.iter().map(|(address, port)| format!("{address}:{port}")).collect();
+        script += &format!("try_batch {CONNECT_TIMEOUT_SECS} {}\n", shell::shell_join(&batch));
+    }
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
 /// Returns the timeout for a [`reachability_probe`] with this many targets.
@@ -98,8 +105,10 @@ pub fn parse_reachability(output: &str) -> Result<ReachabilityByTarget, FactErro
 
 #[cfg(test)]
 mod tests {
+    use std::net::{TcpListener, TcpStream};
+
     use super::*;
-    use crate::fact::testing::run_shell;
+    use crate::fact::testing::{run_shell, run_shell_promptly};
 
     #[test]
     fn parses_each_kind_of_result() {
@@ -115,7 +124,7 @@ mod tests {
 
     #[test]
     fn probe_runs_on_this_machine() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let open = listener.local_addr().unwrap().port();
         // Nothing listens on this port, and no other test can be assigned it.
         let closed = 1;
@@ -125,5 +134,18 @@ mod tests {
             reached,
             ReachabilityByTarget::from([((local, open), PortReachability::Open), ((local, closed), PortReachability::Refused)])
         );
+    }
+
+    #[test]
+    fn an_attempt_that_hangs_hides_no_result_of_its_own_or_a_later_batch() {
+        let local = Ipv4Addr::LOCALHOST;
+        let listeners: Vec<TcpListener> = (0..MAX_PARALLEL_ATTEMPTS + 2).map(|_| TcpListener::bind((local, 0)).unwrap()).collect();
+        let targets: Vec<_> = listeners.iter().map(|listener| (local, listener.local_addr().unwrap().port())).collect();
+        // With a full backlog, the kernel drops further connection attempts as a firewall would.
+        rustix::net::listen(&listeners[0], 0).unwrap();
+        let _queued = TcpStream::connect(targets[0]).unwrap();
+        let mut expected: ReachabilityByTarget = targets.iter().map(|target| (*target, PortReachability::Open)).collect();
+        expected.insert(targets[0], PortReachability::Timeout);
+        assert_eq!(parse_reachability(&run_shell_promptly(&reachability_probe(&targets).script)).unwrap(), expected);
     }
 }
