@@ -29,7 +29,8 @@ const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
       if (state == "Connected" && is["replication"] != "Established") state = is["replication"]
       if (state == "Connecting") state = "WFConnection"
       if (state == "") state = "Unconfigured"
-      printf " 0: cs:%s ro:%s/%s ds:%s/%s C oos:%d\n", state, role[0], role[1], is["disk"], is["peer-disk"], is["out-of-sync"]
+      printf " 0: cs:%s ro:%s/%s ds:%s/%s C dw:%s oos:%s\n",
+        state, role[0], role[1], is["disk"], is["peer-disk"], is["written"], is["out-of-sync"]
     }'
 }
 "#;

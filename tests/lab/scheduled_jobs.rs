@@ -84,7 +84,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&first, "systemctl start mfs-job@verify");
         wait_for("the standby knows the progress", 60, || read_record(w, &second, "verify").resume_at > 0);
         w.mfsctl(&["failover", "--yes"], 300).assert_exit(0);
-        w.sh(&second, "timeout 50 sh -c 'until grep -q cs:VerifyS /proc/drbd; do sleep 0.05; done'");
+        let (code, output) = w.try_sh(&second, "until drbd | grep -q cs:VerifyS; do sleep 0.05; done", 50);
+        assert_eq!(code, 0, "the verification does not start: {output}");
         w.lab().cut_power(&second).unwrap();
         w.wait_until(&first, "mfs-ha await serving 5", 60);
         w.lab().boot(&second).unwrap();

@@ -14,12 +14,12 @@ const PRINT_JOURNAL_CURSOR: &str = "journalctl -n 1 -o cat --show-cursor --no-pa
 pub const FAIL_ACTIVE_DISK: &str =
     "read -r up _ </proc/uptime; echo ${up%.*} >/run/mfs-ha/restarted; pkill -KILL -x mfsmaster; drbdadm detach --force mfs";
 /// A shell condition that holds once the node has demoted itself after that failure and holds the votes.
-pub const HAS_STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && ! grep -q ro:Primary /proc/drbd";
+pub const HAS_STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && ! drbd | grep -q ro:Primary";
 
 /// Waits until the standby is in sync and reports that it could take over, and keepalived is in the backup state.
 fn wait_until_standby_ready(runner: &ChaosRunner, node: &str, seconds: u64) -> InjectionResult {
     let condition =
-        "mfs-ha check && mfs-ha prove && [ $(cat /run/mfs-ha/wish) = backup ] && grep -q 'cs:Connected .* ds:UpToDate/UpToDate' /proc/drbd";
+        "mfs-ha check && mfs-ha prove && [ $(cat /run/mfs-ha/wish) = backup ] && drbd | grep -q 'cs:Connected .* ds:UpToDate/UpToDate'";
     runner.wait_until(&format!("{node} could take over"), seconds, || runner.sh(node, condition).is_ok())
 }
 
@@ -117,7 +117,7 @@ pub fn foreign_data(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injection
     let exchange = "d=$(drbdadm sh-ll-dev mfs) && drbdadm down mfs && \
         drbdmeta --force 0 v08 $d internal set-gi 1234567890ABCDEE:0:0:0:1:1:0:0:0:0:0 && drbdadm up mfs";
     runner.sh(&roles.standby, exchange)?;
-    runner.wait_until("DRBD refuses it", 60, || runner.sh(&roles.standby, "grep -q cs:StandAlone /proc/drbd").is_ok())?;
+    runner.wait_until("DRBD refuses it", 60, || runner.sh(&roles.standby, "drbd | grep -q cs:StandAlone").is_ok())?;
     let resolve_run = runner.world.mfsctl(&["split-brain", "resolve", "--keep", &roles.active, "--discard", &roles.standby, "--yes"], 400);
     if resolve_run.code != Some(0) {
         return Err(format!("split-brain resolve: exit {:?}: {} {}", resolve_run.code, resolve_run.stdout, resolve_run.stderr));
@@ -146,7 +146,7 @@ pub fn witness_loses_vote(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inj
     runner.sh("cs1", "systemctl start mfs-witness.socket")?;
     power_on(runner, &roles.standby)?;
     runner.sleep_secs(40);
-    let is_primary = runner.sh(&roles.standby, "grep -q ro:Primary /proc/drbd").is_ok();
+    let is_primary = runner.sh(&roles.standby, "drbd | grep -q ro:Primary").is_ok();
     power_on(runner, &roles.active)?;
     if is_primary { Err(format!("{} is Primary with old data", roles.standby)) } else { Ok(()) }
 }
@@ -172,7 +172,7 @@ pub fn off_for_a_day(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injectio
 pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     runner.sh(&roles.standby, "drbdadm down mfs")?;
     runner.wait_until("the active node knows that it was shut down", 20, || {
-        runner.sh(&roles.active, "grep -q ds:UpToDate/Outdated /proc/drbd").is_ok()
+        runner.sh(&roles.active, "drbd | grep -q ds:UpToDate/Outdated").is_ok()
     })?;
     // Let the client write data that only the active master has.
     runner.sleep_secs(10);
@@ -183,7 +183,7 @@ pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
     let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|newer data)'";
     let refused = runner.wait_until("the old data are refused", 60, || runner.sh(&roles.standby, refusal).is_ok());
     let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
-    let is_primary = runner.sh(&roles.standby, "grep -q ro:Primary /proc/drbd").is_ok();
+    let is_primary = runner.sh(&roles.standby, "drbd | grep -q ro:Primary").is_ok();
     // The disk is intact, and a reboot attaches it.
     let rebooted = runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string());
     if is_primary {
@@ -197,7 +197,7 @@ pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
 /// agent is stopped, and that of the standby starts after DRBD has connected.
 pub fn outdated_unobserved(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let on_witnesses = |command: &str| WITNESSES.iter().try_for_each(|witness| runner.sh(witness, command).map(drop));
-    let wait_for_drbd = |node: &str, state: &str| runner.sh(node, &format!("until grep -q {state} /proc/drbd; do sleep 0.5; done"));
+    let wait_for_drbd = |node: &str, state: &str| runner.sh(node, &format!("until drbd | grep -q {state}; do sleep 0.5; done"));
     on_witnesses("systemctl stop mfs-witness.socket")?;
     runner.sh(&roles.standby, "systemctl stop mfs-ha && drbdadm down mfs")?;
     // Let the client write data that only the active master has.
@@ -208,8 +208,8 @@ pub fn outdated_unobserved(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     on_witnesses("systemctl start mfs-witness.socket")?;
     runner.sh(&roles.standby, "test ! -e /var/lib/mfs-ha/older && mfs-ha bring-up")?;
     wait_for_drbd(&roles.standby, "/Diskless")?;
-    let refused = runner
-        .sh(&roles.standby, "systemctl start mfs-ha && sleep 15 && ! grep ro:Primary /proc/drbd && test ! -e /var/lib/mfs-ha/holding");
+    let refused =
+        runner.sh(&roles.standby, "systemctl start mfs-ha && sleep 15 && ! drbd | grep ro:Primary && test ! -e /var/lib/mfs-ha/holding");
     // The disk is intact, and a reboot attaches it.
     runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string())?;
     refused.map(drop)
@@ -246,7 +246,7 @@ pub fn failed_disk_is_back(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl stop mfs-witness.socket").map(drop))?;
     runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
     runner.sleep_secs(15);
-    let waited = runner.sh(&roles.standby, "! grep ro:Primary /proc/drbd");
+    let waited = runner.sh(&roles.standby, "! drbd | grep ro:Primary");
     WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl start mfs-witness.socket").map(drop))?;
     let moved = waited.and_then(|_| runner.wait_until_serving(&roles.standby, 120));
     // Let the client write data that only the new active master has.
@@ -256,7 +256,7 @@ pub fn failed_disk_is_back(runner: &ChaosRunner, roles: &RolesBeforeFault) -> In
     WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "rm -f /var/lib/mfs-witness/mfs").map(drop))?;
     power_on(runner, &roles.active)?;
     runner.sleep_secs(40);
-    let is_primary = runner.sh(&roles.active, "grep -q ro:Primary /proc/drbd").is_ok();
+    let is_primary = runner.sh(&roles.active, "drbd | grep -q ro:Primary").is_ok();
     let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
     power_on(runner, &roles.standby)?;
     moved?;
