@@ -11,6 +11,7 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::Cluster;
 use crate::step::ha_agent::installation::election_seconds;
 use crate::step::ha_agent::{EXIT_NEVER, poll_serving_action, wait_for_agent_state};
+use crate::step::moosefs::daemon::script_command;
 use crate::step::storage::drbd::drbd_state_command;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepView};
 
@@ -42,6 +43,11 @@ const NOT_PRIMARY_CHECK: &str = r#"
 case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac
 exit 0"#;
 
+/// Waits for at most `$2` seconds until the HA agent has no role change in progress, or `mfs-ha` at the path `$1` reports this node as
+/// Primary. It also succeeds after that time, because a leftover marker must not prevent a forced failover.
+const WAIT_FOR_PROMOTION_ATTEMPT: &str = r#"end=$(($(date +%s) + $2))
+while [ -e /run/mfs-ha/busy ] && [ "$(date +%s)" -lt "$end" ] && ! "$1" await primary 0 >/dev/null; do sleep 1; done"#;
+
 /// Returns the seconds that the peer's election may take while the active master yields, with slack for a busy node. The active master
 /// yields for twice as long, so that the result of the election stands.
 fn election_timeout_seconds(cluster: &Cluster) -> u64 {
@@ -52,6 +58,13 @@ fn election_timeout_seconds(cluster: &Cluster) -> u64 {
 fn wait_until_elected(timeout: Duration) -> HostAction {
     let poll_command = [ha_layout::HA_SCRIPT, "await", "elected", "5"];
     HostAction::poll("wait until keepalived elects this node", poll_command, Duration::from_millis(200), timeout).give_up_on(EXIT_NEVER)
+}
+
+/// Returns an action that waits until a promotion in progress has made this node Primary or has failed. A pause does not cancel that
+/// promotion, and the fault that its failure raises would abort a forced failover.
+fn wait_for_promotion_attempt(limit: Duration) -> HostAction {
+    let command = script_command(WAIT_FOR_PROMOTION_ATTEMPT, &[ha_layout::HA_SCRIPT, &limit.as_secs().to_string()]);
+    HostAction::run("wait for any automatic promotion in progress", command).with_timeout(limit + Duration::from_secs(30))
 }
 
 /// Returns an action that waits until this node serves at the virtual IP.
@@ -113,13 +126,16 @@ pub fn forced_failover_actions(cluster: &Cluster, force_level: ForceLevel, accep
         |args: &[&str]| std::iter::once(ha_layout::HA_SCRIPT).chain(args.iter().copied()).map(str::to_owned).collect::<Vec<_>>();
     // Before version 2, keepalived checks whether a fault has ended only once per election period, and only then starts an election.
     let election_timeout = (2 * election_seconds(cluster)).max(40);
-    let pause_seconds = (election_timeout + 260).to_string();
+    // The last attempt of a promotion may begin just before its timeout.
+    let promotion_limit = cluster.ha.promote_wait + Duration::from_secs(30);
+    let pause_seconds = (promotion_limit.as_secs() + election_timeout + 260).to_string();
     let mut actions = vec![
         HostAction::run(
             "start keepalived, agent and worker",
             ["systemctl", "start", ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT],
         ),
         HostAction::run("pause automatic failover while acquiring quorum", ha_command(&["hold", &pause_seconds, "forced takeover"])),
+        wait_for_promotion_attempt(promotion_limit),
         HostAction::run("clear earlier faults", ha_command(&["clear-fault"])),
         HostAction::run("report this node as healthy, so that keepalived elects it", ha_command(&["stand"])),
         wait_until_elected(Duration::from_secs(election_timeout)),
@@ -182,12 +198,34 @@ pub(in crate::step) fn finish_switchover_action() -> HostAction {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fact::testing::{FakeNodeDir, run_shell_promptly};
     use crate::step::testing::{StepFixture, render_outcome};
 
     #[test]
     fn a_master_that_loads_for_most_of_an_hour_is_waited_for() {
         let plan = StepFixture::new().plan("node2", plan_wait_until_serving);
         assert!(render_outcome(&plan).contains("run (7200 s"), "{}", render_outcome(&plan));
+    }
+
+    #[test]
+    fn a_forced_failover_clears_faults_only_after_a_running_promotion_has_ended() {
+        let (actions, _) = forced_failover_actions(&StepFixture::new().cluster, ForceLevel::Seize, false);
+        let titles: Vec<&str> = actions.iter().map(|action| action.title.as_str()).collect();
+        assert_eq!(
+            titles[1..4],
+            ["pause automatic failover while acquiring quorum", "wait for any automatic promotion in progress", "clear earlier faults"]
+        );
+    }
+
+    #[test]
+    fn the_wait_for_a_promotion_ends_with_its_failure_its_success_or_the_limit() {
+        let fails_at_second_query = "[ ! -e queried ] || rm busy; : >queried; exit 1";
+        for (agent, limit, expected) in [(fails_at_second_query, 60, "0\n"), ("exit 0", 60, "0\nbusy\n"), ("exit 1", 2, "0\nbusy\n")] {
+            let node = FakeNodeDir::with_programs(&[("mfs-ha", agent)]);
+            node.write("busy", "");
+            let script = WAIT_FOR_PROMOTION_ATTEMPT.replace("/run/mfs-ha/", "");
+            assert_eq!(run_shell_promptly(&format!("cd {node}; set -- ./mfs-ha {limit}\n{script}\necho $?; ls busy")), expected, "{agent}");
+        }
     }
 
     #[test]
@@ -198,7 +236,7 @@ mod tests {
             let forced = StepOutcome::Actions(forced_failover_actions(&world.cluster, ForceLevel::Claim, false).0);
             [world.plan("node1", plan_yield), world.plan("node2", plan_wait_until_elected), forced].map(|outcome| render_outcome(&outcome))
         };
-        for (interval, yields, planned, pause, alone) in [(0.5, 30, 15, 300, 40), (6.0, 56, 28, 316, 56), (40.0, 328, 164, 588, 328)] {
+        for (interval, yields, planned, pause, alone) in [(0.5, 30, 15, 390, 40), (6.0, 56, 28, 406, 56), (40.0, 328, 164, 678, 328)] {
             let [give, elected, forced] = render_plans(interval);
             assert!(give.contains(&format!("yield {yields} ")) && elected.contains(&format!("run ({planned} s")), "{give}{elected}");
             assert!(forced.contains(&format!("hold {pause} ")) && forced.contains(&format!("run ({alone} s")), "{forced}");
