@@ -107,6 +107,12 @@ impl RecorderReport {
         (end as f64 / 1000.0, took as f64 / 1000.0)
     }
 
+    /// Lists the outages (key `gaps`) or slow operations (key `long`) that began between two times in milliseconds since 1970.
+    pub fn describe_spans(&self, key: &str, from: u64, to: u64) -> String {
+        let begun = self.spans(key).map(|(end, took)| (end.saturating_sub(took), took)).filter(|(start, _)| (from..to).contains(start));
+        begun.map(|(start, took)| format!("{:.1}: {:.1} s\n", start as f64 / 1000.0, took as f64 / 1000.0)).collect()
+    }
+
     /// Returns the spans listed under `key`, each as its end in milliseconds since 1970 and its length in milliseconds.
     fn spans(&self, key: &str) -> impl Iterator<Item = (u64, u64)> {
         self.text(key)

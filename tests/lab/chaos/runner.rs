@@ -339,6 +339,10 @@ impl<'a> ChaosRunner<'a> {
                 outcome
                     .violations
                     .push(format!("an operation took {:.1} s, the gap {:.1} s", outcome.longest_operation_secs, outcome.outage_secs));
+                if outcome.diagnostics.is_empty() {
+                    outcome.diagnostics = self.collect_diagnostics();
+                }
+                outcome.diagnostics += &self.describe_client_delays(report, *from, *to);
             }
             let failed = report.failed_operations(*from, *to);
             has_reported_failure |= !failed.is_empty();
@@ -361,6 +365,16 @@ impl<'a> ChaosRunner<'a> {
         if !last.errors.is_empty() && !has_reported_failure {
             last.violations.push(format!("errors at the client (operation:errno): {}", last.errors));
         }
+    }
+
+    /// Returns the client's outages, slow operations and log between two times in milliseconds since 1970. They show whether an operation
+    /// was delayed by a failover, or by a lost connection before it.
+    fn describe_client_delays(&self, report: &RecorderReport, from: u64, to: u64) -> String {
+        let [outages, operations] = ["gaps", "long"].map(|key| report.describe_spans(key, from, to));
+        let (since, until) = (from / 1000, to.div_ceil(1000));
+        let command = format!("journalctl --since @{since} --until @{until} --no-pager -o short-unix | grep -v ' sshd' | head -n 100");
+        let log = self.world.try_sh(WRITER_NODE, &command, 60).1;
+        format!("---- outages since {since}\n{outages}---- slow operations\n{operations}---- {WRITER_NODE}\n{log}")
     }
 
     /// Waits until `mfsctl status` reports a healthy cluster. Fails if that takes longer than [`HEALTHY_TIMEOUT_SECS`], or than
