@@ -4,8 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-const CARGO_STUB: &str =
-    r#"case $* in *lab*) printf '%s\n' first small drbd9 old ;; *) printf '%s\n' 'cold-1 power,cable' 'warm-1 feeder' ;; esac"#;
+const CARGO_STUB: &str = r#"case $* in *lab*) printf '%s\n' first small drbd9 drbd9-rollback old ;; *) printf '%s\n' 'cold-1 power,cable' 'warm-1 feeder' ;; esac"#;
 /// Runs `$DURING_SIMULATION` as the target `simulate`.
 const MAKE_STUB: &str = r#"all=$*; echo "${all% REPORT=*}${MFSCTL_LAB_KERNEL-}${MFSCTL_TEST_UNTIL-}" >>../calls
 [ "$1" != simulate ] || eval "${DURING_SIMULATION-}""#;
@@ -91,9 +90,10 @@ fn uncommitted_code_gets_no_result() {
 
 #[test]
 fn the_environment_cannot_shorten_a_check_or_change_its_kernel() {
-    let line = "MFSCTL_TEST_UNTIL=1 MFSCTL_LAB_KERNEL=/kernel scripts/release-check lab-small lab-drbd9 lab-old";
-    let table = Checkout::new().assert_run(line, 1, &["test-lab LAB=small", "test-lab LAB=drbd9/kernel"]);
-    assert!(table.contains("lab-old needs outside files") && table.contains("2 of 8"), "{table}");
+    let line = "MFSCTL_TEST_UNTIL=1 MFSCTL_LAB_KERNEL=/kernel scripts/release-check lab-small lab-drbd9 lab-drbd9-rollback lab-old";
+    let table =
+        Checkout::new().assert_run(line, 1, &["test-lab LAB=small", "test-lab LAB=drbd9/kernel", "test-lab LAB=drbd9-rollback/kernel"]);
+    assert!(table.contains("lab-old needs outside files") && table.contains("3 of 9"), "{table}");
 }
 
 #[test]

@@ -1,1 +1,1 @@
-# Generation of these scripts: 56
+# Generation of these scripts: 57

@@ -159,8 +159,13 @@ const GROUPS: &[ScenarioGroup] = &[
         inventory: include_str!("old.yaml"),
         scenarios: &[old::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, old::UPGRADE_SCENARIOS],
     },
-    // Needs the modules of DRBD 9: see `harness::KERNEL_ENV_VAR`.
+    // These two need the modules of DRBD 9: see `harness::KERNEL_ENV_VAR`.
     ScenarioGroup { name: "drbd9", inventory: include_str!("chaos.yaml"), scenarios: &[drbd9::SCENARIOS] },
+    ScenarioGroup {
+        name: "drbd9-rollback",
+        inventory: include_str!("rollback.yaml"),
+        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::OPERATOR_SCENARIOS],
+    },
     ScenarioGroup { name: "states", inventory: include_str!("seeing.yaml"), scenarios: &[states::SCENARIOS] },
     ScenarioGroup { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
     ScenarioGroup { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
@@ -180,7 +185,7 @@ fn missing_prerequisite(group: &str) -> Option<String> {
         "old" if old::old_packages_dir().is_none() => {
             Some(format!("{} names no directory with packages of an older MooseFS", old::PACKAGES_ENV_VAR))
         }
-        "drbd9" if drbd9::drbd9_kernel_dir().is_none() => {
+        "drbd9" | "drbd9-rollback" if drbd9::drbd9_kernel_dir().is_none() => {
             Some(format!("{} names no directory with a kernel and the modules of DRBD 9", harness::KERNEL_ENV_VAR))
         }
         _ => None,

@@ -121,7 +121,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         }
         thread::sleep(Duration::from_secs(15));
         for master in [&pair.active, &pair.standby] {
-            w.sh(master, "test -e /var/lib/mfs-ha/rolled-back && ! grep -s ' ro:' /proc/drbd && ! pgrep -x mfsmaster");
+            w.sh(master, "test -e /var/lib/mfs-ha/rolled-back && ! drbd | grep ' ro:[A-Z]' && ! pgrep -x mfsmaster");
         }
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
         w.wait_until(&pair.active, "mfs-ha await serving 5", TIMEOUT_SECS);
@@ -144,7 +144,7 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         // This follows docs/disasters.md.
         w.mfsctl(&["exec", "masters", "--", "mfs-ha", "hold", "3600", "restore-meta"], 120).assert_exit(0);
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
-        w.wait_until(&pair.active, "drbd | grep ds:UpToDate/", 60);
+        w.wait_until(&pair.active, "drbd | grep ds:UpToDate/Outdated", 60);
         restore_chosen_source(w, &list_restore_sources(w), &[]);
         pair.wait_until_settled(w);
         assert_recovered_to_snapshot(w, &pair);
@@ -155,6 +155,8 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         let snapshot = DiskSnapshot::take(w, &pair.active, &[SYSTEM_DISK, DATA_DISK]);
         w.lab().cut_power(&pair.standby).unwrap();
         roll_back_lone_active_master(w, &pair, snapshot);
+        // The command must also work while the standby attempts a promotion that the witnesses refuse.
+        w.wait_until(&pair.standby, "mfs-ha clear-fault && test -e /run/mfs-ha/busy", 60);
         w.mfsctl(&["failover", "--force", "--to", &pair.standby, "--dead", &pair.active], TIMEOUT_SECS).assert_exit(0);
         pair.wait_until_settled(w);
         assert_eq!(active_master(w), pair.standby);
@@ -182,6 +184,8 @@ pub const OPERATOR_SCENARIOS: &[LabScenario] = &[
         roll_back_lone_active_master(w, &pair, DiskSnapshot::take(w, &pair.active, &[DATA_DISK]));
         w.sh(&pair.active, "mfs-ha rollback keep I-ACCEPT-THE-LOSS");
         w.wait_until(&pair.active, "mfs-ha await serving 5", 120);
+        let journal = agent_journal(w, &pair.active);
+        assert!(!journal.contains("StandAlone, UpToDate/DUnknown"), "the kept disk was promotable only while reconnecting:\n{journal}");
         w.wait_until(&pair.standby, "drbd | grep cs:StandAlone", 60);
         w.mfsctl(&["status", "--format", "json"], 120).assert_output(&["drbd-unrelated", "mfsctl split-brain resolve --keep"]);
         w.mfsctl(&["split-brain", "resolve", "--keep", &pair.active, "--discard", &pair.standby, "--yes"], 600).assert_exit(0);
@@ -330,10 +334,10 @@ fn assert_no_full_resync(w: &LabWorld, pair: &MasterPair) {
     assert!(!journal.contains("rolled back"), "{journal}");
 }
 
-/// Returns a counter of `/proc/drbd`, such as `dw` (written to the disk) or `oos` (out of sync).
+/// Returns DRBD's counter `dw` (written to the disk) or `oos` (out of sync).
 #[track_caller]
 fn drbd_counter_kib(w: &LabWorld, master: &str, name: &str) -> u64 {
-    let status = w.sh(master, "cat /proc/drbd");
+    let status = w.sh(master, "grep ' dw:' /proc/drbd || drbd");
     let value = status.split_whitespace().find_map(|word| word.strip_prefix(name)?.strip_prefix(':')?.parse().ok());
     value.unwrap_or_else(|| panic!("{master} has no counter {name}:\n{status}"))
 }

@@ -5,6 +5,7 @@ use failover_core::DrbdRole;
 
 use super::context::{StepContext, redact_shared_secret, run_with_timeout};
 use super::lock::{StepLock, UP_LOCK_FILE};
+use crate::machine::drbd::is_drbd9;
 
 /// Creating the metadata clears the bitmap, which takes a while on a large and slow disk.
 const CREATE_METADATA_TIMEOUT_SECS: u64 = 300;
@@ -17,11 +18,21 @@ pub fn discard_disk(context: &StepContext) -> Result<(), String> {
 }
 
 /// Makes the data on the disk a new, up-to-date generation, without ever connecting to the peer. DRBD is down afterwards.
+///
+/// The forced promotion also marks the peer as outdated, which is how the failover core recognises a kept disk.
 pub fn keep_disk(context: &StepContext) -> Result<(), String> {
     let _lock = StepLock::acquire(&context.settings, UP_LOCK_FILE);
     create_metadata(context)?;
     let declare_up_to_date = || {
-        ["new-resource", "new-minor", "attach"].into_iter().try_for_each(|command| context.run_drbdadm(COMMAND_TIMEOUT_SECS, command))?;
+        context.run_drbdadm(COMMAND_TIMEOUT_SECS, "new-resource")?;
+        context.run_drbdadm(COMMAND_TIMEOUT_SECS, "new-minor")?;
+        let proc_drbd =
+            std::fs::read_to_string(context.settings.proc.join("drbd")).map_err(|error| format!("cannot read /proc/drbd: {error}"))?;
+        if is_drbd9(&proc_drbd) {
+            // DRBD 9 outdates only a configured peer. This one gets no network path, so it cannot connect.
+            context.run_drbdadm(COMMAND_TIMEOUT_SECS, "new-peer")?;
+        }
+        context.run_drbdadm(COMMAND_TIMEOUT_SECS, "attach")?;
         run_drbdadm_with(context, context.settings.fence_timeout + COMMAND_TIMEOUT_SECS, &["primary", "--force"])?;
         context.run_drbdadm(COMMAND_TIMEOUT_SECS, "secondary")
     };

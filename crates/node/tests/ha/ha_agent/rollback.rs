@@ -192,9 +192,13 @@ fn a_rolled_back_system_disk_needs_no_resync() {
 #[test]
 fn without_a_serving_peer_an_operator_keeps_or_discards_the_disk() {
     let kept = ["new-resource", "new-minor", "attach", "primary --force", "secondary", "down"];
-    for (command, after_creation) in [(DISCARD, &[][..]), (KEEP, &kept)] {
+    let kept_with_drbd_9 = ["new-resource", "new-minor", "new-peer", "attach", "primary --force", "secondary", "down"];
+    for (command, is_drbd_9, after_creation) in [(DISCARD, false, &[][..]), (KEEP, false, &kept), (KEEP, true, &kept_with_drbd_9)] {
         let witnesses = WitnessSandbox::new(3);
         let node = booted_master(&witnesses, 10, 20);
+        if is_drbd_9 {
+            node.write("proc/drbd", "version: 9.3.3 (api:2/proto:118-124)\n");
+        }
         let _service = start_agent(&node);
         wait_for_log(&node, "the DRBD disk of this node was rolled back");
         assert_exit_status(&node, &command[..2], 64);
