@@ -48,6 +48,9 @@ exit 0"#;
 const WAIT_FOR_PROMOTION_ATTEMPT: &str = r#"end=$(($(date +%s) + $2))
 while [ -e /run/mfs-ha/busy ] && [ "$(date +%s)" -lt "$end" ] && ! "$1" await primary 0 >/dev/null; do sleep 1; done"#;
 
+/// The longest time that a forced failover waits for a promotion in progress. Its pause must cover the wait, and may last only an hour.
+const MAX_PROMOTION_WAIT: Duration = Duration::from_secs(120);
+
 /// Returns the seconds that the peer's election may take while the active master yields, with slack for a busy node. The active master
 /// yields for twice as long, so that the result of the election stands.
 fn election_timeout_seconds(cluster: &Cluster) -> u64 {
@@ -127,7 +130,7 @@ pub fn forced_failover_actions(cluster: &Cluster, force_level: ForceLevel, accep
     // Before version 2, keepalived checks whether a fault has ended only once per election period, and only then starts an election.
     let election_timeout = (2 * election_seconds(cluster)).max(40);
     // The last attempt of a promotion may begin just before its timeout.
-    let promotion_limit = cluster.ha.promote_wait + Duration::from_secs(30);
+    let promotion_limit = (cluster.ha.promote_wait + Duration::from_secs(30)).min(MAX_PROMOTION_WAIT);
     let pause_seconds = (promotion_limit.as_secs() + election_timeout + 260).to_string();
     let mut actions = vec![
         HostAction::run(
@@ -226,6 +229,14 @@ mod tests {
             let script = WAIT_FOR_PROMOTION_ATTEMPT.replace("/run/mfs-ha/", "");
             assert_eq!(run_shell_promptly(&format!("cd {node}; set -- ./mfs-ha {limit}\n{script}\necho $?; ls busy")), expected, "{agent}");
         }
+    }
+
+    #[test]
+    fn a_long_promotion_timeout_keeps_the_pause_within_the_limit_of_the_agent() {
+        let mut cluster = StepFixture::new().cluster;
+        (cluster.ha.promote_wait, cluster.keepalived.advert_interval) = (Duration::from_secs(3600), 0.5);
+        let plan = render_outcome(&StepOutcome::Actions(forced_failover_actions(&cluster, ForceLevel::Seize, false).0));
+        assert!(plan.contains("hold 420 "), "{plan}");
     }
 
     #[test]
