@@ -95,8 +95,7 @@ impl RecorderReport {
     /// Returns the length of the longest outage (key `gaps`) or operation (key `long`) that began between two times in milliseconds
     /// since 1970. A span that outlasts a fault is thus attributed to that fault and not to the next.
     pub fn longest_span_secs(&self, key: &str, from: u64, to: u64) -> f64 {
-        let begun = self.spans(key).filter(|(end, took)| (from..to).contains(&end.saturating_sub(*took)));
-        begun.map(|(_, took)| took).max().unwrap_or_default() as f64 / 1000.0
+        self.spans_begun_between(key, from, to).map(|(_, took)| took).max().unwrap_or_default() as f64 / 1000.0
     }
 
     /// Returns the longest outage that overlaps the period between two times in milliseconds since 1970, as its end in seconds since 1970
@@ -109,8 +108,13 @@ impl RecorderReport {
 
     /// Lists the outages (key `gaps`) or slow operations (key `long`) that began between two times in milliseconds since 1970.
     pub fn describe_spans(&self, key: &str, from: u64, to: u64) -> String {
-        let begun = self.spans(key).map(|(end, took)| (end.saturating_sub(took), took)).filter(|(start, _)| (from..to).contains(start));
+        let begun = self.spans_begun_between(key, from, to);
         begun.map(|(start, took)| format!("{:.1}: {:.1} s\n", start as f64 / 1000.0, took as f64 / 1000.0)).collect()
+    }
+
+    /// Returns the spans under `key` that began between two times, each as its start and its length. All are in milliseconds.
+    fn spans_begun_between(&self, key: &str, from: u64, to: u64) -> impl Iterator<Item = (u64, u64)> {
+        self.spans(key).map(|(end, took)| (end.saturating_sub(took), took)).filter(move |(start, _)| (from..to).contains(start))
     }
 
     /// Returns the spans listed under `key`, each as its end in milliseconds since 1970 and its length in milliseconds.
