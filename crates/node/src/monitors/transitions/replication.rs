@@ -130,7 +130,7 @@ impl ReplicationReporter {
             let (result, master) = (Arc::clone(&self.peer_serving), SocketAddr::new(vip, tick.settings.master_port));
             self.peer_probe.spawn_if_idle(move || result.store(liveness::is_master_responding(master), Ordering::Relaxed));
         }
-        self.peer_serving.load(Ordering::Relaxed)
+        first || self.peer_serving.load(Ordering::Relaxed)
     }
 
     /// Returns the severity of the alert for a lost peer, and a sentence to append about whether this standby will take over.
