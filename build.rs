@@ -9,11 +9,12 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// The files and directories from which the node program is built.
-const NODE_PROGRAM_SOURCES: [&str; 14] = [
+const NODE_PROGRAM_SOURCES: [&str; 15] = [
     "crates/agent-status/src",
     "crates/agent-status/Cargo.toml",
     "crates/backup/src",
     "crates/backup/Cargo.toml",
+    "crates/group-commit",
     "crates/jobs/src",
     "crates/jobs/Cargo.toml",
     "crates/launcher/src",

@@ -197,6 +197,7 @@ const RULES: &[HealthRule] = &[
     ("takeover-hold", rules::failover::check_failover_not_paused),
     ("witnesses", rules::failover::check_witnesses),
     ("warm-standby", rules::warm_standby::check_warm_standby),
+    ("group-commit", rules::group_commit::check_group_commit),
     ("master-answers", rules::moosefs::check_master_answers),
     ("master-version", rules::moosefs::check_master_release_line),
     ("chunkserver-connected", rules::moosefs::check_chunkservers_connected),

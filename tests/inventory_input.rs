@@ -120,6 +120,20 @@ fn warm_standby_is_a_keyword_or_a_boolean() {
 }
 
 #[test]
+fn group_commit_is_a_keyword_or_a_boolean() {
+    let mode_for = |value: &str| {
+        let text = example_with("\nha:\n", &format!("\nha:\n  group_commit: {value}\n"));
+        parse_inventory(&text).map(|loaded| loaded.cluster.ha.group_commit.as_str())
+    };
+
+    assert_eq!(parse_inventory(EXAMPLE).unwrap().cluster.ha.group_commit.as_str(), "auto");
+    for (value, mode) in [("auto", "auto"), ("no", "no"), ("true", "auto"), ("False", "no")] {
+        assert_eq!(mode_for(value), Ok(mode), "{value}");
+    }
+    assert!(mode_for("always").unwrap_err().contains("possible: auto, no"));
+}
+
+#[test]
 fn a_secret_with_confusable_characters_causes_a_warning_that_hides_it() {
     let loaded =
         parse_inventory(&example_with("auth: lab-auth-code", "auth: lab-auth-code\nssh: {user: root, password: 'lab，pass'}")).unwrap();

@@ -1,1 +1,1 @@
-# Generation of these scripts: 57
+# Generation of these scripts: 58

@@ -59,7 +59,7 @@ macro_rules! capabilities {
 capabilities! {
     SYNCED_CHANGES: Master 3 . 0 . 104,
         "flush every change to the disk before it answers (CHANGELOG_SAVE_MODE)",
-        "a power cut of the active master may lose the last acknowledged changes, up to half a minute";
+        "a power cut of the active master may lose the last acknowledged changes, up to half a minute, unless group commit is active";
     AUTH_CODE_CHECK: Master 3 . 0 . 65,
         "refuse chunkservers without the AUTH_CODE",
         "any machine that reaches the master can join as a chunkserver";

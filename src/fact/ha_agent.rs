@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use ::moosefs::protocol::ReleaseVersion;
-use agent_status::{LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason, WarmStandbyStatus};
+use agent_status::{GroupCommitStatus, LEASE_EXPIRED_MESSAGE, MessageCodes, UnhealthyReason, WarmStandbyStatus};
 
 use super::capability::parse_package_version;
 use super::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, StandbyReadiness, TimedSuspension};
@@ -78,6 +78,8 @@ pub struct HaAgentFacts {
     pub is_warm_status_stale: bool,
     /// Whether the serving mfsmaster is a warm process that was promoted.
     pub is_master_promoted_warm: bool,
+    /// The current state of group commit; `None` if the agent is older or does not run.
+    pub group_commit: Option<GroupCommitStatus>,
 }
 
 /// A master's record of the first report in which XFS called the metadata file system corrupt.
@@ -105,6 +107,11 @@ impl HaAgentFacts {
     /// Returns why the HA agent reports this node as unhealthy, or `None` if the node is healthy or the agent does not run.
     pub fn unhealthy_reason(&self) -> Option<UnhealthyReason> {
         (self.healthy == Some(false)).then(|| self.codes.classify(&self.unhealthy_reason))
+    }
+
+    /// Returns whether group commit is known to flush the changelog, which it also does for an mfsmaster that cannot.
+    pub fn has_proven_flushes(&self) -> bool {
+        self.group_commit.as_ref().is_some_and(GroupCommitStatus::proves_flushing)
     }
 
     /// Returns whether the peer's disk has newer data, and no operator has since accepted this node's data by giving it the votes.
@@ -227,11 +234,13 @@ if [ -r /run/mfs-ha/hold ]; then
   read -r now _ </proc/uptime
   case $until in ''|*[!0-9]*) ;; *) if [ "$until" -gt "${now%.*}" ]; then echo "hold $((until - ${now%.*})) $why"; echo "hold-by $by"; fi ;; esac
 fi
-if [ -r /run/mfs-ha/warm-standby ]; then
-  while IFS= read -r value || [ -n "$value" ]; do printf 'warm %s\n' "$value"; done </run/mfs-ha/warm-standby
+for fact in warm:warm-standby group-commit:group-commit; do
+  file=/run/mfs-ha/${fact#*:}
+  [ -r "$file" ] || continue
+  while IFS= read -r value || [ -n "$value" ]; do printf '%s %s\n' "${fact%:*}" "$value"; done <"$file"
   read -r now _ </proc/uptime
-  echo "warm-read-at ${now%.*}"
-fi
+  echo "${fact%:*}-read-at ${now%.*}"
+done
 if [ -L /run/mfs-ha/warm-master.cfg ]; then
   value=$(systemctl show -p MainPID moosefs-master.service)
   if grep -qsF warm-master.cfg "/proc/${value#*=}/cmdline"; then echo promoted-warm; fi
@@ -246,6 +255,7 @@ done
 pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
     let mut facts = HaAgentFacts::default();
     let (mut witness_query_age, mut lacks, mut warm_lines) = (0, Vec::new(), Vec::new());
+    let mut group_commit_lines = Vec::new();
     for line in output.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
         let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
@@ -302,6 +312,11 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
                 let uptime = value.parse().map_err(|_| error("seconds since the boot"))?;
                 facts.warm_standby = WarmStandbyStatus::parse(&warm_lines.join("\n"));
                 facts.is_warm_status_stale = facts.warm_standby.as_ref().is_some_and(|status| !status.is_current(uptime));
+            }
+            "group-commit" => group_commit_lines.push(value),
+            "group-commit-read-at" => {
+                let uptime = value.parse().map_err(|_| error("seconds since the boot"))?;
+                facts.group_commit = GroupCommitStatus::parse(&group_commit_lines.join("\n"), uptime);
             }
             "code" => facts.codes.add_lines(value),
             "stored" => facts.saved_metadata = Some(value.to_owned()),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_status::{FlushCounters, GroupCommitStatus};
 use remote::shell;
 
 use super::mount::BOUNDED_FUNCTION;
@@ -21,6 +22,7 @@ const SCRIPT: &str = r#"echo '== kernel'
 grep -hsE '^(cpu|pswp(in|out) |Tcp|[0-9.]+ [0-9.]+$|[0-9]+ \()|^ *[^ :]+: *[0-9]' /proc/uptime /proc/stat /proc/vmstat /proc/net/snmp /proc/net/netstat /proc/net/dev /proc/[0-9]*/stat
 echo "== virtual"; for link in /sys/devices/virtual/net/*; do echo "${link##*/}"; done
 echo "== stacked"; for link in /sys/class/net/*/lower_*; do link=${link%/*}; echo "${link##*/}"; done
+[ ! -r /run/mfs-ha/group-commit ] || { echo "== group-commit"; cat /run/mfs-ha/group-commit; }
 for c in $(grep -lsx mfsmount /proc/[0-9]*/comm); do
   d=${c%/comm}
   read -r title 2>/dev/null <"$d/cmdline"
@@ -60,6 +62,8 @@ pub struct LoadSample {
     /// Name and processor time in seconds of each process, by its id.
     pub processes: BTreeMap<u32, (String, f64)>,
     pub mounts: BTreeMap<String, MountLoad>,
+    /// The flushes of the changelog in the last minute, on a master with group commit.
+    pub recent_flushes: FlushCounters,
 }
 
 /// Counters of TCP segments. A segment that arrives out of order indicates that an earlier one was lost on its way to this node.
@@ -136,6 +140,8 @@ pub fn parse_load(output: &str) -> Result<LoadSample, FactError> {
     if load.uptime == 0.0 || load.processors == 0 {
         return Err(FactError::new(NAME, "the node's uptime and CPUs", output));
     }
+    let group_commit = sections.get("group-commit").and_then(|lines| GroupCommitStatus::parse(&lines.join("\n"), load.uptime as u64));
+    load.recent_flushes = group_commit.map(|status| status.recent).unwrap_or_default();
     load.mounts =
         sections.iter().filter_map(|(name, lines)| Some((name.strip_prefix("mount ")?.to_owned(), parse_mount_counters(lines)))).collect();
     Ok(load)

@@ -319,6 +319,11 @@ impl NodeView {
 }
 
 impl ClusterReport {
+    /// Returns the name and the state of group commit of each master that reports one.
+    pub fn group_commit_statuses(&self) -> impl Iterator<Item = (&str, &agent_status::GroupCommitStatus)> {
+        self.nodes.iter().filter_map(|node| Some((node.name.as_str(), node.facts.ha_agent.group_commit.as_ref()?)))
+    }
+
     /// Combines the views of the nodes with the master's status.
     pub fn new(cluster: &Cluster, nodes: Vec<NodeView>, master: MasterQueryResult) -> Self {
         const KEY: &str = "SESSION_SUSTAIN_TIME";

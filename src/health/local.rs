@@ -180,7 +180,7 @@ impl NodeLocalState {
         self.drbd_secret_matches = resource.and_then(parse_shared_secret).map(|secret| secret == cluster.drbd.secret.expose());
         let config = facts.files.content(moosefs_layout::MASTER_CFG);
         self.changelog_mode = config.map(|text| read_setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
-        let lack = facts.missing_capability(&capability::SYNCED_CHANGES);
+        let lack = facts.missing_capability(&capability::SYNCED_CHANGES).filter(|_| !facts.ha_agent.has_proven_flushes());
         self.unsynced_changes_reason = lack.map(|lack| format!("{lack}: {}", lack.capability.without));
         let version = facts.version_of(capability::ExternalProgram::Master);
         self.non_rotating_version =

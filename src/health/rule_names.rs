@@ -21,6 +21,7 @@ pub const RULE_EXPLANATIONS: &[(&str, &str)] = &[
     ("takeover-hold", "Checks that automatic failover is not paused."),
     ("witnesses", "Checks that there are enough witnesses, their vote services run, and the active master reaches a quorum."),
     ("warm-standby", "Checks that the standby is warm if `ha.warm_standby` calls for it, and that no changelog replay has failed."),
+    ("group-commit", "Checks that each master uses group commit, or would after a promotion, unless `ha.group_commit` is `no`."),
     ("master-answers", "Checks that the MooseFS master answers queries and serves clients."),
     ("master-version", "Checks that the master runs the MooseFS release line that the inventory specifies."),
     ("chunkserver-connected", "Checks that every chunkserver in the inventory is connected and that the master knows no others."),

@@ -3,6 +3,7 @@
 pub mod classes;
 pub mod corruption;
 pub mod failover;
+pub mod group_commit;
 pub mod identity;
 pub mod local;
 pub mod members;

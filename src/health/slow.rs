@@ -19,6 +19,8 @@ const FOREIGN_CPU_PERCENT: f64 = 40.0;
 const CPU_SATURATED_PERCENT: f64 = 90.0;
 /// By what factor, and by at least how many milliseconds, a disk must be slower than the others to be reported.
 const SLOW_DISK_FACTOR_AND_MS: (f64, f64) = (4.0, 20.0);
+/// The mean flush time of the metadata volume that is reported. A hard disk needs at least this long, and a server's SSD a tenth.
+const SLOW_FLUSH_MS: f64 = 8.0;
 /// The number of files in one minute's snapshots that is reported. mfsmaster copies about 500,000 per second.
 const SNAPSHOT_FILES_PER_MINUTE: u64 = 50_000;
 /// The share of one processor at which mfsmaster delays its clients.
@@ -29,8 +31,8 @@ const MASTER_BUSY_PERCENT: f64 = 40.0;
 const MOUNT_BUSY_PERCENT: f64 = 40.0;
 /// The rate of operations at which a client is worth reporting.
 const BUSY_OPERATIONS_PER_SECOND: f64 = 100.0;
-/// The rate of created, deleted and renamed files at which a client is worth reporting. A small file takes six changes, and both masters
-/// flush each before the next, so this is a third of what a spinning disk can do.
+/// The rate of created, deleted and renamed files at which a client is worth reporting. A small file takes six changes, and without group
+/// commit each is flushed before the next, so this is a third of what a spinning disk can do.
 const BUSY_CHANGES_PER_SECOND: f64 = 5.0;
 /// The data rate at which a client is worth reporting.
 const BUSY_BYTES_PER_SECOND: f64 = 4e6;
@@ -50,6 +52,8 @@ pub fn diagnose_slowness(cluster: &Cluster, usage: &ClusterUsage) -> Vec<Finding
     check_disk_latency(usage, &mut findings);
     check_background_work(usage, &mut findings);
     check_client_load(usage, &mut findings);
+    // A resync or a busy master slows the flushes too, so this comes last.
+    check_metadata_volume(usage, &mut findings);
     findings.items
 }
 
@@ -103,6 +107,16 @@ fn check_disk_latency(usage: &ClusterUsage, findings: &mut Findings) {
             findings.add(&moosefs::DISK_SLOW, &disk.node, message, "as fast as the others");
         }
     }
+}
+
+/// Reports a metadata volume whose flushes delay the clients.
+fn check_metadata_volume(usage: &ClusterUsage, findings: &mut Findings) {
+    let Some(master) = &usage.master else { return };
+    let Some(milliseconds) = master.flush_milliseconds.filter(|milliseconds| *milliseconds >= SLOW_FLUSH_MS) else { return };
+
+    let node = master.node.as_deref().unwrap_or(super::CLUSTER);
+    let message = format!("a flush of the metadata volume takes {milliseconds:.0} ms");
+    findings.add(&slow::SLOW_METADATA_VOLUME, node, message, format!("less than {SLOW_FLUSH_MS:.0} ms"));
 }
 
 /// Reports a DRBD resync, large snapshots and heavy chunk replication.
@@ -265,6 +279,17 @@ mod tests {
         let findings = diagnose_slowness(&reference_cluster(), &usage);
         let first = findings.first().unwrap_or_else(|| panic!("nothing found: {usage:?}"));
         format!("{} {}: {}", first.id.unwrap(), first.subject, first.message)
+    }
+
+    #[test]
+    fn a_slow_metadata_volume_is_named() {
+        for (milliseconds, expected) in [(None, ""), (Some(2.0), ""), (Some(17.2), "a flush of the metadata volume takes 17 ms")] {
+            let mut usage = quiet_usage();
+            usage.master.get_or_insert_default().flush_milliseconds = milliseconds;
+
+            let messages: String = diagnose_slowness(&reference_cluster(), &usage).into_iter().map(|finding| finding.message).collect();
+            assert_eq!(messages, expected);
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use agent_status::{WarmStandbyState, WarmStandbyStatus};
+use agent_status::{FlushCounters, GroupCommitState, GroupCommitStatus, WarmStandbyState, WarmStandbyStatus};
 use moosefs::protocol::*;
 
 use super::local::NodeLocalState;
@@ -229,7 +229,11 @@ pub fn healthy_report() -> ClusterReport {
         address: Ipv4Addr::new(172, 16, 0, 47),
         report: Box::new(healthy_master_report()),
     };
-    ClusterReport::new(&cluster, nodes, master)
+
+    let mut report = ClusterReport::new(&cluster, nodes, master);
+    report.set_group_commit_state("node1", GroupCommitState::Active);
+    report.set_group_commit_state("node2", GroupCommitState::Ready);
+    report
 }
 
 /// Returns the HA agents' reports of two healthy masters with these names: first the active one's, then the standby's.
@@ -293,6 +297,14 @@ impl ClusterReport {
         self.set_unit(name, WARM_UNIT, "active");
         let status = WarmStandbyStatus { state, reason: "the reason".to_owned(), updated_at: 100, load_ms, next_change: None, pid: None };
         self.facts_mut(name).ha_agent.warm_standby = Some(status);
+    }
+
+    /// Gives a master a state of group commit, whose reason is `the reason`. An active one has flushed 12 changes at a time, in 1.5 ms.
+    pub fn set_group_commit_state(&mut self, name: &str, state: GroupCommitState) {
+        let flushes = if state == GroupCommitState::Active { 100 } else { 0 };
+        let total = FlushCounters { changes: 12 * flushes, flushes, microseconds: 1500 * flushes };
+        let status = GroupCommitStatus { state, reason: "the reason".to_owned(), updated_at: 100, total, recent: total };
+        self.facts_mut(name).ha_agent.group_commit = Some(status);
     }
 
     /// Gives a master a firewall that allows everything it needs except the client port.

@@ -53,6 +53,9 @@ pub struct MasterUsage {
     pub deleted_last_minute: Option<u64>,
     /// The files and directories that snapshots copied in the last minute. `None` if that was not queried.
     pub snapshot_files_last_minute: Option<u64>,
+    /// The mean duration of the changelog's flushes in the last minute. `None` without group commit, or with too few flushes.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub flush_milliseconds: Option<f64>,
 }
 
 /// The load that one client mount causes.
@@ -160,6 +163,8 @@ const MIN_SEGMENTS_FOR_SHARE: u64 = 200;
 const IDLE_WORK_PER_SECOND: f64 = 1.0;
 /// With fewer operations in a minute, an average time is meaningless.
 const MIN_OPERATIONS_FOR_AVERAGE: u32 = 5;
+/// With fewer flushes in a minute, hardly anybody waits for them, and single outliers decide their average.
+const MIN_FLUSHES_FOR_AVERAGE: u64 = 60;
 
 /// Computes the rates of the master, clients, disks and nodes between two samples.
 pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample) -> ClusterUsage {
@@ -174,6 +179,7 @@ pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample)
             let spent = cpu_seconds_by_process(before, now).get("mfsmaster").copied().unwrap_or(0.0);
             Some(100.0 * spent / available_cpu_seconds(before, now))
         });
+        let flushes = loads.map(|(_, now)| now.recent_flushes).unwrap_or_default();
         MasterUsage {
             node: active.clone(),
             // mfsmaster's own figure covers the last minute.
@@ -183,6 +189,7 @@ pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample)
             copied_last_minute: activity.copied,
             deleted_last_minute: activity.deleted,
             snapshot_files_last_minute: None,
+            flush_milliseconds: flushes.latency_ms().filter(|_| flushes.flushes >= MIN_FLUSHES_FOR_AVERAGE),
         }
     });
     ClusterUsage {

@@ -24,7 +24,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use drbd::DrbdConfig;
-pub use high_availability::{HaConfig, KeepalivedConfig, RawHaConfig, WarmStandbyMode};
+pub use high_availability::{GroupCommitMode, HaConfig, KeepalivedConfig, RawHaConfig, WarmStandbyMode};
 use indexmap::IndexMap;
 pub use layer::{NodeGroup, RawNode, SettingsLayer};
 pub use moosefs::{DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions};

@@ -9,6 +9,7 @@ pub mod exporter;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use agent_status::{GroupCommitState, GroupCommitStatus};
 use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
 
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
@@ -30,6 +31,7 @@ fn render_metrics_with(report: &ClusterReport, findings: &[Finding], placeholder
     write_node_metrics(&mut writer, report);
     write_master_pair_metrics(&mut writer, report);
     write_warm_standby_metrics(&mut writer, report);
+    write_group_commit_metrics(&mut writer, report);
     writer.write_single_gauge(
         "mfs_master_up",
         "Whether the active mfsmaster responds on its client port.",
@@ -165,6 +167,25 @@ fn write_master_pair_metrics(writer: &mut MetricsWriter, report: &ClusterReport)
     ];
     for (name, help, value) in values {
         writer.write_gauge(name, help, masters.iter().map(|n| (vec![("node", n.name.as_str())], value(n))));
+    }
+}
+
+/// Writes whether each master has group commit, and what its flushes cost.
+fn write_group_commit_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
+    let metrics: [MetricDefinition<GroupCommitStatus, Option<f64>>; 3] = [
+        ("mfs_group_commit", "Whether the master uses group commit, or would after a promotion.", |status| {
+            Some(bool_to_sample(matches!(status.state, GroupCommitState::Active | GroupCommitState::Ready)))
+        }),
+        ("mfs_changelog_flush_seconds", "The mean duration of a flush of the changelog in the last minute.", |status| {
+            Some(status.recent.latency_ms()? / 1000.0)
+        }),
+        ("mfs_changelog_changes_per_flush", "The mean number of changes that one flush covered in the last minute.", |status| {
+            status.recent.changes_per_flush()
+        }),
+    ];
+
+    for (name, help, value) in metrics {
+        writer.write_gauge(name, help, report.group_commit_statuses().map(|(node, status)| (vec![("node", node)], value(status))));
     }
 }
 
@@ -441,6 +462,25 @@ mod tests {
         assert_eq!((of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")), (0, 0, 0));
         assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0"), "{text}");
         assert!(text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"), "{text}");
+    }
+
+    #[test]
+    fn only_a_master_that_flushes_has_a_flush_latency() {
+        let mut report = healthy_report();
+        report.set_group_commit_state("node2", GroupCommitState::Unsupported);
+
+        let text = render_valid_metrics(&report);
+        assert_eq!(
+            text.lines()
+                .filter(|line| line.starts_with("mfs_group_commit") || (line.contains("_flush") && !line.starts_with('#')))
+                .collect::<Vec<_>>(),
+            [
+                r#"mfs_group_commit{cluster="reference",node="node1"} 1"#,
+                r#"mfs_group_commit{cluster="reference",node="node2"} 0"#,
+                r#"mfs_changelog_flush_seconds{cluster="reference",node="node1"} 0.0015"#,
+                r#"mfs_changelog_changes_per_flush{cluster="reference",node="node1"} 12"#,
+            ]
+        );
     }
 
     #[test]

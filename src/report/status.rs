@@ -24,8 +24,19 @@ const JSON_FORMAT_VERSION: u32 = 1;
 pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
     json!({
         "format": JSON_FORMAT_VERSION, "healthy": health::is_healthy(findings), "findings": findings, "report": report,
-        "warm_standby": WarmStandbyView::of_standby(report),
+        "warm_standby": WarmStandbyView::of_standby(report), "group_commit": group_commit_json(report),
     })
+}
+
+/// Returns the state of group commit and its figures of the last minute, by master.
+fn group_commit_json(report: &ClusterReport) -> Value {
+    let describe = |status: &agent_status::GroupCommitStatus| {
+        json!({
+            "state": status.state.as_str(), "reason": status.reason,
+            "flush_ms": status.recent.latency_ms(), "changes_per_flush": status.recent.changes_per_flush(),
+        })
+    };
+    report.group_commit_statuses().map(|(node, status)| (node, describe(status))).collect()
 }
 
 /// Summarizes the findings in one line: `healthy` or `NOT HEALTHY`, with their numbers by severity.
@@ -477,6 +488,18 @@ mod tests {
         assert_eq!(status_json(&report, &[])["warm_standby"], expected);
         report.agent_mut("node2").healthy = false;
         assert!(!render_at_80_columns(&report).contains("expected downtime"), "it would not take over");
+    }
+
+    #[test]
+    fn the_flush_latency_and_the_changes_per_flush_are_shown() {
+        let report = healthy_report();
+
+        let rows = pair::master_pair_rows(&report, &report.with_role(NodeRole::Master).collect::<Vec<_>>());
+        let rows: Vec<String> = rows.iter().map(|row| row.iter().map(|cell| cell.0.as_str()).collect::<Vec<_>>().join("|")).collect();
+        assert_eq!(rows[rows.len() - 3..], ["group commit|active|ready", "flush latency|1.5 ms|-", "changes per flush|12.0|-"]);
+
+        let expected = json!({ "state": "active", "reason": "the reason", "flush_ms": 1.5, "changes_per_flush": 12.0 });
+        assert_eq!(status_json(&report, &[])["group_commit"]["node1"], expected);
     }
 
     #[test]

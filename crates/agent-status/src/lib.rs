@@ -14,12 +14,14 @@
 
 mod answers;
 mod codes;
+mod group_commit;
 pub mod legacy;
 mod message_codes;
 mod warm_standby;
 
 pub use answers::{TrialOutcome, VoteHolder};
 pub use codes::{ConfigProblem, FaultKind, StatusCode, UnhealthyReason, VolumeProblem};
+pub use group_commit::{FlushCounters, GroupCommitState, GroupCommitStatus};
 pub use message_codes::{MessageCodes, code_line};
 pub use warm_standby::{WARM_STANDBY_PROTOCOL_VERSION, WARM_STATUS_MAX_AGE_SECONDS, WarmStandbyState, WarmStandbyStatus};
 

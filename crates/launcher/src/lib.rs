@@ -2,7 +2,7 @@
 //!
 //! A warm mfsmaster loads its metadata from a local directory, and must write to the DRBD volume after its promotion. It opens its files
 //! relative to its working directory, and no process can change that of another one, unless both were created with `clone(CLONE_FS)`.
-//! Neither the standard library nor any safe wrapper offers that flag for a new process, so this crate has the project's only unsafe code.
+//! Neither the standard library nor any safe wrapper offers that flag for a new process, so this crate needs unsafe code.
 
 use std::ffi::{CString, c_char, c_long};
 use std::io;

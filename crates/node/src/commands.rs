@@ -150,6 +150,9 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
             );
         }
         "prove" => return Some(print_with_status(readiness::run_prove(settings))),
+        "trial" if arguments.get_or(0, "") == "group-commit" => {
+            return Some(print_with_status(trial::run_group_commit_trial_command(settings)));
+        }
         "trial" => return Some(print_with_status(trial::run_trial_command(settings))),
         "view" => return Some(volume_view::run_view(settings, std::env::args_os().skip(2))),
         _ => return None,

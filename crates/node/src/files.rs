@@ -71,9 +71,14 @@ pub fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
 /// Atomically replaces a file with `text` and a newline, and syncs the file and its directory, so that it survives a power cut. Unlike
 /// [`write_atomically`], it never overwrites in place.
 pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
+    write_bytes_durably(path, format!("{text}\n").as_bytes())
+}
+
+/// Works like [`write_durably`], with the exact `content`.
+pub fn write_bytes_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     let temp_path = unique_temp_path(path);
     let written = File::create(&temp_path).and_then(|mut file| {
-        file.write_all(format!("{text}\n").as_bytes())?;
+        file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temp_path, path)
     });

@@ -21,6 +21,7 @@ pub mod metadata;
 mod monitors;
 mod neighbours;
 mod peer_channel;
+mod preload;
 mod readers;
 mod restore;
 mod scheduler;

@@ -210,6 +210,11 @@ impl LocalMachine {
         }
     }
 
+    /// Returns the pid of mfsmaster at the last observation.
+    pub fn observed_master_pid(&self) -> Option<u32> {
+        self.master_pid
+    }
+
     /// Returns the pid of the main mfsmaster process of [`MASTER_UNIT`], or `None` if it does not run. An mfsmaster that tests the
     /// configuration belongs to another unit, and a child that saves the metadata is skipped.
     pub fn find_master_pid(&mut self) -> Option<u32> {

@@ -8,6 +8,7 @@ pub mod base;
 pub mod changes;
 pub mod corrections;
 pub mod edit;
+mod flushed_length;
 pub mod locks;
 mod metalogger;
 pub mod new_chunks;
@@ -113,6 +114,7 @@ pub fn prepare_metadata_for_start(
         quarantine_metadata_from_version(data_dir, quarantine, version, &best)?;
     }
     plan.apply(environment, quarantine, &best)?;
+    flushed_length::settle_last_batch(data_dir).map_err(|e| format!("cannot flush the changelog in {}: {e}", data_dir.display()))?;
 
     let ChangelogRepairPlan { mut changes, sessions, .. } = plan;
     let may_append = recovers && !best.version.is_multiple_of(FATAL_DIVISOR);

@@ -4,6 +4,7 @@
 mod dispatch;
 pub mod drbd_resource;
 mod election;
+mod group_commit;
 pub mod readiness;
 pub mod transitions;
 mod vip_command;

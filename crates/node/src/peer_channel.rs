@@ -3,6 +3,8 @@
 //! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is
 //! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is
 //! `KNOWN_REPORT OWN_CHECKPOINT HAS_JOURNAL_END IS_SAFE_SOURCE HAS_NEWEST_DATA_ON_FAILED_DISK`.
+//!
+//! The response to `features RESOURCE NODE` lists what the agent supports. Older agents close the connection instead.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -21,6 +23,9 @@ use crate::settings::HaSettings;
 use crate::{files, log_message};
 
 const VERB: &str = "checkpoint";
+const FEATURES_VERB: &str = "features";
+/// The feature of an agent that can tell a torn batch of group commit from damage to acknowledged changes.
+const TORN_BATCH_FEATURE: &str = "torn-batch";
 /// The file in the persistent state directory that holds the peer's report.
 const PEER_REPORT_FILE: &str = "peer-checkpoint";
 /// How long one connection may occupy the listener.
@@ -72,15 +77,29 @@ fn connect_from(source: IpAddr, destination: SocketAddr, timeout: Duration) -> i
     Ok(stream)
 }
 
-/// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
-pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Option<JournalEnd>, timeout: Duration) -> Option<PeerReply> {
-    let ((own_address, peer_address), deadline) = (channel_addresses(settings)?, Instant::now() + timeout);
+/// Sends a request to the peer's HA agent. Returns the fields of its response, or `None` unless an authentic one arrives within `timeout`.
+fn send_request(settings: &HaSettings, request: &str, timeout: Duration) -> Option<Vec<String>> {
+    let (own_address, peer_address) = channel_addresses(settings)?;
+    let deadline = Instant::now() + timeout;
     let stream = connect_from(own_address, SocketAddr::new(peer_address, settings.witness_port), timeout).ok()?;
+
     let mut channel = LineChannel::new(stream, deadline)?;
     let nonce = channel.receive()?;
+    channel.request(&settings.witness_secret, &nonce, request)
+}
+
+/// Returns whether the peer's HA agent confirms within `timeout` that it can recover a torn batch.
+pub fn peer_recovers_batches(settings: &HaSettings, timeout: Duration) -> bool {
+    let request = format!("{FEATURES_VERB} {} {}", settings.resource, settings.node);
+    send_request(settings, &request, timeout).is_some_and(|features| features.iter().any(|feature| feature == TORN_BATCH_FEATURE))
+}
+
+/// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
+pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Option<JournalEnd>, timeout: Duration) -> Option<PeerReply> {
     let journal_end = journal_end.map_or(EMPTY_FIELD.to_owned(), |end| format!("{}{WIRE_SEPARATOR}{}", end.offset, end.fingerprint));
     let request = format!("{VERB} {} {} {} {journal_end}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
-    let response = channel.request(&settings.witness_secret, &nonce, &request)?;
+
+    let response = send_request(settings, &request, timeout)?;
     let [known_report, checkpoint, has_journal_end, is_safe_source, has_newest_data_on_failed_disk] = &response[..] else {
         return None;
     };
@@ -138,7 +157,13 @@ fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, sourc
         let nonce = files::read_first_line(&settings.proc.join("sys/kernel/random/uuid"))?;
         channel.send(&nonce)?;
         let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
-        let [VERB, resource, node, report, journal_end] = transcript.open(&line)?[..] else { return None };
+        let request = transcript.open(&line)?;
+        if request == [FEATURES_VERB, &settings.resource, &settings.peer] {
+            channel.send(&transcript.seal(TORN_BATCH_FEATURE));
+            return None;
+        }
+
+        let [VERB, resource, node, report, journal_end] = request[..] else { return None };
         let report = parse_report(report, WIRE_SEPARATOR).filter(|_| resource == settings.resource && node == settings.peer)?;
         let journal_end = parse_optional_field(journal_end, parse_journal_end)?;
         let OwnDataState { checkpoint, is_safe_source, has_newest_data_on_failed_disk } = source.data_state();
@@ -207,6 +232,14 @@ mod tests {
         ] {
             assert_eq!(send("secret", fields), (Some(false), String::new()), "{fields}");
         }
+    }
+
+    #[test]
+    fn only_the_peer_is_told_the_features() {
+        let send = |fields: &str| exchange(None, |_, channel, nonce| channel.request("secret", nonce, fields)).0.flatten();
+
+        assert_eq!(send("features mfs m2"), Some(vec!["torn-batch".to_owned()]));
+        assert_eq!(send("features other m2"), None);
     }
 
     #[test]

@@ -69,6 +69,10 @@ pub struct HaSettings {
     /// The watchdog device that is armed while this node is Primary.
     pub watchdog_device: Option<PathBuf>,
     pub warm_standby: WarmStandbyMode,
+    /// Whether mfsmaster may use group commit. The settings of older releases lack the key, and do not allow it.
+    pub group_commit: bool,
+    /// Where the library for group commit is installed.
+    pub preload_library: PathBuf,
     /// The address that keepalived adds when it elects this node.
     pub election_address: String,
     pub address: String,
@@ -159,6 +163,8 @@ impl HaSettings {
                 // An unknown value must not keep the agent from starting.
                 _ => WarmStandbyMode::No,
             },
+            group_commit: value_or("GROUP_COMMIT", "no") == "auto",
+            preload_library: value_or("PRELOAD_LIBRARY", "/usr/local/lib/mfs-ha/group-commit.so").into(),
             election_address: value_or("ELECTED", ""),
             address: value_or("ADDRESS", ""),
             peer_address: value_or("PEER_ADDRESS", ""),

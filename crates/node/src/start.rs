@@ -19,6 +19,7 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};
 use crate::metadata::new_chunks::{self, CreatedChunk};
 use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
+use crate::preload::{self, StartKind};
 use crate::settings::{HaSettings, LAST_CORRECTION_FILE, REFUSED_CHANGES_FILE};
 use crate::witness_client::{self, WitnessRequest};
 use crate::{files, log_message, space, tick};
@@ -99,6 +100,11 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
     let mounted_device = find_mount_source(&mounts, point);
     if mounted_device != Some(&settings.device) {
         return Err(format!("{} is mounted on {point}, not {}", mounted_device.unwrap_or("nothing"), settings.device));
+    }
+    if let Some(error) = preload::find_flush_error(settings) {
+        return Err(format!(
+            "the changelog could not be flushed ({error}): this node must be demoted, so that the volume is mounted again"
+        ));
     }
     emergency::remove_truncated_emergency_file(data);
     let was_full = space::prepare_space_for_start(settings);
@@ -254,7 +260,7 @@ pub fn record_running_master(settings: &HaSettings, program: &str) {
 }
 
 /// Runs `exec-master`, the unit's `ExecStart`: replaces this process with mfsmaster, with `-a` if [`run_before_master`] has recorded that.
-/// It returns only on failure, with the error message.
+/// mfsmaster gets the library for group commit if that is allowed. It returns only on failure, with the error message.
 pub fn exec_master(settings: &HaSettings) -> String {
     let option_file = settings.run_dir.join("start-option");
     // Without -a mfsmaster would ignore the changelogs.
@@ -264,7 +270,13 @@ pub fn exec_master(settings: &HaSettings) -> String {
         }
         Err(e) => return format!("cannot read {}: {e}", option_file.display()),
     };
-    let mut master = Command::new(&settings.master_bin);
+
+    let start = preload::prepare_start(settings, StartKind::Cold);
+    start.record_process(std::process::id());
+
+    let words = [&start.command_prefix[..], std::slice::from_ref(&settings.master_bin)].concat();
+    let mut master = Command::new(&words[0]);
+    master.args(&words[1..]);
     master.arg("-c").arg(&settings.master_cfg).args(needs_recovery.then_some("-a")).args(["-f", "start"]);
     master.exec().to_string()
 }

@@ -4,6 +4,7 @@
 
 mod bench;
 mod commands;
+mod group_commit;
 mod ha_agent;
 mod monitors;
 mod real_mfsmaster;

@@ -8,6 +8,8 @@ for file in metadata.mfs metadata.mfs.back metadata_ml.mfs.back changelog*.mfs; 
 	[ -f "$file" ] || continue
 	exec {fd}<"$file" || continue
 	line="$line $fd:$(stat -L -c %s "/proc/$$/fd/$fd"):$file"
+	# With group commit, the last lines may not be flushed yet. `sync FILE` is newer than Enterprise Linux 7.
+	[ "$file" != changelog.0.mfs ] || dd if=/dev/null conv=notrunc,fsync status=none >&"$fd" || exit 1
 done
 echo "$line"
 while read -r _; do :; done

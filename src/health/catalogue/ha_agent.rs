@@ -12,6 +12,11 @@ super::entries! {
         "The standby can take over, but must load the metadata first, which adds to the downtime. With `ha.warm_standby: auto` this is a \
          notice.",
         "Fix the reported cause on NODE. `mfsctl logs NODE --unit ha` shows the details. To accept cold starts, set `ha.warm_standby: no`.";
+    GROUP_COMMIT_OFF: Notice "group-commit-off", "a master does not use group commit",
+        "mfsmaster waits for both disks after every single change, so a busy cluster is many times slower. MooseFS before 3.0.104 does not \
+         flush at all.",
+        "Fix the reported cause, and run `mfs-ha trial group-commit` on NODE. Group commit then begins with the next switchover or restart. \
+         To do without it, set `ha.group_commit: no`.";
     WARM_REPLAY_FAILED: Warning "warm-replay-failed", "mfsmaster on the standby refused to replay a change",
         "The standby is cold. Crash recovery replays the same change and may fail too. The risk ends when the active master next saves \
          its metadata, by default every hour.",

@@ -10,6 +10,9 @@ super::entries! {
     SLOW_PROCESSOR: Warning "slow-processor", "a non-MooseFS process keeps a server's CPUs busy",
         "The MooseFS daemons wait for CPU time, which delays all clients.",
         "Stop that process on NODE, or run it elsewhere.";
+    SLOW_METADATA_VOLUME: Warning "slow-metadata-volume", "the metadata volume flushes slowly",
+        "Each change waits for the disks of both masters and for the network between them. mfsmaster answers nobody meanwhile.",
+        "Stop other I/O on the metadata disks of both masters, and check the latency between them. Use SSDs with power-loss protection.";
     SLOW_RESYNC: Warning "slow-resync", "DRBD is resyncing the masters",
         "The resync loads the masters' disks and network, so mfsmaster takes longer to write each change.",
         "Wait for the resync to finish: `mfsctl status` shows the remaining time.";

@@ -15,6 +15,8 @@ pub const HA_SCRIPT: &str = "/usr/local/sbin/mfs-ha";
 pub const PROGRAM_DIR: &str = "/usr/local/lib/mfs-ha";
 /// The node program (`crates/node`), which [`HA_SCRIPT`] and the witness and alert scripts call.
 pub const HA_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
+/// The library for group commit, which the node program installs on a master.
+pub const GROUP_COMMIT_LIBRARY: &str = "/usr/local/lib/mfs-ha/group-commit.so";
 /// The script that keepalived calls.
 pub const HA_VRRP: &str = "/usr/libexec/keepalived/mfs-ha-vrrp";
 /// The settings of the HA agent. They contain the witness secret, so the mode is 0600.

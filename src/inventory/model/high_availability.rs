@@ -5,6 +5,8 @@ use crate::inventory::stored_secret::SecretKind;
 
 /// The values of `ha.warm_standby`, apart from booleans.
 const WARM_STANDBY_KEYWORDS: &[&str] = &["auto", "yes", "no"];
+/// The values of `ha.group_commit`, apart from booleans.
+const GROUP_COMMIT_KEYWORDS: &[&str] = &["auto", "no"];
 
 /// The VRRP settings of the master pair.
 #[derive(Debug, Clone, Serialize)]
@@ -17,7 +19,7 @@ pub struct KeepalivedConfig {
     pub password: Option<Secret>,
 }
 
-/// The failover settings: the witnesses, the timeouts, the reserved space and the warm standby.
+/// The failover settings: the witnesses, the timeouts, the reserved space, the warm standby and group commit.
 #[derive(Debug, Clone, Serialize)]
 pub struct HaConfig {
     pub witnesses: Vec<String>,
@@ -38,6 +40,27 @@ pub struct HaConfig {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub watchdog: bool,
     pub warm_standby: WarmStandbyMode,
+    pub group_commit: GroupCommitMode,
+}
+
+/// Whether mfsmaster flushes its changes in batches.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GroupCommitMode {
+    /// Wherever the installed mfsmaster passes the trial.
+    #[default]
+    Auto,
+    No,
+}
+
+impl GroupCommitMode {
+    /// Returns the keyword that the inventory and the HA agent's settings use.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::No => "no",
+        }
+    }
 }
 
 /// Whether the standby keeps the metadata in memory.
@@ -141,6 +164,7 @@ impl RawHaConfig {
             reserve_mib: None,
             watchdog: false,
             warm_standby: WarmStandbyMode::default(),
+            group_commit: GroupCommitMode::default(),
         };
         let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; \
          default 5 % of the volume, 8MiB to 4GiB";
@@ -151,6 +175,9 @@ impl RawHaConfig {
         let about = "whether the standby keeps the metadata in memory; default auto: only if loading takes more than 2 seconds";
         let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(WARM_STANDBY_KEYWORDS), ValueShape::Bool]);
         values.warm_standby = f.key("warm_standby", about).read_with(shape, read_warm_standby_mode).unwrap_or_default();
+        let about = "whether one disk flush covers all pending metadata changes; default auto: if the installed mfsmaster passes a test";
+        let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(GROUP_COMMIT_KEYWORDS), ValueShape::Bool]);
+        values.group_commit = f.key("group_commit", about).read_with(shape, read_group_commit_mode).unwrap_or_default();
         Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
     }
 }
@@ -170,14 +197,30 @@ fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) 
     }
 }
 
-/// Reads `auto`, `yes` or `no`. Booleans are accepted too, because YAML 1.1 tools rewrite `yes` and `no` to them.
+/// Returns the value of an unquoted boolean. Keys with `yes` or `no` accept those too, because YAML 1.1 tools rewrite the words to them.
+fn as_plain_boolean(tree: &YamlNode) -> Option<bool> {
+    let YamlValue::Scalar { text, plain: true } = &tree.kind else { return None };
+    match text.as_str() {
+        "true" | "True" | "TRUE" => Some(true),
+        "false" | "False" | "FALSE" => Some(false),
+        _ => None,
+    }
+}
+
+/// Reads `auto`, `yes`, `no` or a boolean.
 fn read_warm_standby_mode(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<WarmStandbyMode> {
-    let keyword = match &tree.kind {
-        YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "true" | "True" | "TRUE") => "yes",
-        YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "false" | "False" | "FALSE") => "no",
-        _ => reader.read_choice(tree, label, WARM_STANDBY_KEYWORDS)?,
+    let keyword = match as_plain_boolean(tree) {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => reader.read_choice(tree, label, WARM_STANDBY_KEYWORDS)?,
     };
     [WarmStandbyMode::Auto, WarmStandbyMode::Yes, WarmStandbyMode::No].into_iter().find(|mode| mode.as_str() == keyword)
+}
+
+/// Reads `auto`, `no` or a boolean. `true` means `auto`, because nothing overrides a failed trial.
+fn read_group_commit_mode(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<GroupCommitMode> {
+    let is_wanted = as_plain_boolean(tree).or_else(|| Some(reader.read_choice(tree, label, GROUP_COMMIT_KEYWORDS)? == "auto"))?;
+    Some(if is_wanted { GroupCommitMode::Auto } else { GroupCommitMode::No })
 }
 
 /// Serializes a duration in inventory notation, such as `1m30s`.

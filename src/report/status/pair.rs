@@ -1,6 +1,8 @@
 //! The master pair in `mfsctl status`: both masters side by side, the progress of DRBD replication, and whether the standby is warm. The
 //! entry point is [`master_pair_rows`].
 
+use agent_status::GroupCommitStatus;
+
 use super::{TableCell, boolean_cell, dash_cell, severity_tone, text_cell, unknown_cell};
 use crate::fact::drbd_status::{DrbdResource, SyncKind, SyncProgress};
 use crate::fact::ha_report::SpaceState;
@@ -54,7 +56,21 @@ pub fn master_pair_rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Ve
             n.agent.as_ref().map_or_else(unknown_cell, |a| text_cell(&a.note, if a.is_ready() { CellTone::Good } else { CellTone::Bad }))
         }),
     ];
-    rows.iter().map(|(name, cell)| named_row(name, masters.iter().map(|n| cell(report, n)))).collect()
+    let group_commit_rows: [(&str, PairCellReader); 3] = [
+        ("group commit", |_, n| group_commit_cell(n, |status| Some(status.state.as_str().replace('-', " ")))),
+        ("flush latency", |_, n| group_commit_cell(n, |status| Some(format!("{:.1} ms", status.recent.latency_ms()?)))),
+        ("changes per flush", |_, n| group_commit_cell(n, |status| Some(format!("{:.1}", status.recent.changes_per_flush()?)))),
+    ];
+
+    let is_group_commit_known = report.group_commit_statuses().next().is_some();
+    let rows = rows.iter().chain(group_commit_rows.iter().filter(|_| is_group_commit_known));
+    rows.map(|(name, cell)| named_row(name, masters.iter().map(|n| cell(report, n)))).collect()
+}
+
+/// Returns the cell for a property of group commit: a dash if it has no value, and `?` if the node reports nothing.
+fn group_commit_cell(node: &NodeView, describe: fn(&GroupCommitStatus) -> Option<String>) -> TableCell {
+    let Some(status) = &node.facts.ha_agent.group_commit else { return unknown_cell() };
+    describe(status).map_or_else(dash_cell, |text| text_cell(text, CellTone::Plain))
 }
 
 /// Returns the cell for a property of the node's DRBD resource: `not up` if it has none, and `?` if the node is unreachable.

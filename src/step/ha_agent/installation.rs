@@ -172,6 +172,7 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     // `ha-units` comes next, and enabling a unit makes systemd reload all unit files.
     let will_reload_anyway = unit_names[..2].iter().any(|unit| !units.get(unit).is_enabled());
     actions.extend(daemon::daemon_reload_if_needed(view, &unit_names, &actions).filter(|_| !will_reload_anyway));
+    actions.extend(config_trial::test_group_commit(view));
     Ok(StepOutcome::from_actions(actions, settings::describe_up_to_date_settings(view)))
 }
 

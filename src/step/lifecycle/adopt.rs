@@ -107,13 +107,14 @@ fn plan_backup(view: &StepView) -> StepOutcome {
         moosefs_layout::METALOGGER_CFG,
         moosefs_layout::METALOGGER_DROP_IN,
     ];
-    let arguments: Vec<&str> = ["keep", role.1, "/etc/keepalived", "/etc/drbd.d", DROP_IN_PATH, &adopted_cfg]
-        .into_iter()
-        .chain(configuration)
-        .chain(managed_files.iter().map(String::as_str).filter(needs_own_backup))
-        // This comes last, because an interrupted undo calls the program again for as long as the script exists.
-        .chain([ha_layout::HA_PROGRAM])
-        .collect();
+    let arguments: Vec<&str> =
+        ["keep", role.1, "/etc/keepalived", "/etc/drbd.d", DROP_IN_PATH, &adopted_cfg, ha_layout::GROUP_COMMIT_LIBRARY]
+            .into_iter()
+            .chain(configuration)
+            .chain(managed_files.iter().map(String::as_str).filter(needs_own_backup))
+            // This comes last, because an interrupted undo calls the program again for as long as the script exists.
+            .chain([ha_layout::HA_PROGRAM])
+            .collect();
     let keep = adopt_script_action("save the current files under /var/lib/mfsctl/adopted", &arguments);
     if role.0 == AdoptionStage::BegunStandby {
         return StepOutcome::Actions(vec![keep]);

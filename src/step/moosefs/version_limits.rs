@@ -69,6 +69,7 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
         let Some(Ok(facts)) = state.get(&node.name) else { continue };
         let mut note = |text: String| notes.entry(text).or_default().push(&node.name);
         let applies_to_node = |capability: &&'static Capability| match capability.program {
+            _ if **capability == capability::SYNCED_CHANGES && facts.ha_agent.has_proven_flushes() => false,
             capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
             _ => node.disks.len() > 1,
         };
@@ -152,6 +153,20 @@ mod tests {
         world.cluster.exports[0].options.push("disable=unlink".into());
         let reported = version_limit_notes(&world.cluster, &world.state);
         assert!(reported.iter().any(|note| note.starts_with("node1, node2: mfsmaster 3.0.97 ignores disable=")), "{reported:#?}");
+    }
+
+    #[test]
+    fn the_missing_flush_is_reported_until_group_commit_has_proven_itself() {
+        let mut world = StepFixture::new();
+        world.install_package("node1", "moosefs-master", "3.0.97-1");
+
+        for (state, flushes, notes) in
+            [("restart-pending", 0, 1), ("unsupported", 0, 1), ("active", 0, 1), ("active", 1, 0), ("ready", 0, 0)]
+        {
+            let status = format!("state={state}\nreason=\nupdated_at=0\ntotal=1 {flushes} 1\nrecent=0 0 0");
+            world.facts_mut("node1").ha_agent.group_commit = agent_status::GroupCommitStatus::parse(&status, 0);
+            assert_eq!(version_limit_notes(&world.cluster, &world.state).len(), notes, "{status}");
+        }
     }
 
     #[test]

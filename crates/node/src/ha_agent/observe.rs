@@ -8,7 +8,7 @@ use failover_core::{CoreEvent, DrbdLinkState, Millis, Notification, RequestedRol
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;
 use crate::machine::uptime_ms;
-use crate::steps;
+use crate::{preload, steps};
 
 /// How long to wait for systemd's report of an exit of mfsmaster. It is shorter than the interval between two ticks.
 const EXIT_REPORT_WAIT_MS: Millis = 900;
@@ -57,6 +57,10 @@ impl HaAgent {
             self.machine.invalidate_tables();
         }
         self.observed = self.machine.observe(&self.settings, &self.drbd_state);
+        // A failed flush ends mfsmaster. The core then demotes this node instead of restarting it, as after a shutdown of XFS.
+        if self.observed.writable && !self.observed.master_running {
+            self.observed.writable = preload::find_flush_error(&self.settings).is_none();
+        }
         // The files are read after the machine, because a process that changes the machine writes its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
         self.follow_checkpoint_of_agent();

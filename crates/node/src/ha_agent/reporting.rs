@@ -90,6 +90,9 @@ impl HaAgent {
 
     /// Returns the message that mfsmaster has stopped unexpectedly, with systemd's description of the exit.
     fn describe_master_exit(&self) -> String {
+        if let Some(error) = crate::preload::find_flush_error(&self.settings) {
+            return format!("mfsmaster stopped unexpectedly (its changelog could not be flushed: {error})");
+        }
         format!("mfsmaster stopped unexpectedly ({})", self.report_details.master_exit.as_deref().unwrap_or("unknown"))
     }
 

@@ -33,7 +33,7 @@ pub struct ChangelogRepairPlan {
 enum RepairNote {
     GapFilled { name: String, missing: ChangeRange },
     EndFilled(ChangeRange),
-    TailCut { name: String, at: u64, length: u64 },
+    TailCut { name: String, at: u64, length: u64, is_torn_batch: bool },
     DamageRemoved { name: String },
     Corrected { name: String },
 }
@@ -232,7 +232,7 @@ impl ChangelogRepairPlan {
         let (at, length) = (scanned.tail.offset, scanned.tail.length);
         if length > 0 {
             self.edits_of(&scanned.log).tail = Some(ByteRangeEdit { offset: at, length, text });
-            self.repairs.push(RepairNote::TailCut { name: scanned.log.file_name(), at, length });
+            self.repairs.push(RepairNote::TailCut { name: scanned.log.file_name(), at, length, is_torn_batch: scanned.tail.is_torn_batch });
         }
     }
 
@@ -310,8 +310,9 @@ impl RepairNote {
                 let message = format!("changes {from} to {to} were missing on the volume and were copied from {source}");
                 report_repair(AlertSeverity::Notice, "hole-filled", &message);
             }
-            Self::TailCut { name, at, length } => {
-                let message = format!("an incomplete last line ({length} bytes) was cut off from {name} at {at}; a copy is in {copies}");
+            Self::TailCut { name, at, length, is_torn_batch } => {
+                let part = if *is_torn_batch { "an incomplete last batch" } else { "an incomplete last line" };
+                let message = format!("{part} ({length} bytes) was cut off from {name} at {at}; a copy is in {copies}");
                 report_repair(AlertSeverity::Warning, "torn-tail", &message);
             }
             Self::DamageRemoved { name } => {

@@ -10,6 +10,7 @@ use std::path::Path;
 use moosefs::metadata::{ChangeRange, ChangelogLine, ChangelogReader};
 
 use super::changes::{ChangelogFile, first_change_id, read_last_change, try_list_changelogs};
+use super::flushed_length::find_last_batch;
 use super::sessions::SessionLog;
 
 /// mfsmaster takes a line whose number is this far ahead of the previous one for garbage (`MAXIDHOLE`).
@@ -42,7 +43,7 @@ pub struct SequenceBreak {
     pub missing: Option<ChangeRange>,
 }
 
-/// Everything behind the last readable change of a changelog. It is empty in an intact one.
+/// Everything behind the last usable change of a changelog. It is empty in an intact one.
 #[derive(Default)]
 pub struct DamagedTail {
     pub offset: u64,
@@ -51,6 +52,8 @@ pub struct DamagedTail {
     pub longest_line: u64,
     /// The beginning of the first damaged line, without its newline.
     pub first_line: Vec<u8>,
+    /// Whether it lies within a batch whose flush was interrupted. It may then contain readable lines, of which nobody has learned.
+    pub is_torn_batch: bool,
 }
 
 /// A readable line and its position.
@@ -90,7 +93,11 @@ pub fn scan_changelogs(data: &Path, version: u64) -> Result<ChangelogScan, Strin
 impl ChangelogScan {
     /// Reads one changelog from beginning to end, and records its last change, its breaks and its damaged tail in `log`.
     fn scan_changelog(&mut self, log: &mut ScannedChangelog, version: u64) -> io::Result<()> {
-        let mut lines = ChangelogReader::new(File::open(&log.log.path)?, u64::MAX);
+        let file = File::open(&log.log.path)?;
+        let file_length = file.metadata()?.len();
+        let last_batch = find_last_batch(&file);
+
+        let mut lines = ChangelogReader::new(file, u64::MAX);
         let (mut end, mut tail) = (0, DamagedTail::default());
         // A line behind a gap counts only if the next one has a higher number. Otherwise a full volume has left the first digits of another
         // change in front of it.
@@ -99,6 +106,15 @@ impl ChangelogScan {
             let begin = end;
             end += taken.bytes;
             let Some(line) = ChangelogLine::parse(&lines.line).filter(|_| taken.has_newline) else {
+                // The blocks of a batch reach the disk in any order, and a missing one reads as zeros. A full volume leaves no zeros.
+                let is_hole_in_batch = lines.line.contains(&0) && last_batch.is_some_and(|batch| begin >= batch);
+                let follows_accepted_line = begin == log.tail.offset;
+                if is_hole_in_batch && follows_accepted_line {
+                    tail = DamagedTail { lines: 1, longest_line: file_length - begin, is_torn_batch: true, ..DamagedTail::default() };
+                    end = file_length;
+                    break;
+                }
+
                 if tail.lines == 0 {
                     tail.first_line.clone_from(&lines.line);
                 }

@@ -1,7 +1,7 @@
 //! Decides whether the damage at the end of the changelogs may be dropped. The entry point is [`is_damage_recoverable`].
 //!
-//! mfsmaster flushes each line before it answers (`CHANGELOG_SAVE_MODE = 2`). So a power cut interrupts one line at most, and no client
-//! knows of that change. Any further damage covers changes that were acknowledged.
+//! mfsmaster flushes its changes before it answers (`CHANGELOG_SAVE_MODE = 2`). So a power cut interrupts one line at most, or one batch with
+//! group commit, and no client knows of those changes. Any further damage covers changes that were acknowledged.
 
 use moosefs::metadata::ChangelogLine;
 
@@ -15,6 +15,10 @@ const MAX_UNREADABLE_LINE: u64 = 128;
 /// version after those lines.
 pub fn is_damage_recoverable(tails: &[&DamagedTail], supplied: &[Vec<u8>], next: u64) -> bool {
     let Some(first) = tails.first() else { return true };
+    if first.is_torn_batch && tails.len() == 1 {
+        return true;
+    }
+
     let lines: u64 = tails.iter().map(|tail| tail.lines).sum();
     if lines > supplied.len() as u64 + 1 || leading_id(&first.first_line).is_some_and(|id| id > next) {
         return false;

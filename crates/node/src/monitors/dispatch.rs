@@ -4,6 +4,7 @@ use failover_core::{CoreAction, CoreEvent, FailoverCore, Millis, WitnessSet, Wit
 
 use super::drbd_resource::DrbdResourceMonitor;
 use super::election::ElectionMonitor;
+use super::group_commit::GroupCommitMonitor;
 use super::readiness::ReadinessMonitor;
 use super::transitions::{self, MasterFailureReporter, ReplicationReporter, RoleChangeReporter, StateFileErrorReporter};
 use super::vip_command::VipCommandMonitor;
@@ -32,6 +33,7 @@ pub struct AgentMonitors {
     corruption: CorruptionWatch,
     readiness: ReadinessMonitor,
     trial: ConfigTrialScheduler,
+    group_commit: GroupCommitMonitor,
     state_files: StateFileErrorReporter,
 }
 
@@ -47,6 +49,7 @@ impl AgentMonitors {
         self.corruption.on_tick(tick);
         self.readiness.on_tick(tick);
         self.trial.on_tick(tick);
+        self.group_commit.on_tick(tick, machine.observed_master_pid());
         self.state_files.on_tick(tick);
         transitions::report_end_of_refusals(tick);
     }

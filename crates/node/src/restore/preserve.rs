@@ -183,6 +183,11 @@ fn copy_and_compare_file(from: &Path, to: &Path, mode: PreserveMode) -> RestoreR
         }
         copied => copied,
     };
+
+    // With group commit, the last lines of a live changelog may not be flushed yet. A volume that cannot flush must not stop a restore.
+    if mode == PreserveMode::Live {
+        let _ = File::open(from).and_then(|source| source.sync_data());
+    }
     copied.with_path(from, "cannot be copied")
 }
 

@@ -14,6 +14,8 @@ use crate::metadata::StartFiles;
 use crate::settings::HaSettings;
 use crate::{copies, files, log_message, subprocess};
 
+/// The first release that can flush each change.
+pub const FIRST_FLUSHING_RELEASE: ReleaseVersion = ReleaseVersion::new(3, 0, 104);
 /// The space that must stay free after a copy is made.
 const SPARE_BYTES: u64 = 64 << 20;
 
@@ -27,6 +29,11 @@ pub fn parse_release(version_output: &str) -> Option<String> {
     let version: String =
         version_output.split("version: ").nth(1)?.chars().take_while(|character| character.is_ascii_digit() || *character == '.').collect();
     (!version.is_empty()).then_some(version)
+}
+
+/// Runs `master_bin -v` and returns its release.
+pub fn query_release(master_bin: &str) -> Option<ReleaseVersion> {
+    parse_package_version(&parse_release(&query_version_output(master_bin))?)
 }
 
 /// Returns whether the release `old` cannot read the metadata that the release `new` saves.

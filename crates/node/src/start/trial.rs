@@ -4,8 +4,9 @@
 //! out exports. So mfsmaster is started with these settings under another name, on an empty file system and in its own network namespace.
 //!
 //! The result is in the file `tried` in the run directory: the uptime with `starts`, `fails` or `untried WHY`, then one line for each
-//! problem.
+//! problem. A second start in the same isolation tests group commit, if that has not passed with the installed mfsmaster.
 
+mod group_commit;
 mod output;
 
 use std::fs::{self, File};
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use agent_status::TrialOutcome;
+use agent_status::{GroupCommitState, TrialOutcome};
 use nix::sched::{CloneFlags, unshare};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -29,12 +30,16 @@ use crate::settings::HaSettings;
 use crate::state_files::codes::{TRIAL_CODES, write_codes};
 use crate::subprocess::run_with_timeout;
 use crate::tick::{BackgroundTask, TickContext};
-use crate::{files, neighbours};
+use crate::{files, log_message, neighbours, preload};
 
 /// The memory that must be available. It is twice what a trial takes, because it runs next to a serving mfsmaster.
 const REQUIRED_MEMORY_KIB: u64 = 430_000;
 const TRIAL_INTERVAL_SECONDS: u64 = 86_400;
+/// The time until a trial that could not run is repeated.
+const RETRY_INTERVAL_SECONDS: u64 = 120;
 const TRIAL_TIMEOUT_MS: u64 = 120_000;
+/// The exit status of a process that got SIGKILL.
+const KILLED_STATUS: i32 = 137;
 /// The only settings that differ from the node's own. They concern the process and the location of its data.
 const OVERRIDDEN_KEYS: [&str; 5] = ["DATA_PATH", "SYSLOG_IDENT", "NICE_LEVEL", "LOCK_MEMORY", "DISABLE_OOM_KILLER"];
 /// The time between two checks whether the configuration has changed.
@@ -72,14 +77,22 @@ impl ConfigTrialScheduler {
         if now >= self.next_check_at {
             self.next_check_at = now + CHANGE_CHECK_INTERVAL_SECONDS;
             let shared_settings = Arc::clone(settings);
-            if CONFIGURATION_READER.run(move || newest_change_since_last_trial(&shared_settings)).flatten().is_some() {
-                *due = (*due).min(now + CHANGE_CHECK_INTERVAL_SECONDS);
-            } else if settings.run_dir.join("untried").exists() {
-                *due = (*due).min(now + 120);
+            if let Some(delay) = CONFIGURATION_READER.run(move || seconds_until_needed_trial(&shared_settings)).flatten() {
+                *due = (*due).min(now + delay);
             }
         }
         false
     }
+}
+
+/// Returns how soon a trial should start, or `None` if the last results still hold.
+fn seconds_until_needed_trial(settings: &HaSettings) -> Option<u64> {
+    if newest_change_since_last_trial(settings).is_some() {
+        return Some(CHANGE_CHECK_INTERVAL_SECONDS);
+    }
+
+    let is_group_commit_untested = preload::check_usable(settings).is_err_and(|obstacle| obstacle.state == GroupCommitState::Untested);
+    (is_group_commit_untested || settings.run_dir.join("untried").exists()).then_some(RETRY_INTERVAL_SECONDS)
 }
 
 /// Returns the modification time of `path`, or `None` if it cannot be read.
@@ -118,12 +131,12 @@ pub struct ConfigTrialResult {
 pub fn run_config_trial(settings: &HaSettings, wait_for_lock: bool) -> ConfigTrialResult {
     let untried =
         |reason: &str| ConfigTrialResult { verdict: TrialOutcome::NotRun(reason.to_owned()), problems: Vec::new(), codes: Vec::new() };
-    let Ok(lock) = File::create(settings.run_dir.join("trial.lock")) else { return untried("nothing can be written to the run directory") };
-    if !files::try_lock_within(&lock, Duration::from_millis(if wait_for_lock { TRIAL_TIMEOUT_MS + 10_000 } else { 0 })) {
-        return untried("another trial is under way");
-    }
+    let _lock = match lock_trial(settings, wait_for_lock) {
+        Ok(lock) => lock,
+        Err(reason) => return untried(reason),
+    };
+
     let run_file = |name: &str| settings.run_dir.join(name);
-    clean_up_trial(settings);
     let is_unchanged = run_file("tried").exists() && newest_change_since_last_trial(settings).is_none();
     let _ = fs::write(run_file("trial-began"), "");
     // A file that was written while the clock was wrong would otherwise count as changed forever.
@@ -131,23 +144,16 @@ pub fn run_config_trial(settings: &HaSettings, wait_for_lock: bool) -> ConfigTri
     {
         let _ = began.set_modified(newest);
     }
-    let busy = || run_file("busy").exists();
-    let kib = available_memory_kib(settings).unwrap_or(REQUIRED_MEMORY_KIB);
-    let mut result = if busy() {
-        untried("a failover is under way")
-    } else if kib < REQUIRED_MEMORY_KIB {
-        untried(&format!("{kib} KiB of memory are available, a trial needs {REQUIRED_MEMORY_KIB}"))
-    } else {
-        match prepare_trial_directory(settings) {
-            Ok(()) => run_trial_master(settings, &busy).map_or_else(
-                |reason| untried(&reason),
-                |ended| evaluate_trial_output(settings, &read_trial_output(&trial_directory(settings)), ended),
-            ),
-            Err(_) => untried(&format!("nothing can be written to {}", settings.run_dir.display())),
-        }
-    };
+
+    let mut result = test_configuration(settings).unwrap_or_else(|reason| untried(&reason));
     clean_up_trial(settings);
-    if busy() {
+    if result.verdict == TrialOutcome::Starts
+        && let Err(reason) = group_commit::test_if_needed(settings)
+    {
+        log_message(&format!("group commit could not be tested: {reason}"));
+    }
+
+    if is_failover_running(settings) {
         // Repeat the trial after the failover.
         let _ = files::remove_if_exists(&run_file("trial-began"));
     }
@@ -165,6 +171,43 @@ pub fn run_config_trial(settings: &HaSettings, wait_for_lock: bool) -> ConfigTri
     let _ = files::write_atomically(&run_file("tried"), &lines.collect::<Vec<_>>().join("\n"));
     write_codes(settings, TRIAL_CODES, &result.codes);
     result
+}
+
+/// Takes the lock that allows one trial at a time, and removes the remains of an earlier trial.
+fn lock_trial(settings: &HaSettings, wait_for_lock: bool) -> Result<File, &'static str> {
+    let lock = File::create(settings.run_dir.join("trial.lock")).map_err(|_| "nothing can be written to the run directory")?;
+    if !files::try_lock_within(&lock, Duration::from_millis(if wait_for_lock { TRIAL_TIMEOUT_MS + 10_000 } else { 0 })) {
+        return Err("another trial is under way");
+    }
+
+    clean_up_trial(settings);
+    Ok(lock)
+}
+
+fn is_failover_running(settings: &HaSettings) -> bool {
+    settings.run_dir.join("busy").exists()
+}
+
+/// Fails during a failover, or if memory is short.
+fn check_trial_possible(settings: &HaSettings) -> Result<(), String> {
+    if is_failover_running(settings) {
+        return Err("a failover is under way".to_owned());
+    }
+
+    match available_memory_kib(settings) {
+        Some(kib) if kib < REQUIRED_MEMORY_KIB => Err(format!("{kib} KiB of memory are available, a trial needs {REQUIRED_MEMORY_KIB}")),
+        _ => Ok(()),
+    }
+}
+
+/// Starts mfsmaster with the node's configuration and evaluates its output. The error says why that was not possible.
+fn test_configuration(settings: &HaSettings) -> Result<ConfigTrialResult, String> {
+    check_trial_possible(settings)?;
+    prepare_trial_directory(settings, &render_trial_config(settings))
+        .map_err(|_| format!("nothing can be written to {}", settings.run_dir.display()))?;
+
+    let exit_status = run_trial_master(settings, &[], || ())?;
+    Ok(evaluate_trial_output(settings, &read_trial_output(&trial_directory(settings)), exit_status))
 }
 
 /// Returns the problems that the last recorded trial found in mfsmaster's configuration.
@@ -236,14 +279,14 @@ pub fn trial_addresses(settings: &HaSettings) -> Vec<String> {
     neighbours::local_address_strings().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect()
 }
 
-/// Creates the directory of a trial, with an adapted copy of mfsmaster's configuration, an empty file system, and a link to mfsmaster named
+/// Creates the directory of a trial, with the configuration `config_text`, an empty file system, and a link to mfsmaster named
 /// `mfs-trial`.
-fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
+fn prepare_trial_directory(settings: &HaSettings, config_text: &str) -> io::Result<()> {
     let (trial_dir, cfg) = (trial_directory(settings), &settings.master_cfg);
     let data = trial_dir.join("data");
     fs::create_dir_all(&data)?;
     let overrides = "SYSLOG_IDENT = mfs-trial\nNICE_LEVEL = 19\nLOCK_MEMORY = 0\nDISABLE_OOM_KILLER = 0\n";
-    let text = format!("{}DATA_PATH = {}\n{overrides}", render_trial_config(settings), data.display());
+    let text = format!("{config_text}DATA_PATH = {}\n{overrides}", data.display());
     create_private_file(&trial_dir.join("cfg"))?.write_all(text.as_bytes())?;
     fs::write(data.join("metadata.mfs"), "MFSM NEW")?;
     if let Ok((user, group, _)) = config::resolve_master_account(cfg, &settings.passwd) {
@@ -259,36 +302,56 @@ fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
     symlink(&settings.master_bin, trial_dir.join("mfs-trial"))
 }
 
-/// Runs the trial's mfsmaster until it has initialised, exits or times out, or until `busy` returns true. Returns its exit status if it
-/// exited by itself, and `None` if it was stopped.
+/// Runs the trial's mfsmaster behind `command_prefix`, until it has initialised, exits or times out, or until a failover begins. Returns
+/// its exit status if it exited by itself, and `None` if it was stopped.
+///
+/// `when_initialised` is called in the trial's network, while mfsmaster still runs.
 ///
 /// # Errors
 /// Why it was not started.
-fn run_trial_master(settings: &HaSettings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, String> {
-    let trial_dir = trial_directory(settings);
+fn run_trial_master(
+    settings: &HaSettings,
+    command_prefix: &[String],
+    when_initialised: impl FnOnce() + Send,
+) -> Result<Option<i32>, String> {
     let addresses = trial_addresses(settings);
+    let run = || {
+        enter_isolated_network(&addresses)?;
+        let child = spawn_trial_master(&trial_directory(settings), command_prefix)?;
+        Ok(supervise_trial_master(settings, child, when_initialised))
+    };
+
     // Only the new thread, with the processes that it starts, leaves the node's network namespace.
-    let started = thread::scope(|scope| {
-        thread::Builder::new().spawn_scoped(scope, || spawn_in_network_namespace(&trial_dir, &addresses)).ok()?.join().ok()
-    });
-    let mut child = started.ok_or("it was killed: too little memory, or no time for it")??;
+    let result = thread::scope(|scope| thread::Builder::new().spawn_scoped(scope, run).ok()?.join().ok());
+    result.ok_or("it was killed: too little memory, or no time for it")?
+}
+
+/// Waits for the trial's mfsmaster as [`run_trial_master`] describes, and then kills it.
+fn supervise_trial_master(settings: &HaSettings, mut child: Child, when_initialised: impl FnOnce()) -> Option<i32> {
+    let trial_dir = trial_directory(settings);
     // Make it the first victim if memory runs short. Processes that are forked from now on inherit that.
     let raise_oom_score = |process: i64| drop(fs::write(format!("/proc/{process}/oom_score_adj"), "1000\n"));
     raise_oom_score(child.id().into());
     find_trial_processes(&trial_dir).for_each(|process| raise_oom_score(process.as_raw_nonzero().get().into()));
+
     let deadline = uptime_ms() + TRIAL_TIMEOUT_MS;
     let exit_status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break Some(status.code().unwrap_or(128 + status.signal().unwrap_or(9))),
-            _ if uptime_ms() >= deadline || busy() || has_initialised(&read_trial_output(&trial_dir)) => break None,
+            _ if uptime_ms() >= deadline || is_failover_running(settings) => break None,
+            _ if has_initialised(&read_trial_output(&trial_dir)) => {
+                when_initialised();
+                break None;
+            }
             _ => thread::sleep(Duration::from_millis(100)),
         }
     };
+
     if exit_status.is_none() {
         let _ = child.kill();
         let _ = child.wait();
     }
-    Ok(exit_status)
+    exit_status
 }
 
 /// Moves the calling thread into a new network namespace with `addresses` on loopback.
@@ -303,14 +366,14 @@ pub fn enter_isolated_network(addresses: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Moves the calling thread into a new network namespace with `addresses` on loopback, and starts the trial's mfsmaster there.
-fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<Child, String> {
-    enter_isolated_network(addresses)?;
+/// Starts the trial's mfsmaster at the lowest priority.
+fn spawn_trial_master(trial_dir: &Path, command_prefix: &[String]) -> Result<Child, String> {
     let spawn = || {
         let output_file = create_private_file(&trial_dir.join("said"))?;
         // `timeout` ends it even if this program dies first.
         let mut master = Command::new("timeout");
-        master.args(["-s", "KILL", "120", "nice", "-n", "19", "./mfs-trial", "-c"]).arg(trial_dir.join("cfg")).args(["-f", "start"]);
+        master.args(["-s", "KILL", "120", "nice", "-n", "19"]).args(command_prefix);
+        master.args(["./mfs-trial", "-c"]).arg(trial_dir.join("cfg")).args(["-f", "start"]);
         master.current_dir(trial_dir).stdin(Stdio::null()).stdout(output_file.try_clone()?).stderr(output_file).spawn()
     };
     spawn().inspect(crate::memory_protection::unprotect_child).map_err(|reason| format!("it could not be started: {reason}"))
@@ -329,6 +392,20 @@ pub fn run_trial_command(settings: &HaSettings) -> (String, u8) {
         TrialOutcome::NotRun(reason) => (format!("not tried: {reason}"), 3),
         _ if result.problems.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
         _ => (result.problems.join("\n"), 1),
+    }
+}
+
+/// Runs `mfs-ha trial group-commit`, and returns the text to print and the exit status: 0 if the next mfsmaster will get the library, 1 if
+/// it will not, and 3 if the trial gave no answer.
+pub fn run_group_commit_trial_command(settings: &HaSettings) -> (String, u8) {
+    let tested = lock_trial(settings, true).map_err(str::to_owned).and_then(|_lock| group_commit::test_if_needed(settings));
+    if let Err(reason) = tested {
+        return (format!("not tried: {reason}"), 3);
+    }
+
+    match preload::check_usable(settings) {
+        Ok(_) => ("group commit works with the installed mfsmaster".to_owned(), 0),
+        Err(obstacle) => (format!("group commit is not used: {}", obstacle.reason), 1),
     }
 }
 

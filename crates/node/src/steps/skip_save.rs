@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-use moosefs::protocol::{MasterClient, ReleaseVersion};
+use moosefs::protocol::MasterClient;
 use moosefs::release::parse_package_version;
 use rustix::process::{Signal, setpriority_process};
 
@@ -19,13 +19,11 @@ use super::volume::{PARTIAL_METADATA_FILE, read_header_version};
 use super::{blocking_processes, master_unit};
 use crate::machine::config;
 use crate::metadata::{base, changes, corrections};
-use crate::start::release;
+use crate::start::release::{self, FIRST_FLUSHING_RELEASE};
 use crate::{space, subprocess};
 
 /// Smaller metadata are saved faster than these checks run.
 const MIN_METADATA_MIB: u64 = 64;
-/// The first release that can flush each change.
-const FIRST_FLUSHING_RELEASE: ReleaseVersion = ReleaseVersion::new(3, 0, 104);
 /// Limits the time for checking the changes, because the peer waits only a minute for this node.
 const MAX_CHANGES_TO_REPLAY: u64 = 3_000_000;
 const REPLAY_CHECK_TIMEOUT: Duration = Duration::from_secs(20);

@@ -14,7 +14,7 @@ use super::blocking_processes;
 use super::context::{StepContext, UptimeStopwatch, run_with_timeout, sleep_before_retry};
 use super::deadline::record_progress;
 use crate::metadata::base;
-use crate::{corruption, readers, subprocess};
+use crate::{corruption, preload, readers, subprocess};
 
 /// The file into which mfsmaster saves its metadata until the save is complete.
 pub const PARTIAL_METADATA_FILE: &str = "metadata.mfs.back.tmp";
@@ -37,6 +37,7 @@ pub fn is_shut_down(context: &StepContext) -> bool {
 pub fn mount_volume(context: &StepContext) -> Result<(), String> {
     let (device, mount_point) = (&context.settings.device, &context.settings.mount_point);
     if !context.is_mounted() {
+        preload::clear_flush_error(&context.settings);
         // The damage is on both masters, because DRBD replicates it too.
         run_mount(context).map_err(|output| {
             // On both masters: DRBD copies that, too.

@@ -26,6 +26,7 @@ use super::self_test;
 use super::status::{ColdReason, StatusReporter};
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::metadata::{corrections, sessions};
+use crate::preload::{self, StartKind};
 use crate::settings::{HaSettings, WarmStandbyMode};
 use crate::{files, log_message};
 
@@ -198,7 +199,10 @@ impl Feeder<'_> {
             if handover::needs_session_grace(master.version) { sessions::read_disconnection_times(&path)? } else { Default::default() };
 
         let (config_text, started) = (fs::read(&settings.master_cfg)?, Instant::now());
-        let mut process = WarmProcess::start(settings, staging, version, &handover::warm_config_path(settings), &config_text)?;
+        let start = preload::prepare_start(settings, StartKind::Warm);
+        let config_path = handover::warm_config_path(settings);
+        let mut process = WarmProcess::start(settings, staging, version, &config_path, &config_text, &start.command_prefix)?;
+        start.record_process(process.pid());
         self.reporter.status.pid = Some(process.pid());
         while !process.poll_loaded().map_err(ColdReason::failed)? {
             link.keepalive.send_if_due();

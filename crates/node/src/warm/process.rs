@@ -90,13 +90,14 @@ pub struct WarmProcess {
 
 impl WarmProcess {
     /// Starts mfsmaster on the saved metadata of `version` in `staging`. Its configuration is written to `config_path`: `config_text`
-    /// followed by the settings for the wait.
+    /// followed by the settings for the wait. `command_prefix` goes in front of its command line.
     pub fn start(
         settings: &HaSettings,
         staging: StagingDirectory,
         version: u64,
         config_path: &Path,
         config_text: &[u8],
+        command_prefix: &[String],
     ) -> Result<Self, ProcessError> {
         let directory = &staging.0;
         crate::files::remove_if_exists(config_path)?;
@@ -125,7 +126,8 @@ impl WarmProcess {
         let (output_pipe, output_writer) = io::pipe()?;
         fcntl_setfl(&output_pipe, OFlags::NONBLOCK).map_err(io::Error::from)?;
         std::env::set_current_dir(directory)?;
-        let argv = [settings.master_bin.as_str(), "-c", &config_path.to_string_lossy(), "-a", "-f", "start"];
+        let command = [settings.master_bin.as_str(), "-c", &config_path.to_string_lossy(), "-a", "-f", "start"];
+        let argv: Vec<&str> = command_prefix.iter().map(String::as_str).chain(command).collect();
         let pid = launcher::spawn_sharing_directory(&argv, feed.as_fd(), output_writer.as_fd())?;
         // If memory runs short, the kernel kills this process first.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000\n");

@@ -12,6 +12,7 @@ use moosefs::protocol::MasterInfo;
 
 use super::status::ColdReason;
 use crate::machine::{self, LocalMachine, MASTER_UNIT, config};
+use crate::preload::verdict::verdict_path;
 use crate::settings::HaSettings;
 use crate::start::emergency::EMERGENCY_FILE;
 use crate::start::release;
@@ -132,6 +133,8 @@ impl InputFingerprint {
             settings_path.to_owned(),
             settings.program.clone(),
             PathBuf::from(&settings.master_bin),
+            verdict_path(settings),
+            settings.preload_library.clone(),
             settings.master_cfg.clone(),
             beside_config("EXPORTS_FILENAME", "mfsexports.cfg"),
             beside_config("TOPOLOGY_FILENAME", "mfstopology.cfg"),

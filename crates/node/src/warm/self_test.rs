@@ -50,7 +50,7 @@ fn test_in_isolation(settings: &HaSettings) -> TestResult<()> {
     chown(&volume.0, Some(user), Some(group))?;
     fs::write(staging.0.join(STAGED_METADATA), "MFSM NEW")?;
     let config_path = staging.0.join("trial.cfg");
-    let mut process = WarmProcess::start(settings, staging, 1, &config_path, config_text.as_bytes())?;
+    let mut process = WarmProcess::start(settings, staging, 1, &config_path, config_text.as_bytes(), &[])?;
     wait_for("load its metadata", || Ok(process.poll_loaded()?))?;
 
     let address = SocketAddr::new(settings.vip.parse()?, settings.master_port);

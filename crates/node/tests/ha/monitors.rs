@@ -8,4 +8,4 @@ mod drbd_resource;
 mod liveness;
 mod readiness;
 mod space;
-mod trial;
+pub mod trial;

@@ -69,6 +69,19 @@ impl RealMfsmaster {
         Some(Self { library, ..master }).filter(Self::can_run)
     }
 
+    /// Copies mfsmaster into the new `directory`, and returns the path of the copy, which runs without a wrapper.
+    pub fn copy_executable(&self, directory: &Path) -> PathBuf {
+        let copy = directory.join("mfsmaster");
+        assert!(Command::new("install").arg("-D").arg(self.tree.join("usr/sbin/mfsmaster")).arg(&copy).status().unwrap().success());
+
+        if let Some(library) = &self.library {
+            let mut patchelf = Command::new("patchelf");
+            patchelf.arg("--set-interpreter").arg(library.join("ld-linux-x86-64.so.2")).args(["--force-rpath", "--set-rpath"]).arg(library);
+            assert!(patchelf.arg(&copy).status().unwrap().success());
+        }
+        copy
+    }
+
     /// Returns a command for the package's program `name`, through the lab's dynamic loader if necessary.
     pub fn command(&self, name: &str) -> Command {
         let daemon = self.tree.join("usr/sbin").join(name);

@@ -3,12 +3,33 @@
 
 use std::time::Duration;
 
+use super::node_program;
 use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::model::GroupCommitMode;
+use crate::step::config::file::assigned_value;
 use crate::step::moosefs::{exports::plan_exports, master};
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
 /// Runs the trial. Exit status 3 means that no trial is possible, which counts as success.
 const TRIAL_SCRIPT: &str = r#""$1" trial >&2 || [ $? -eq 3 ]"#;
+/// Tests group commit. mfsmaster also runs without it, so no result is an error.
+const GROUP_COMMIT_TRIAL_SCRIPT: &str = r#""$1" trial group-commit >&2 || true"#;
+
+/// Returns the action that tests group commit, if this run turns it on or installs another library. A new cluster thus has it from its
+/// first start. After an interrupted run, the HA agent runs the test by itself.
+pub fn test_group_commit(view: &StepView) -> Option<HostAction> {
+    let was_enabled = view.facts.files.content(ha_layout::HA_CONF).and_then(|text| assigned_value(text, "GROUP_COMMIT=")) == Some("auto");
+    if view.cluster.ha.group_commit == GroupCommitMode::No || (was_enabled && node_program::is_installed(view)) {
+        return None;
+    }
+
+    let title = match view.facts.units.get(ha_layout::MASTER_UNIT).is_active() && !was_enabled {
+        true => "test group commit, which begins with the next switchover or restart",
+        false => "test group commit",
+    };
+    let command = ["sh", "-c", GROUP_COMMIT_TRIAL_SCRIPT, "mfsctl", ha_layout::HA_SCRIPT];
+    Some(HostAction::run(title, command).with_timeout(Duration::from_secs(300)))
+}
 
 /// Plans the step `configuration-tried`, which has mfsmaster test its configuration unless that is unchanged and passed the last trial.
 pub fn plan_config_trial(view: &StepView) -> Result<StepOutcome, StepRefusal> {
@@ -25,6 +46,20 @@ mod tests {
     use super::*;
     use crate::fact::ha_report::MasterTrialResult;
     use crate::step::testing::{StepFixture, render_outcome};
+
+    #[test]
+    fn group_commit_is_tested_once_and_a_running_master_is_told_when_it_begins() {
+        let mut world = StepFixture::new();
+        world.set_unit("node1", ha_layout::MASTER_UNIT, "active", "disabled");
+        let apply = |world: &mut StepFixture| render_outcome(&world.plan_and_apply("node1", super::super::plan_ha_files));
+
+        world.cluster.ha.group_commit = GroupCommitMode::No;
+        assert!(!apply(&mut world).contains("test group commit"));
+
+        world.cluster.ha.group_commit = GroupCommitMode::Auto;
+        assert!(apply(&mut world).contains("test group commit, which begins with the next switchover or restart"));
+        assert!(!apply(&mut world).contains("test group commit"));
+    }
 
     #[test]
     fn trial_runs_after_a_change_and_while_the_configuration_is_rejected() {

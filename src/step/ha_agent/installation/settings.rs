@@ -251,7 +251,7 @@ pub fn render_agent_settings(view: &StepView) -> Result<ManagedFile, StepRefusal
         "fence_wait": seconds(cluster.ha.fence_wait), "fence_handicap_centis": cluster.ha.fence_handicap.as_millis() / 10,
         "settle": election_seconds(cluster), "reserve": cluster.ha.reserve_mib.map_or_else(String::new, |mib| mib.to_string()),
         "vip_command": ha_layout::VIP_COMMAND_FILE, "vip_command_wait": cluster.vip.command.as_ref().map(|command| command.timeout_seconds),
-        "watchdog": cluster.ha.watchdog, "warm_standby": cluster.ha.warm_standby.as_str(),
+        "watchdog": cluster.ha.watchdog, "warm_standby": cluster.ha.warm_standby.as_str(), "group_commit": cluster.ha.group_commit.as_str(),
     });
     let content = template::render_template("mfs-ha.conf", CONFIG_TEMPLATE, context)?;
     Ok(ManagedFile::new(ha_layout::HA_CONF, content).with_mode(0o600).with_secret(&secret).with_marker(ha_layout::HA_RESTART_MARKER))

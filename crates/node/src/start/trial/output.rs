@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use agent_status::{ConfigProblem, TrialOutcome, code_line};
 
-use super::ConfigTrialResult;
+use super::{ConfigTrialResult, KILLED_STATUS};
 use crate::machine::config;
 use crate::settings::HaSettings;
 
@@ -20,7 +20,7 @@ pub fn evaluate_trial_output(settings: &HaSettings, output: &str, exit_status: O
     let verdict = match exit_status {
         _ if has_initialised(output) => TrialOutcome::Starts,
         None => TrialOutcome::NotRun("it did not get the time for it".to_owned()),
-        Some(137) => TrialOutcome::NotRun("it was killed: too little memory, or no time for it".to_owned()),
+        Some(KILLED_STATUS) => TrialOutcome::NotRun("it was killed: too little memory, or no time for it".to_owned()),
         Some(_) => TrialOutcome::Fails,
     };
     let (mut errors, mut problems, mut seen_lines) = (Vec::new(), Vec::new(), Vec::new());

@@ -16,7 +16,7 @@ fn real_mfsmaster_path() -> PathBuf {
 }
 
 /// Gives `node` the real mfsmaster and a valid configuration. Its `ip` changes addresses only inside the trial's network namespace.
-fn with_real_mfsmaster(node: MasterSandbox) -> MasterSandbox {
+pub fn with_real_mfsmaster(node: MasterSandbox) -> MasterSandbox {
     let outside = std::fs::read_link("/proc/self/ns/net").unwrap();
     node.add_settings(&format!("MASTER_BIN={}", real_mfsmaster_path().display()));
     node.fake_program(

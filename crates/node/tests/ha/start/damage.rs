@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use group_commit::control::FLUSHED_LENGTH_ATTRIBUTE;
+use rustix::fs::{XattrFlags, setxattr};
+
 use super::gaps::crashed_master_with_metalogger;
 use super::metadata::{edit_data_file, master_with_fixture, run_start_check};
 use crate::ha::sandbox::{MasterSandbox, UNREADABLE_FILES, lossy_text};
@@ -65,6 +68,64 @@ fn more_than_an_interrupted_write_is_refused_at_every_attempt() {
     let node = master_with_fixture("m1.crash2");
     edit_data_file(&node, "changelog.0.mfs", |log| [log, b"210: 17953".to_vec()].concat());
     assert_refused(&node, "from change 203 on");
+}
+
+/// Returns the first `count` lines of the changelog.
+fn first_lines(node: &MasterSandbox, count: usize) -> String {
+    node.read(CHANGELOG).split_inclusive('\n').take(count).collect()
+}
+
+/// Sets the mark with which group commit says that `length` bytes of the changelog were flushed.
+fn mark_as_flushed(node: &MasterSandbox, length: usize) {
+    setxattr(node.path(CHANGELOG), FLUSHED_LENGTH_ATTRIBUTE, &(length as u64).to_be_bytes(), XattrFlags::empty()).unwrap();
+}
+
+#[test]
+fn a_torn_batch_is_dropped_from_its_first_hole_on() {
+    for torn in [168..=202, 168..=180, 175..=190] {
+        let node = master_with_fixture("m1.crash2");
+        let intact = first_lines(&node, torn.start() - 1);
+        let last_line = node.read(CHANGELOG).lines().last().unwrap().to_owned();
+        damage_lines(&node, torn, zero_line);
+        mark_as_flushed(&node, first_lines(&node, 167).len());
+
+        assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
+        let repaired = node.read(CHANGELOG);
+        assert!(repaired.starts_with(&intact) && !repaired.contains('\0') && !repaired.contains(&last_line), "{repaired}");
+    }
+}
+
+#[test]
+fn the_mark_excuses_nothing_but_the_last_batch() {
+    for (damaged, damage, reason) in [
+        (167..=202, zero_line as fn(&[u8]) -> _, "more than one interrupted write"),
+        (167..=202, garble_line, "more than one interrupted write"),
+        (140..=150, zero_line, "changes 140 to 151 are missing"),
+        // A full volume leaves these two, and a power cut does not.
+        (175..=175, |line| line[..20].to_vec(), "changes 175 to 176 are missing"),
+        (175..=180, |_| Vec::new(), "changes 175 to 180 are missing"),
+        (202..=202, |_| vec![0; 5 << 20], "more than one interrupted write"),
+    ] {
+        let node = master_with_fixture("m1.crash2");
+        let flushed_length = first_lines(&node, 167).len();
+        damage_lines(&node, damaged, damage);
+        mark_as_flushed(&node, flushed_length);
+
+        assert_refused(&node, reason);
+    }
+}
+
+#[test]
+fn a_start_flushes_the_last_batch_and_removes_the_mark() {
+    let node = master_with_fixture("m1.crash2");
+    mark_as_flushed(&node, first_lines(&node, 167).len());
+
+    let mut check = node.command("strace");
+    check.args(["-e", "trace=fsync,removexattr", "-P"]).arg(node.path(CHANGELOG)).arg(node.path("mfs-ha")).arg("before-master");
+    let trace = lossy_text(&check.output().unwrap().stderr);
+
+    let calls: Vec<&str> = trace.lines().filter(|line| line.ends_with("= 0")).filter_map(|line| line.split('(').next()).collect();
+    assert_eq!(calls, ["fsync", "removexattr"], "{trace}");
 }
 
 #[test]

@@ -125,6 +125,19 @@ impl WarmPair {
         self.wait_until_listening();
     }
 
+    /// Starts the active master with a shell script, and returns the pid of that.
+    pub fn start_active_with(&mut self, script: &str) -> u32 {
+        let active = self.spawn_logged(self.command("sh").args(["-ec", script]));
+        self.wait_until_listening();
+        self.active.insert(active).0.id()
+    }
+
+    /// Lets every mfsmaster that the node program starts from now on use group commit.
+    pub fn enable_group_commit(&self, mfsmaster: &RealMfsmaster) {
+        self.node.enable_group_commit(&mfsmaster.copy_executable(&self.node.path("real")));
+        self.sh("./mfs-ha trial group-commit >&2 && touch var/peer-recovers-batches");
+    }
+
     /// Ends the active master with `signal`, and waits until it is gone.
     pub fn stop_active(&mut self, signal: Signal) {
         let mut active = self.active.take().unwrap();

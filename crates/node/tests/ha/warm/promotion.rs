@@ -3,10 +3,12 @@
 use std::fs;
 
 use agent_status::WarmStandbyState;
+use group_commit::control::ControlField;
 use rustix::process::Signal;
 
 use super::pair::{WarmPair, is_running, send_signal};
 use super::workload::{EXPECTED_OPERATIONS, Workload};
+use crate::ha::group_commit::read_control;
 use crate::ha::real_mfsmaster::RealMfsmaster;
 use crate::ha::sandbox::lossy_text;
 
@@ -32,6 +34,7 @@ fn the_promoted_master_saves_the_same_metadata_as_a_cold_replay() {
     assert!(!masters.is_empty(), "no mfsmaster: run scripts/setup");
     for mfsmaster in &masters {
         let mut pair = WarmPair::new(mfsmaster);
+        pair.enable_group_commit(mfsmaster);
         pair.sh("mkdir cold && cp data/mfs/metadata.mfs.back cold/");
         let mut workload = Workload::new(&pair, seed);
         workload.run(&pair, 150);
@@ -48,6 +51,7 @@ fn the_promoted_master_saves_the_same_metadata_as_a_cold_replay() {
 
         assert_eq!(pair.promote(), Some(warm_pid), "{}", pair.node.read("log"));
         workload.run(&pair, 20);
+        assert!(read_control(&pair.node, "run/warm-master.control", ControlField::FlushesBeforeSend) > 0);
         // This finds the master by its lock on the volume.
         pair.sh("bin/mfsmaster -c etc/mfsmaster.cfg stop");
         assert!(!is_running(warm_pid));

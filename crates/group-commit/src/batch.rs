@@ -1,0 +1,105 @@
+//! Tracks the changes that mfsmaster has written but not flushed, and flushes them. The main function is [`commit`].
+//!
+//! mfsmaster has one thread, and its signal handlers change nothing here. The state is atomic only so that it can be static.
+
+use core::ffi::c_int;
+use core::sync::atomic::Ordering::Relaxed;
+use core::sync::atomic::{AtomicI32, AtomicU64};
+
+use crate::control::{ControlField, MAX_BATCH_CHANGES};
+use crate::system;
+
+const NO_CHANGELOG: c_int = -1;
+
+/// The file descriptor of the open changelog.
+static CHANGELOG: AtomicI32 = AtomicI32::new(NO_CHANGELOG);
+/// The number of changes that wait for a flush.
+static PENDING_CHANGES: AtomicU64 = AtomicU64::new(0);
+/// The uptime at the end of the last flush. It saves reading the clock for each change.
+static LAST_FLUSH_MS: AtomicU64 = AtomicU64::new(0);
+
+/// Returns whether `fd` is the tracked changelog.
+pub fn is_changelog(fd: c_int) -> bool {
+    fd != NO_CHANGELOG && fd == CHANGELOG.load(Relaxed)
+}
+
+/// Returns whether any change waits for a flush.
+fn has_pending_changes() -> bool {
+    PENDING_CHANGES.load(Relaxed) > 0
+}
+
+/// Begins to track the changelog that mfsmaster has opened, unless the library has no control file.
+pub fn track_changelog(fd: c_int) {
+    if system::control_word(ControlField::Changes).is_none() {
+        return;
+    }
+
+    commit();
+    CHANGELOG.store(fd, Relaxed);
+    system::mark_flushed_length(fd);
+}
+
+/// Flushes the changelog and stops tracking it.
+pub fn release_changelog() {
+    commit();
+    CHANGELOG.store(NO_CHANGELOG, Relaxed);
+}
+
+/// Handles an `fflush` of the changelog, with which mfsmaster has written a line.
+pub fn on_line_written() {
+    if read(ControlField::LacksFsync) != 0 {
+        add_change();
+    }
+}
+
+/// Adds the line that mfsmaster has just written to the batch. Flushes it if the batch is full, or if batching is not allowed.
+pub fn add_change() {
+    let pending = PENDING_CHANGES.load(Relaxed) + 1;
+    PENDING_CHANGES.store(pending, Relaxed);
+
+    let may_batch = LAST_FLUSH_MS.load(Relaxed) < read(ControlField::BatchUntil);
+    if !may_batch || pending >= MAX_BATCH_CHANGES {
+        commit();
+    }
+}
+
+/// Flushes the pending changes because mfsmaster is about to send something.
+pub fn commit_before_send() {
+    if has_pending_changes() {
+        commit();
+        increase(ControlField::FlushesBeforeSend, 1);
+    }
+}
+
+/// Flushes the pending changes. Ends mfsmaster if that fails.
+pub fn commit() {
+    if !has_pending_changes() {
+        return;
+    }
+
+    let changelog = CHANGELOG.load(Relaxed);
+    let started_at = system::uptime_microseconds();
+    if let Err(errno) = system::flush(changelog) {
+        // The kernel has marked the pages as clean, so a second attempt would succeed without writing them.
+        increase(ControlField::FlushError, errno.unsigned_abs().into());
+        system::exit_with_message(c"group commit: the changelog cannot be flushed, so mfsmaster exits without replying");
+    }
+    let finished_at = system::uptime_microseconds();
+    system::mark_flushed_length(changelog);
+
+    increase(ControlField::Changes, PENDING_CHANGES.load(Relaxed));
+    increase(ControlField::Flushes, 1);
+    increase(ControlField::FlushMicroseconds, finished_at.saturating_sub(started_at));
+    LAST_FLUSH_MS.store(finished_at / 1000, Relaxed);
+    PENDING_CHANGES.store(0, Relaxed);
+}
+
+fn read(field: ControlField) -> u64 {
+    system::control_word(field).map_or(0, |word| word.load(Relaxed))
+}
+
+fn increase(field: ControlField, amount: u64) {
+    if let Some(word) = system::control_word(field) {
+        word.store(word.load(Relaxed).wrapping_add(amount), Relaxed);
+    }
+}

@@ -1,0 +1,132 @@
+//! The functions of the C library that this library replaces in mfsmaster. Each has the contract of its original.
+//!
+//! stdio does not call `write` through the symbol table, so the changelog's own writes do not arrive here. `pwrite` needs no wrapper,
+//! because it fails on sockets and pipes.
+
+use core::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
+
+use crate::batch;
+use crate::system::{self, fileno, original};
+
+/// A `FILE` of stdio.
+type Stream = *mut c_void;
+
+// SAFETY: The loader calls the entries of this section before `main`, and they may ignore its arguments.
+#[cfg_attr(preload, used, unsafe(link_section = ".init_array"))]
+static ON_LOAD: extern "C" fn() = on_load;
+
+// SAFETY: The loader calls the entries of this section without arguments, at a regular exit.
+#[cfg_attr(preload, used, unsafe(link_section = ".fini_array"))]
+static ON_EXIT: extern "C" fn() = on_exit;
+
+extern "C" fn on_load() {
+    // The first call could otherwise come from a signal handler, where `dlsym` must not be used.
+    original_write();
+
+    system::attach_control_file();
+    system::clear_environment();
+}
+
+extern "C" fn on_exit() {
+    batch::commit();
+}
+
+/// Exports functions under their C names, so that they take the place of the originals.
+macro_rules! export {
+    ($($function:item)*) => {$(
+        // SAFETY: Hiding the original is the purpose, and each function has the signature of its original.
+        #[cfg_attr(preload, unsafe(no_mangle))]
+        $function
+    )*};
+}
+
+/// Exports functions that call `$commit`, and then their original.
+macro_rules! commit_before {
+    ($commit:path: $(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
+        export! {
+            unsafe extern "C" fn $name($($argument: $type),*) -> $result {
+                $commit();
+                // SAFETY: The original has this signature, and gets the caller's arguments.
+                unsafe { original!($name: fn($($type),*) -> $result)($($argument),*) }
+            }
+        }
+    )*};
+}
+
+commit_before! { batch::commit_before_send:
+    fn writev(fd: c_int, parts: *const c_void, count: c_int) -> isize;
+    fn send(fd: c_int, data: *const c_void, size: usize, flags: c_int) -> isize;
+    fn sendto(fd: c_int, data: *const c_void, size: usize, flags: c_int, address: *const c_void, address_size: c_uint) -> isize;
+    fn sendmsg(fd: c_int, message: *const c_void, flags: c_int) -> isize;
+}
+
+// No change stays unflushed while mfsmaster is idle, and the child that saves the metadata inherits none.
+commit_before! { batch::commit:
+    fn poll(fds: *mut c_void, count: c_ulong, timeout: c_int) -> c_int;
+    fn __poll_chk(fds: *mut c_void, count: c_ulong, timeout: c_int, capacity: usize) -> c_int;
+    fn fork() -> c_int;
+}
+
+export! {
+    unsafe extern "C" fn write(fd: c_int, data: *const c_void, size: usize) -> isize {
+        // A signal handler wakes the main loop with one byte. It may have interrupted a line or a flush, so it must leave the batch alone.
+        let is_wakeup = size == 1 && system::is_pipe(fd);
+        if !is_wakeup {
+            batch::commit_before_send();
+        }
+
+        // SAFETY: The original gets the caller's arguments.
+        unsafe { original_write()(fd, data, size) }
+    }
+
+    unsafe extern "C" fn fopen(path: *const c_char, mode: *const c_char) -> Stream {
+        // SAFETY: Both functions are the same on a 64-bit system.
+        unsafe { fopen64(path, mode) }
+    }
+
+    unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> Stream {
+        // SAFETY: The original has this signature, and gets the caller's arguments. If it succeeds, both strings and the stream are valid.
+        unsafe {
+            let stream = original!(fopen64: fn(*const c_char, *const c_char) -> Stream)(path, mode);
+            if !stream.is_null() && CStr::from_ptr(path) == c"changelog.0.mfs" && CStr::from_ptr(mode) == c"a" {
+                batch::track_changelog(fileno(stream));
+            }
+            stream
+        }
+    }
+
+    unsafe extern "C" fn fflush(stream: Stream) -> c_int {
+        // SAFETY: The original has this signature. The caller passes an open stream, or null.
+        unsafe {
+            let result = original!(fflush: fn(Stream) -> c_int)(stream);
+            if !stream.is_null() && batch::is_changelog(fileno(stream)) {
+                batch::on_line_written();
+            }
+            result
+        }
+    }
+
+    extern "C" fn fsync(fd: c_int) -> c_int {
+        if !batch::is_changelog(fd) {
+            return system::flush(fd).map_or(-1, |()| 0);
+        }
+
+        batch::add_change();
+        0
+    }
+
+    unsafe extern "C" fn fclose(stream: Stream) -> c_int {
+        // SAFETY: The original has this signature. The caller passes an open stream.
+        unsafe {
+            if batch::is_changelog(fileno(stream)) {
+                batch::release_changelog();
+            }
+            original!(fclose: fn(Stream) -> c_int)(stream)
+        }
+    }
+}
+
+fn original_write() -> unsafe extern "C" fn(c_int, *const c_void, usize) -> isize {
+    // SAFETY: This is the signature of `write`.
+    unsafe { original!(write: fn(c_int, *const c_void, usize) -> isize) }
+}
