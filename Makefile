@@ -28,6 +28,7 @@ test-lab: setup
 	@scripts/test all-lab
 
 # Faults for hours, report in tests/lab/chaos/results: RUNS=10 of every scenario, or ONLY=a,b; or FAULTS=200 SEED=1 random ones.
+# LOAD=16 adds concurrent writers.
 chaos: setup
 	@scripts/chaos
 

@@ -26,12 +26,17 @@ struct RecordedWorkload {
 
 /// Runs the recorder in a temporary directory until it has acknowledged six metadata operations.
 fn record_workload() -> RecordedWorkload {
+    record_workload_until(0, "A m")
+}
+
+/// Runs the recorder with `load_writers`, until six lines of its log begin with `prefix`.
+fn record_workload_until(load_writers: usize, prefix: &str) -> RecordedWorkload {
     let dir = tempfile::tempdir().unwrap();
     let (data, log) = (dir.path().join("data"), dir.path().join("log"));
     let (data_dir, log_path) = (data.clone(), log.clone());
-    let writer = std::thread::spawn(move || write::run_write(&data_dir, &log_path, 2, 5));
+    let writer = std::thread::spawn(move || write::run_write(&data_dir, &log_path, 2, 5, load_writers));
     let begin = Instant::now();
-    while fs::read_to_string(&log).is_ok_and(|l| l.lines().filter(|l| l.starts_with("A m")).count() < 6) || !log.exists() {
+    while fs::read_to_string(&log).is_ok_and(|l| l.lines().filter(|l| l.starts_with(prefix)).count() < 6) || !log.exists() {
         assert!(begin.elapsed() < Duration::from_secs(60));
         std::thread::sleep(Duration::from_millis(20));
     }
@@ -45,6 +50,21 @@ fn checked_count(data: &Path, log: &Path, key: &str) -> u64 {
     let report = check::compare_with_log(data, log).unwrap();
     let count = report.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=')?.parse().ok());
     count.unwrap_or_else(|| panic!("no {key} in {report}"))
+}
+
+#[test]
+fn a_lost_creation_rename_or_deletion_of_a_load_writer_is_found() {
+    let run = record_workload_until(2, "A m 101 ");
+    let counts = || ["files_lost", "files_damaged"].map(|key| checked_count(&run.data, &run.log, key));
+    let path = |name: &str| run.data.join("load.101").join(name);
+    assert_eq!(counts(), [0, 0]);
+
+    fs::remove_file(path("1.kept")).unwrap();
+    assert_eq!(counts(), [1, 0]);
+    fs::rename(path("2.kept"), path("2.new")).unwrap();
+    assert_eq!(counts(), [1, 1]);
+    fs::write(path("4.kept"), "").unwrap();
+    assert_eq!(counts(), [1, 2]);
 }
 
 #[test]

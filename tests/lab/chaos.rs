@@ -17,6 +17,7 @@ pub mod runner;
 pub mod saved_runs;
 pub mod scenarios;
 pub mod standby;
+pub mod throughput_bench;
 pub mod timeline;
 pub mod warm;
 pub mod warm_bench;
@@ -72,7 +73,13 @@ pub const SMOKE_SCENARIOS: &[crate::LabScenario] = &[
 
 /// Injects the named faults one after another while a client writes, and asserts that all of them ran and violated no invariant.
 pub fn assert_faults_lose_nothing(world: &LabWorld, faults: &[&str]) {
-    let runner = ChaosRunner::new(world);
+    assert_faults_under_load_lose_nothing(world, 0, faults);
+}
+
+/// Works like [`assert_faults_lose_nothing`], with `load_writers` more writers that create, rename and delete files.
+pub fn assert_faults_under_load_lose_nothing(world: &LabWorld, load_writers: u64, faults: &[&str]) {
+    let mut runner = ChaosRunner::new(world);
+    runner.load_writers = load_writers;
     let faults: Vec<FaultScenario> = faults.iter().map(|name| scenarios::find_fault(name)).collect();
     let outcomes = runner.run_batch(&faults);
     print_outcomes(&outcomes);
@@ -127,7 +134,7 @@ pub fn provision_or_attach() -> LabWorld {
 /// Runs the faults that the environment selects and updates the report. Returns `true` if at least one fault ran and none failed.
 ///
 /// `RUNS`, `ONLY` and `KEEP` select scenarios, or `FAULTS` and `SEED` a random sequence. `MINUTES` limits the time. With `RUNS=0` the
-/// report is only regenerated from the recorded runs, and the result is `true`.
+/// report is only regenerated from the recorded runs, and the result is `true`. `LOAD` is the number of load writers.
 pub fn run_chaos() -> bool {
     let report_path = std::env::var_os("REPORT")
         .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/lab/chaos/results/faults.md"), PathBuf::from);
@@ -138,7 +145,8 @@ pub fn run_chaos() -> bool {
         return true;
     }
     let world = provision_or_attach();
-    let runner = ChaosRunner::new(&world);
+    let mut runner = ChaosRunner::new(&world);
+    runner.load_writers = env_number("LOAD", 0);
     let deadline = Instant::now() + Duration::from_secs(60 * env_number("MINUTES", 120));
     let outcomes = if env_number("FAULTS", 0) > 0 {
         run_random_faults(&runner, env_number("FAULTS", 0), env_number("SEED", 1), deadline, &report_path)

@@ -18,6 +18,7 @@ fn main() -> ExitCode {
     }
     let has_passed = match std::env::var("BENCH").unwrap_or_default().as_str() {
         "" => chaos::run_chaos(),
+        "throughput" => chaos::throughput_bench::run_throughput_benchmark(),
         "warm" => chaos::warm_bench::run_warm_benchmark(),
         _ => chaos::bench::run_benchmark(),
     };

@@ -10,6 +10,7 @@ use lab::overlay_path;
 
 use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};
+use crate::group_commit::assert_group_commit_active;
 use crate::harness::{replace_in_file, wait_for_exit};
 
 /// Selects the Debian release that ships MooseFS 4.57.5.
@@ -27,6 +28,7 @@ pub const PROVISION_SCENARIOS: &[LabScenario] = &[("provision_succeeds_and_is_id
     let status = w.mfsctl(&["status", "--format", "json"], 120).assert_exit(0).json();
     assert!(status.to_string().contains("\"version\":\"4."), "{status}");
     w.sh("m1", &format!("curl -fsS http://{VIP}:9425/ -o /dev/null"));
+    assert_group_commit_active(w, "cl");
 })];
 
 /// Operations that a cluster must support with any version.

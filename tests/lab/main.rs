@@ -27,6 +27,7 @@ mod drill;
 mod files;
 mod four;
 mod frozen;
+mod group_commit;
 mod grow;
 mod harness;
 mod interrupted;
@@ -126,6 +127,7 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
     ScenarioGroup { name: "frozen", inventory: include_str!("small.yaml"), scenarios: &[frozen::SCENARIOS] },
     ScenarioGroup { name: "warm", inventory: include_str!("chaos.yaml"), scenarios: &[warm::SCENARIOS] },
+    ScenarioGroup { name: "group-commit", inventory: include_str!("chaos.yaml"), scenarios: &[group_commit::SCENARIOS] },
     ScenarioGroup { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
     ScenarioGroup { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, remedies::SCENARIOS] },
     ScenarioGroup { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT_SCENARIOS] },

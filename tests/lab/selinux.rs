@@ -2,6 +2,7 @@
 
 use crate::LabScenario;
 use crate::doctor::{active_master, finding_ids, standby_master};
+use crate::group_commit::assert_group_commit_active;
 use crate::harness::LabWorld;
 use crate::three_machines::{assert_survives_power_cut, write_files};
 
@@ -30,6 +31,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("selinux_allows_the_failover_after_a_power_cut", |w| {
         assert_survives_power_cut(w, &active_master(w), &standby_master(w));
+        assert_group_commit_active(w, "cl");
         assert_nothing_denied(w);
     }),
     ("selinux_allows_the_failover_after_a_network_cut", |w| {

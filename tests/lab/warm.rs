@@ -7,6 +7,7 @@ use crate::chaos::many_files::provision_for_file_count;
 use crate::chaos::runner::{ChaosRunner, MASTER_LISTENS, VIP, WRITER_NODE};
 use crate::chaos::warm::{WARM_FAULTS, enable_warm_standby, expect_warm_promotion};
 use crate::doctor::active_master;
+use crate::group_commit::assert_group_commit_active;
 use crate::harness::LabWorld;
 
 pub const SCENARIOS: &[LabScenario] = &[
@@ -29,6 +30,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let cold = w.sh(&active, attributes);
         expect_warm_promotion(&runner, promoted, || SWITCHOVER(&runner, &active)).unwrap();
         assert_eq!(w.sh(promoted, attributes), cold);
+        assert_group_commit_active(w, WRITER_NODE);
         w.sh(
             promoted,
             "journalctl -t mfs-ha | grep 'clients admitted: 3 of 3 chunkservers have registered' && ! ip xfrm policy | grep block",

@@ -63,6 +63,7 @@ pub struct RecorderRun<'a> {
     writer: &'a str,
     reader: &'a str,
     name: String,
+    load_writers: u64,
 }
 
 /// The recorder's comparison of what was acknowledged with what can be read back.
@@ -156,14 +157,19 @@ impl RecorderReport {
 impl<'a> RecorderRun<'a> {
     /// Starts the recorder on `writer` and waits until the first records are acknowledged.
     pub fn start(world: &'a LabWorld, writer: &'a str, reader: &'a str, name: String) -> Self {
-        let client = Self { world, writer, reader, name };
+        Self::start_with_load(world, writer, reader, name, 0)
+    }
+
+    /// Works like [`Self::start`], with `load_writers` more threads that create, rename and delete files.
+    pub fn start_with_load(world: &'a LabWorld, writer: &'a str, reader: &'a str, name: String, load_writers: u64) -> Self {
+        let client = Self { world, writer, reader, name, load_writers };
         let (threads, pause) = THREADS_AND_PAUSE_MS;
         let log = client.log_path();
         let (code, text) = world.try_sh(
             writer,
             &format!(
                 "rm -f {log}*; rm -rf {MOUNT}/{0}; systemctl kill -s KILL 'recorder-*' 2>/dev/null; \
-                 systemd-run -q --collect --unit=recorder-{0} recorder write {MOUNT}/{0} {log} {threads} {pause}",
+                 systemd-run -q --collect --unit=recorder-{0} recorder write {MOUNT}/{0} {log} {threads} {pause} {load_writers}",
                 client.name
             ),
             100,
@@ -178,10 +184,11 @@ impl<'a> RecorderRun<'a> {
         format!("/root/{}.log", self.name)
     }
 
-    /// Waits until more than ten further writes are acknowledged. Returns `false` on a timeout.
+    /// Waits until more than ten further writes are acknowledged, not counting those of load writers. Returns `false` on a timeout.
     pub fn wait_for_progress(&self, timeout: Duration) -> bool {
         let begin = Instant::now();
-        let count = || self.world.try_sh(self.writer, &format!("grep -c '^A [rc]' {}", self.log_path()), 20).1.trim().parse().unwrap_or(0);
+        let count =
+            || self.world.try_sh(self.writer, &format!("grep -c '^A [rc] . ' {}", self.log_path()), 20).1.trim().parse().unwrap_or(0);
         let first: u64 = count();
         while begin.elapsed() < timeout {
             if count() > first + 10 {
@@ -233,7 +240,8 @@ impl<'a> RecorderRun<'a> {
         let (code, text) = self.world.try_sh(self.reader, &format!("timeout 600 recorder check {MOUNT}/{} {log}", self.name), 620);
         assert!(code == 0, "{}: the check: {code}: {text}", self.reader);
         let report = RecorderReport::parse(&text);
-        if report.lost_count() == 0 {
+        // Deleting the files of load writers would take as long as writing them.
+        if report.lost_count() == 0 && self.load_writers == 0 {
             // Bypass the trash, which would grow with every run and lengthen the loading of the metadata.
             let clear = format!("mfssettrashtime -r 0 {MOUNT}/{0} >/dev/null; rm -rf {MOUNT}/{0} {log}*", self.name);
             self.world.try_sh(self.writer, &clear, 100);

@@ -1,7 +1,6 @@
 //! Injects faults into a running cluster and evaluates each one. The entry point is [`ChaosRunner::run_batch`].
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -93,8 +92,9 @@ pub struct ChaosRunner<'a> {
     pub timeline: Arc<PairTimeline>,
     /// Whether the inventory asks for a warm standby. Each fault then waits for it.
     pub has_warm_standby: bool,
+    /// The number of additional writers that keep the master busy.
+    pub load_writers: u64,
     threads: Vec<JoinHandle<()>>,
-    batch_count: AtomicU32,
 }
 
 impl<'a> ChaosRunner<'a> {
@@ -104,7 +104,7 @@ impl<'a> ChaosRunner<'a> {
         let consoles = MASTERS.iter().map(|m| ((*m).to_owned(), world.lab().console_log_path(m).unwrap())).collect();
         let (timeline, threads) = PairTimeline::follow_consoles(consoles);
         let has_warm_standby = world.try_sh(MASTERS[0], "grep -Eqx \"WARM_STANDBY='?yes'?\" /etc/mfs-ha.conf", 20).0 == 0;
-        let runner = Self { world, timeline, has_warm_standby, threads, batch_count: AtomicU32::new(0) };
+        let runner = Self { world, timeline, has_warm_standby, load_writers: 0, threads };
         runner.wait_until_stable(120).unwrap();
         runner
     }
@@ -205,9 +205,8 @@ impl<'a> ChaosRunner<'a> {
     /// failure of the batch as a whole.
     fn try_run_batch(&self, scenarios: &[FaultScenario], outcomes_with_times: &mut Vec<(FaultOutcome, (u64, u64))>) -> Result<(), String> {
         self.wait_until_stable(180).map_err(|e| format!("before the fault: {e}"))?;
-        let batch_number = self.batch_count.fetch_add(1, Ordering::Relaxed);
-        let name = format!("chaos-{}-{}", std::process::id(), batch_number);
-        let client = RecorderRun::start(self.world, WRITER_NODE, READER_NODE, name);
+        let name = format!("chaos-{}", unix_time_ms());
+        let client = RecorderRun::start_with_load(self.world, WRITER_NODE, READER_NODE, name, self.load_writers);
         for (at, scenario) in scenarios.iter().enumerate() {
             let mut outcome = FaultOutcome { scenario: scenario.name, ..FaultOutcome::default() };
             let from = unix_time_ms();

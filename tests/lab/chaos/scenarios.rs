@@ -475,12 +475,12 @@ fn standby_rebooted(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Injection
 }
 
 fn both_power_cut(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    power_off(runner, &roles.active)?;
-    power_off(runner, &roles.standby)?;
-    std::thread::scope(|scope| {
-        let other = scope.spawn(|| power_on(runner, &roles.standby));
-        let first = power_on(runner, &roles.active);
-        first.and(other.join().unwrap_or_else(|_| Err("boot".into())))
+    [power_off, power_on].into_iter().try_for_each(|switch| {
+        std::thread::scope(|scope| {
+            let standby = scope.spawn(|| switch(runner, &roles.standby));
+            let active = switch(runner, &roles.active);
+            active.and(standby.join().unwrap_or_else(|_| Err("the standby's power switch has panicked".into())))
+        })
     })
 }
 

@@ -1,10 +1,10 @@
 //! Implements `recorder check`, which reads everything back and compares it with what was acknowledged. The entry point is
 //! [`compare_with_log`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -90,6 +90,12 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
     log
 }
 
+/// Lists the files of the load writers among `threads`, which are too many to open each. Files that cannot be listed count as lost.
+fn list_load_files(dir: &Path, threads: impl Iterator<Item = usize>) -> BTreeSet<PathBuf> {
+    let listings = threads.flat_map(|thread| fs::read_dir(record::load_directory(dir, thread)));
+    listings.flatten().flatten().map(|entry| entry.path()).collect()
+}
+
 /// Compares a directory with a log and prints the result as `key=value` lines.
 pub fn run_check(dir: &Path, log: &Path) -> io::Result<()> {
     print!("{}", compare_with_log(dir, log)?);
@@ -112,7 +118,7 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     let mut total = 0;
     for (thread, count) in &log.records {
         total += count;
-        let mut file: (Option<std::path::PathBuf>, Vec<u8>) = (None, Vec::new());
+        let mut file: (Option<PathBuf>, Vec<u8>) = (None, Vec::new());
         for id in 0..*count {
             let (path, at) = record::record_location(dir, *thread, id);
             if file.0.as_ref() != Some(&path) {
@@ -140,21 +146,26 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     let (mut files_lost, mut files_damaged) = (0_u64, 0_u64);
     // A thread's last file may be one step further than was acknowledged.
     let last: BTreeMap<usize, u64> = log.files.keys().copied().collect();
+    let load_files = list_load_files(dir, last.keys().copied());
     for ((thread, id), step) in &log.files {
         let (new, kept) = record::paths_before_and_after_rename(dir, *thread, *id);
-        let contents: Vec<Vec<u8>> = [&new, &kept].into_iter().filter_map(|p| read(p).ok()).collect();
+        // `None` for a missing file, or else whether it is intact.
+        let found = [new, kept].map(|path| match record::has_record(*thread, *id) {
+            true => read(&path).ok().map(|content| record::decode_record(&content) == Some((*thread, *id))),
+            false => load_files.contains(&path).then_some(true),
+        });
+
         let is_last = last.get(thread) == Some(id);
-        let is_consistent = match (step, contents.as_slice()) {
-            ('u', []) => true,
-            ('u', _) => false,
-            (_, []) => is_last && record::is_deleted_after_rename(*id) && *step == 'm',
-            ('m', [content]) => kept.exists() && record::decode_record(content) == Some((*thread, *id)),
-            ('c', [content]) => (new.exists() || is_last) && record::decode_record(content) == Some((*thread, *id)),
+        let is_consistent = match (step, found) {
+            ('c', [Some(true), None]) | ('m', [None, Some(true)]) | ('u', [None, None]) => true,
+            ('c', [None, Some(true)]) => is_last,
+            ('m', [None, None]) => is_last && record::is_deleted_after_rename(*id),
             _ => false,
         };
         if !is_consistent {
-            problems.push(format!("file {id} of thread {thread}, acknowledged up to step {step}, is found {} times", contents.len()));
-            if contents.is_empty() { files_lost += 1 } else { files_damaged += 1 }
+            let copies = found.iter().flatten().count();
+            problems.push(format!("file {id} of thread {thread}, acknowledged up to step {step}, is found {copies} times"));
+            if copies == 0 { files_lost += 1 } else { files_damaged += 1 }
         }
     }
     let mut times = log.times;

@@ -7,6 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub const RECORD_BYTES: u64 = 64;
 /// The number of records after which a new file is started, so that files and chunks are created all the time.
 pub const RECORDS_PER_FILE: u64 = 200;
+/// The thread number of the first load writer. These threads create, rename and delete files with almost no pause.
+pub const FIRST_LOAD_WRITER: usize = 100;
+/// A load writer puts a record into one of this many files. More chunks would overload the lab's chunkservers instead of its master.
+const LOAD_FILES_PER_RECORD: u64 = 67;
 
 /// Returns the milliseconds since 1970.
 pub fn now_ms() -> u64 {
@@ -45,10 +49,24 @@ pub fn record_location(dir: &Path, thread: usize, id: u64) -> (PathBuf, u64) {
 
 /// Returns the paths of a file of the metadata workload before and after its rename. Every fourth file is deleted afterwards.
 pub fn paths_before_and_after_rename(dir: &Path, thread: usize, id: u64) -> (PathBuf, PathBuf) {
+    if thread >= FIRST_LOAD_WRITER {
+        let own = load_directory(dir, thread);
+        return (own.join(format!("{id}.new")), own.join(format!("{id}.kept")));
+    }
     (dir.join(format!("new/{thread}.{id}")), dir.join(format!("kept/{}/{thread}.{id}", id % 8)))
 }
 
 /// Returns whether the metadata workload deletes the file with this number in the end.
 pub fn is_deleted_after_rename(id: u64) -> bool {
     id.is_multiple_of(4)
+}
+
+/// Returns the directory of a load writer. In a shared one, the client's kernel would let only one of them work at a time.
+pub fn load_directory(dir: &Path, thread: usize) -> PathBuf {
+    dir.join(format!("load.{thread}"))
+}
+
+/// Returns whether a file of the metadata workload holds a record. The others are empty.
+pub fn has_record(thread: usize, id: u64) -> bool {
+    thread < FIRST_LOAD_WRITER || (id + thread as u64).is_multiple_of(LOAD_FILES_PER_RECORD)
 }

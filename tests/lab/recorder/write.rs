@@ -19,15 +19,21 @@ const SHUTDOWN_TIMEOUT_MS: u64 = 170_000;
 /// The factor by which the pause between two files exceeds that between two records. Ten times a second, mfschunkserver visits each chunk
 /// that changed in the last 100 s, which took more CPU time on a lab machine than everything else.
 const FILE_PAUSE_FACTOR: u32 = 4;
+/// The pause between two files of a load writer.
+const LOAD_PAUSE: Duration = Duration::from_millis(20);
 
-/// The log on the client's own disk. Each line is synced before the next operation begins.
+/// The log on the client's own disk.
 struct WriteLog(Mutex<File>);
 
 impl WriteLog {
     /// Appends a line and syncs it. Exits the process if that fails.
     fn append_line(&self, line: &str) {
+        self.append(line, true);
+    }
+
+    fn append(&self, line: &str, should_sync: bool) {
         if let Ok(mut file) = self.0.lock() {
-            let result = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| file.sync_data());
+            let result = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| if should_sync { file.sync_data() } else { Ok(()) });
             if let Err(error) = result {
                 // Without its log the run proves nothing.
                 eprintln!("recorder: the log: {error}");
@@ -72,7 +78,8 @@ impl WriterThread {
             let end = self.shared.elapsed_ms();
             match result {
                 Ok(()) => {
-                    self.shared.log.append_line(&format!("A {kind} {} {id} {end} {}", self.number, end - first));
+                    // Load writers would wait for each other's syncs. The next record syncs their lines too.
+                    self.shared.log.append(&format!("A {kind} {} {id} {end} {}", self.number, end - first), !self.is_load_writer());
                     return true;
                 }
                 Err(error) => {
@@ -85,6 +92,10 @@ impl WriterThread {
             }
             thread::sleep(Duration::from_millis(200));
         }
+    }
+
+    fn is_load_writer(&self) -> bool {
+        self.number >= record::FIRST_LOAD_WRITER
     }
 
     fn should_stop(&self) -> bool {
@@ -132,6 +143,9 @@ impl WriterThread {
                     Err(e) if e.kind() == ErrorKind::AlreadyExists => open(),
                     other => other,
                 }?;
+                if !record::has_record(self.number, id) {
+                    return Ok(());
+                }
                 file.write_all_at(&line, 0)?;
                 file.sync_all()
             });
@@ -149,15 +163,17 @@ impl WriterThread {
             if !done || self.should_stop() {
                 return;
             }
-            thread::sleep(self.shared.pause * FILE_PAUSE_FACTOR);
+            thread::sleep(if self.is_load_writer() { LOAD_PAUSE } else { self.shared.pause * FILE_PAUSE_FACTOR });
         }
     }
 }
 
-/// Runs `threads` threads that write records and one that works on files, until `LOG.stop` exists. `dir` must not exist yet. Exits with
-/// code 4 if threads still hang after the shutdown timeout.
-pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64) -> io::Result<()> {
+/// Runs `threads` threads that write records, one that works on files, and `load_writers` more of those, until `LOG.stop` exists. `dir`
+/// must not exist yet. Exits with code 4 if threads still hang after the shutdown timeout.
+pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64, load_writers: usize) -> io::Result<()> {
+    let load_numbers = record::FIRST_LOAD_WRITER..record::FIRST_LOAD_WRITER + load_writers;
     fs::create_dir(dir)?;
+    load_numbers.clone().try_for_each(|number| fs::create_dir(record::load_directory(dir, number)))?;
     fs::create_dir(dir.join("new"))?;
     (0..8).try_for_each(|n| fs::create_dir_all(dir.join(format!("kept/{n}"))))?;
     let file = OpenOptions::new().create_new(true).append(true).open(log)?;
@@ -171,10 +187,10 @@ pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64) -> io::R
     });
     shared.log.append_line(&format!("T {}", record::now_ms()));
     let mut running = Vec::new();
-    for number in 0..=threads {
+    for number in (0..=threads).chain(load_numbers) {
         let worker = WriterThread { number, operation_started_ms: Arc::new(AtomicU64::new(0)), shared: Arc::clone(&shared) };
         let since = Arc::clone(&worker.operation_started_ms);
-        let handle = thread::spawn(move || if worker.number == threads { worker.churn_files() } else { worker.write_records() });
+        let handle = thread::spawn(move || if worker.number >= threads { worker.churn_files() } else { worker.write_records() });
         running.push((number, since, handle, 0));
     }
     let mut deadline = None;
