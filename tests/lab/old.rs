@@ -3,13 +3,15 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use lab::overlay_path;
 use mfsctl::fact::capability::{self, Capability};
 
 use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};
-use crate::doctor::{PERMANENT_FINDINGS, active_master};
+use crate::doctor::{PERMANENT_FINDINGS, active_master, standby_master};
+use crate::group_commit::assert_group_commit_active;
 use crate::harness::{LabWorld, replace_in_file};
 
 /// The environment variable that names the directory with the older packages.
@@ -20,8 +22,9 @@ const NODES: [&str; 5] = ["m1", "m2", "cs1", "cs2", "cl"];
 const PIN_OLD_PACKAGES: &str = "printf 'Package: moosefs-*\\nPin: release c=extra\\nPin-Priority: 1001\\n' >/etc/apt/preferences.d/older";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1500;
-/// The capabilities whose absence mfsctl must report for this inventory, in which cs1 has two disks.
-const REPORTED_CAPABILITIES: [&Capability; 2] = [&capability::SYNCED_CHANGES, &capability::INVALID_DISKS];
+/// The capabilities whose absence mfsctl must report for this inventory, in which cs1 has two disks. Group commit makes up for
+/// the missing flush.
+const REPORTED_CAPABILITIES: [&Capability; 1] = [&capability::INVALID_DISKS];
 
 /// Returns the directory with the older packages, if the environment names one.
 pub fn old_packages_dir() -> Option<PathBuf> {
@@ -46,14 +49,13 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cl", "echo seen >/mnt/mfs/seen && sync /mnt/mfs/seen");
         let shelf = w.state_dir().join("shelf");
         w.mfsctl(&["backup-meta", "--to", shelf.to_str().unwrap()], 300).assert_exit(0);
-        let unsynced = expected_limitations(w).iter().any(|lack| lack.contains("CHANGELOG_SAVE_MODE"));
-        let wanted: BTreeSet<&str> = unsynced.then_some("changelog-mode").into_iter().collect();
+        assert_group_commit_active(w, "cl");
         for command in ["status", "doctor"] {
             let told = w.mfsctl(&[command, "--format", "json"], 300).json();
             let findings = told["findings"].as_array().unwrap();
             let found = findings.iter().filter_map(|f| f["id"].as_str()).filter(|id| !PERMANENT_FINDINGS.contains(id));
             let found: BTreeSet<&str> = found.collect();
-            assert_eq!(found, wanted, "{command}: {findings:#?}");
+            assert!(found.is_empty(), "{command}: {findings:#?}");
         }
         w.mfsctl(&["status", "-v"], 120).assert_output(&[&installed_version(w), "cs1", "cs2", "/mnt/mfs2"]);
         w.sh("m1", &format!("curl -fsS http://{VIP}:9425/mfs.cgi?masterhost=mfsmaster | grep -q 'MooseFS'"));
@@ -66,6 +68,20 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_ne!(active_master(w), serves);
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         client.finish_and_assert_no_loss("two moves");
+    }),
+    // With both masters off, their metaloggers cannot supply what the volume lacks.
+    ("old_version_loses_nothing_when_both_masters_lose_power_under_load", |w| {
+        let client = RecorderRun::start_with_load(w, "cl", "cl", "power-cut".to_owned(), 16);
+        for master in &[active_master(w), standby_master(w)] {
+            w.lab().cut_power(master).unwrap();
+        }
+        for master in ["m1", "m2"] {
+            w.lab().boot(master).unwrap();
+        }
+
+        assert!(client.wait_for_progress(Duration::from_secs(180)));
+        client.finish_and_assert_no_loss("the power cut");
+        w.wait_until_healthy(420);
     }),
     ("old_version_verifies_backups_and_rehearses_a_restore", |w| {
         let shelf = w.state_dir().join("shelf");
