@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZero;
+use std::panic::resume_unwind;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -44,7 +45,7 @@ fn main() -> ExitCode {
 /// Runs the schedule of one seed, and prints its timeline and its violations. Fails if there is any violation.
 fn run_one_seed(mut simulation: Simulation) -> ExitCode {
     simulation.timeline = Some(Vec::new());
-    simulation.run();
+    simulation.run_catching_panic();
     for line in simulation.timeline.unwrap_or_default() {
         println!("{line}");
     }
@@ -69,6 +70,7 @@ fn describe_violation_kind(kind: ViolationKind) -> &'static str {
 fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -> ExitCode {
     let started = Instant::now();
     let next = AtomicU64::new(first_seed);
+    let finished = AtomicU64::new(0);
     let run_worker = || {
         let mut seeds_by_kind = SeedsByViolation::new();
         loop {
@@ -76,8 +78,11 @@ fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: 
             if seed >= first_seed + runs {
                 return seeds_by_kind;
             }
+
             let mut simulation = create(seed);
-            simulation.run();
+            simulation.run_catching_panic();
+            finished.fetch_add(1, Ordering::Relaxed);
+
             for violation in &simulation.outcome.violations {
                 let excuse = simulation.outcome.excuse_for(violation);
                 if excuse.is_none() {
@@ -90,13 +95,15 @@ fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: 
             }
         }
     };
+
     let mut seeds_by_kind = SeedsByViolation::new();
     thread::scope(|scope| {
         let threads: Vec<_> = (0..cores).map(|_| scope.spawn(run_worker)).collect();
-        for (kind, seeds) in threads.into_iter().filter_map(|thread| thread.join().ok()).flatten() {
+        for (kind, seeds) in threads.into_iter().flat_map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic))) {
             seeds_by_kind.entry(kind).or_default().extend(seeds);
         }
     });
+
     let has_failed = seeds_by_kind.keys().any(Result::is_err);
     let violations = ViolationKind::ALL.iter().map(|(kind, name)| (Err(*kind), (*name).to_owned()));
     for (kind, name) in violations.chain(Limitation::ALL.map(|limitation| (Ok(limitation), format!("limitation: {limitation:?}")))) {
@@ -106,6 +113,8 @@ fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: 
         let examples: Vec<String> = seeds.iter().take(5).map(u64::to_string).collect();
         println!("{name:<56} {:>6}  {}", seeds.len(), examples.join(" "));
     }
+
+    let runs = finished.into_inner();
     let seconds = started.elapsed().as_secs_f64();
     println!("{runs} schedules in {seconds:.0} s, {:.0} a second", runs as f64 / seconds);
     if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }

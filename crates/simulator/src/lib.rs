@@ -32,6 +32,7 @@ mod witness;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use agent::{HEALTH_LEASE_MS, WATCHDOG_TIMEOUT_MS};
 use client::SimulatedClient;
@@ -401,6 +402,13 @@ impl Simulation {
             }
         }
         self.check_final_state();
+    }
+
+    /// Runs like [`Self::run`], but records a panic as a violation, so that its seed and its timeline can be reported.
+    pub fn run_catching_panic(&mut self) {
+        if catch_unwind(AssertUnwindSafe(|| self.run())).is_err() {
+            self.record_violation(ViolationKind::Panic, "the run has panicked");
+        }
     }
 
     /// Queues `event` for the absolute time `at`.

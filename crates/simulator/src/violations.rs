@@ -24,11 +24,12 @@ pub enum ViolationKind {
     ForbiddenAction,
     MissingAction,
     ExcessiveActivity,
+    Panic,
 }
 
 impl ViolationKind {
     /// Every kind with its description.
-    pub const ALL: [(ViolationKind, &str); 15] = [
+    pub const ALL: [(ViolationKind, &str); 16] = [
         (ViolationKind::TwoWriters, "two masters take writes at once"),
         (ViolationKind::RecordLost, "an acknowledged record is lost, though a disk has it"),
         (ViolationKind::StaleDataServed, "older data are served in silence"),
@@ -44,6 +45,7 @@ impl ViolationKind {
         (ViolationKind::ForbiddenAction, "a master does something at the wrong time"),
         (ViolationKind::MissingAction, "a master leaves something undone"),
         (ViolationKind::ExcessiveActivity, "a master finds no rest"),
+        (ViolationKind::Panic, "the core or the simulator panics"),
     ];
 
     /// Returns the sentence by which the manual guarantees that this violation does not occur. Returns `None` for the kinds that clients
@@ -64,7 +66,7 @@ impl ViolationKind {
             Self::StandbyNotRecovered => "Once all failed machines and links work again, the standby recovers automatically.",
             Self::SplitBrain => "Failures do not leave DRBD in a split brain.",
             Self::OperatorNeeded => "A master that was restored from a snapshot is repaired automatically.",
-            Self::ForbiddenAction | Self::MissingAction | Self::ExcessiveActivity => return None,
+            Self::ForbiddenAction | Self::MissingAction | Self::ExcessiveActivity | Self::Panic => return None,
         })
     }
 }

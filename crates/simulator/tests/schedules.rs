@@ -7,7 +7,10 @@ use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, NodeObservation, PersistentState, RuntimeState,
     WitnessReply, WitnessSet,
 };
-use simulator::{INITIAL_WITNESSES, InvariantViolation, Limitation, Simulation, ViolationKind, WATCHDOG_TIMEOUT_MS};
+use simulator::faults::InjectedFault;
+use simulator::{
+    INITIAL_WITNESSES, InvariantViolation, Limitation, ScheduledFault, Simulation, ViolationKind, WATCHDOG_TIMEOUT_MS, WITNESS_COUNT,
+};
 
 const SCHEDULE_COUNT: u64 = 20_000;
 
@@ -197,4 +200,16 @@ fn the_same_seed_gives_the_same_timeline() {
     for seed in 0..20 {
         assert_eq!(timeline_of(seed), timeline_of(seed));
     }
+}
+
+#[test]
+fn a_panic_is_a_violation_without_an_excuse() {
+    let mut simulation = Simulation::new(0);
+    let unknown_witness = WITNESS_COUNT;
+    simulation.add_fault(ScheduledFault { at: 1_000, fault: InjectedFault::WitnessesOff(vec![unknown_witness]), duration: 1_000 });
+
+    simulation.run_catching_panic();
+
+    let kinds: Vec<_> = simulation.outcome.avoidable_violations().map(|violation| violation.kind).collect();
+    assert_eq!(kinds, [ViolationKind::Panic]);
 }
