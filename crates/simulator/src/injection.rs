@@ -164,7 +164,9 @@ impl Simulation {
             InjectedFault::Suspended(FaultTarget::Master(node), _) if self.nodes[node].powered_on => {
                 self.outcome.record_suspension(self.now, node);
                 self.expect_peer_to_serve(node, self.active_faults - 1);
-                self.nodes[node].suspended = true;
+                if !std::mem::replace(&mut self.nodes[node].suspended, true) {
+                    self.nodes[node].suspended_at = self.now;
+                }
             }
             InjectedFault::MasterExits => self.end_mfsmaster(active),
             InjectedFault::MasterHangs(sleeps) if self.nodes[active].master_listening => {
@@ -316,7 +318,7 @@ impl Simulation {
                 if machine.suspended {
                     machine.suspended = false;
                     if clock_stops {
-                        machine.booted_at += self.schedule[index].duration;
+                        machine.booted_at += self.now - machine.suspended_at;
                     }
                     for event in std::mem::take(&mut self.nodes[node].deferred_events) {
                         self.schedule_on_master(node, 0, event);

@@ -36,6 +36,8 @@ pub struct SimulatedMaster {
     pub boot_count: u32,
     /// Whether the whole machine is suspended. Its events wait in `deferred_events` meanwhile.
     pub suspended: bool,
+    /// When the current suspension began.
+    pub suspended_at: Millis,
     pub deferred_events: Vec<MasterEvent>,
 
     pub core: FailoverCore,
