@@ -43,6 +43,11 @@ impl BuildCache {
         self.root.join(format!("{kind}-{}", definition_digest(definition)))
     }
 
+    /// Returns whether the entry with this kind and definition exists and is intact.
+    pub fn contains(&self, kind: &str, definition: &[&str]) -> bool {
+        is_entry_intact(&self.entry_path(kind, definition))
+    }
+
     /// Returns the directory of a cache entry, building the entry first if it is missing or damaged.
     ///
     /// `build` fills the temporary directory that it receives. Two builds of the same kind exclude each other, also across processes.

@@ -41,4 +41,8 @@ keep_awake() {
 }
 keep_awake &
 
+# The fallback kernel comes with a library that adapts it to newer processors: see xsave_padding.c.
+padding=${UML_PROGRAM%/*}/libxsave-padding.so
+if [[ -f $padding ]]; then export LD_PRELOAD=$padding; fi
+
 exec -a "$0" "$UML_PROGRAM" "$@"
