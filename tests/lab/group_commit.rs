@@ -19,8 +19,8 @@ const RETURNING_NODE: &str = "cs3";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_new_cluster_uses_group_commit_from_its_first_start", |w| {
-        // mfsmaster deletes chunks sooner and faster than by default, which only makes the burst harder.
-        let settings = "REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60, CHUNKS_SOFT_DEL_LIMIT: 100, CHUNKS_HARD_DEL_LIMIT: 200";
+        // With these, mfsmaster deletes all unused chunks within a minute, which is faster than by default.
+        let settings = "REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60, CHUNKS_SOFT_DEL_LIMIT: 9000, CHUNKS_HARD_DEL_LIMIT: 9000";
         w.edit_inventory("auth: chaos-auth-code", &format!("auth: chaos-auth-code, master: {{{settings}}}"));
         w.boot_lab();
         w.mfsctl(&["provision", "--yes", "--no-failover-test"], 1200).assert_exit(0);
@@ -34,6 +34,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         let chunks = BURST_CHANGES * 3 / 2;
         add_chunks(w, &active_master(w), chunks);
         w.sh(RETURNING_NODE, "cd /mnt/mfs1 && mkdir saved && cp -al [0-9A-F][0-9A-F] saved");
+        // mfsmaster would keep the deleted files for minutes if a session had them open recently.
+        for client in [WRITER_NODE, READER_NODE] {
+            w.sh(client, "umount /mnt/mfs && mount /mnt/mfs");
+        }
 
         assert_burst_stalls_nobody(w, "CHUNKDEL", chunks, WRITER_NODE, "mfssettrashtime -r 0 /mnt/mfs/chunks && rm -r /mnt/mfs/chunks");
     }),
