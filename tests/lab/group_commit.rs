@@ -12,8 +12,12 @@ use crate::harness::LabWorld;
 
 /// The number of changes in each burst.
 const BURST_CHANGES: u64 = 8000;
+/// The number of closed files that mfsmount does not release (`ACQFILES_LRU_LIMIT`).
+const FILES_KEPT_BY_MOUNT: u64 = 5000;
 /// The longest that a burst may delay another client.
 const MAX_STALL_SECS: f64 = 2.0;
+/// How long a burst may take to occur. mfsmaster looks at each deleted file that was in use only every 256 seconds.
+const BURST_TIMEOUT_SECS: u64 = 700;
 /// The chunkserver that returns with chunks that were deleted.
 const RETURNING_NODE: &str = "cs3";
 
@@ -34,7 +38,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let chunks = BURST_CHANGES * 3 / 2;
         add_chunks(w, &active_master(w), chunks);
         w.sh(RETURNING_NODE, "cd /mnt/mfs1 && mkdir saved && cp -al [0-9A-F][0-9A-F] saved");
-        // mfsmaster would keep the deleted files for minutes if a session had them open recently.
+        // A mount holds on to the files that it has used, and mfsmaster then keeps their chunks.
         for client in [WRITER_NODE, READER_NODE] {
             w.sh(client, "umount /mnt/mfs && mount /mnt/mfs");
         }
@@ -48,8 +52,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_burst_stalls_nobody(w, "CHUNKADD", BURST_CHANGES, RETURNING_NODE, "systemctl start moosefs-chunkserver");
     }),
     ("burst_of_released_files_stalls_nobody", |w| {
-        let open_files = format!("perl -e 'open($files[$_], \">\", $_) or die $! for 1 .. {BURST_CHANGES}'");
-        let command = format!("mkdir /mnt/mfs/open && cd /mnt/mfs/open && ulimit -n 10000 && {open_files}");
+        let open_files = format!("perl -e 'open($files[$_], \">\", $_) or die $! for 1 .. {}'", BURST_CHANGES + FILES_KEPT_BY_MOUNT);
+        let command = format!("mkdir /mnt/mfs/open && cd /mnt/mfs/open && ulimit -n 20000 && {open_files}");
 
         assert_burst_stalls_nobody(w, "RELEASE", BURST_CHANGES, WRITER_NODE, &command);
     }),
@@ -95,12 +99,13 @@ fn assert_burst_stalls_nobody(w: &LabWorld, operation: &str, count: u64, node: &
     w.sh(READER_NODE, "rm -f /run/probe.stop");
 
     let (burst, probe) = std::thread::scope(|scope| {
-        let probe = scope.spawn(|| w.try_sh(READER_NODE, &format!("recorder probe /mnt/mfs/{operation} /run/probe.stop"), 900));
+        let probe =
+            scope.spawn(|| w.try_sh(READER_NODE, &format!("recorder probe /mnt/mfs/{operation} /run/probe.stop"), 2 * BURST_TIMEOUT_SECS));
         w.wait_until(READER_NODE, &format!("test -s /mnt/mfs/{operation}/written"), 60);
 
-        let mut burst = w.try_sh(node, command, 400);
+        let mut burst = w.try_sh(node, command, BURST_TIMEOUT_SECS);
         if burst.0 == 0 {
-            burst = w.try_sh(&active, &format!("until [ $({count_lines}) -ge {expected} ]; do sleep 3; done"), 400);
+            burst = w.try_sh(&active, &format!("until [ $({count_lines}) -ge {expected} ]; do sleep 3; done"), BURST_TIMEOUT_SECS);
         }
         w.sh(READER_NODE, "touch /run/probe.stop");
         (burst, probe.join().unwrap())
