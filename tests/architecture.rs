@@ -46,7 +46,7 @@ fn list_directory(directory: &str) -> Vec<PathBuf> {
 }
 
 /// Returns all Rust files at or below the given paths.
-fn find_rust_files(mut pending: Vec<PathBuf>) -> Vec<PathBuf> {
+pub fn find_rust_files(mut pending: Vec<PathBuf>) -> Vec<PathBuf> {
     let mut files = Vec::new();
     while let Some(path) = pending.pop() {
         if path.is_dir() {

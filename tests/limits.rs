@@ -32,7 +32,7 @@ fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
     ];
     for (input, setup, command_line, limit) in cases {
         let home = tempfile::tempdir().unwrap();
-        fs::write(home.path().join("inventory.yaml"), include_str!("lab/small.yaml")).unwrap();
+        fs::write(home.path().join("inventory.yaml"), include_str!("lab/inventories/small.yaml")).unwrap();
         fs::write(home.path().join("input"), input).unwrap();
         assert!(Command::new("sh").args(["-ec", setup]).current_dir(&home).status().unwrap().success());
         let mut command = Command::new("/usr/bin/timeout");

@@ -149,7 +149,7 @@ fn the_installed_program_builds_a_cluster() {
     let root = create_install_root();
     let system = root.path().join("system");
     bootstrap_debian_with_package(&system);
-    fs::copy("tests/lab/small.yaml", system.join("root/cluster.yaml")).unwrap();
+    fs::copy("tests/lab/inventories/small.yaml", system.join("root/cluster.yaml")).unwrap();
     fs::copy("tests/packages/cluster.sh", system.join("root/cluster.sh")).unwrap();
     fs::copy("/etc/resolv.conf", system.join("etc/resolv.conf")).unwrap();
     // The mounts and machines are in namespaces that end with the test, however it ends.

@@ -7,6 +7,7 @@ use std::fs;
 use mfsctl::health::catalogue;
 
 use super::command;
+use crate::architecture::find_rust_files;
 
 /// The findings whose remedy no scenario runs, each with the reason. A fault that a scenario can cause belongs in a scenario instead.
 const NOT_TRIED: &[(&str, &str)] = &[
@@ -42,9 +43,8 @@ const NOT_TRIED: &[(&str, &str)] = &[
 /// Returns each finding id that a scenario passes to `apply_remedy`, with the path of that scenario's file.
 fn findings_with_tested_remedy() -> BTreeMap<String, String> {
     let call = regex::Regex::new(r#"\bapply_remedy\([^()"]*"([a-z-]+)""#).unwrap();
-    let files = ["tests/lab", "tests/nodes"].into_iter().flat_map(|dir| fs::read_dir(dir).unwrap()).map(|e| e.unwrap().path());
     let mut ids = BTreeMap::new();
-    for path in files.filter(|p| p.extension().is_some_and(|e| e == "rs")) {
+    for path in find_rust_files(vec!["tests/lab".into(), "tests/nodes".into()]) {
         let text = fs::read_to_string(&path).unwrap();
         ids.extend(call.captures_iter(&text).map(|c| (c[1].to_owned(), path.display().to_string())));
     }

@@ -116,7 +116,7 @@ pub fn provision_or_attach() -> LabWorld {
     if let Some(name) = std::env::var("CHAOS_LAB").ok().filter(|n| !n.is_empty()) {
         return LabWorld::attach(&name);
     }
-    let mut world = LabWorld::new("chaos-hours", include_str!("chaos.yaml"));
+    let mut world = LabWorld::new("chaos-hours", include_str!("inventories/chaos.yaml"));
     let file_count = env_number("FILES", 0);
     if env_number("WARM", 0) > 0 {
         warm::enable_warm_standby(&world);

@@ -12,59 +12,17 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 
-mod adopt;
-mod adopt_variants;
-mod alerts;
-mod backup;
-mod bad_environment;
-mod changed;
 mod chaos;
-mod chunk_mounts;
-mod disk_snapshot;
-mod doctor;
-mod drbd9;
-mod drill;
-mod files;
-mod four;
-mod frozen;
-mod group_commit;
-mod grow;
+mod failover;
 mod harness;
-mod interrupted;
-mod large;
-mod lived_in;
-mod old;
-mod paused;
-mod readme;
-mod reboot;
-mod reference;
-mod released;
-mod remedies;
-mod remove;
-mod renamed;
-mod restore;
-mod returned;
-mod rollback;
-mod routed;
-mod scale;
-mod scheduled_jobs;
-mod secrets;
-mod seeing;
-mod selinux;
+mod monitoring;
+mod operations;
+mod platforms;
+mod provisioning;
+mod recovery;
 #[path = "../../crates/node/tests/alert/server.rs"]
 mod server;
-mod servers;
-mod slow;
-mod split_brain;
-mod startstop;
-mod states;
-mod switchover;
-mod tenants;
-mod three_machines;
-mod tried;
-mod upgrade;
-mod volume;
-mod warm;
+mod versions;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -85,109 +43,209 @@ struct ScenarioGroup {
 
 const GROUPS: &[ScenarioGroup] = &[
     // The group that `make test` runs.
-    ScenarioGroup { name: "first", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::SMOKE_SCENARIOS] },
-    ScenarioGroup { name: "readme", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
-    ScenarioGroup { name: "readme-13", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
-    ScenarioGroup { name: "small", inventory: include_str!("small.yaml"), scenarios: &[bad_environment::SCENARIOS] },
+    ScenarioGroup { name: "first", inventory: include_str!("inventories/chaos.yaml"), scenarios: &[chaos::SMOKE_SCENARIOS] },
+    ScenarioGroup { name: "readme", inventory: include_str!("inventories/readme.yaml"), scenarios: &[provisioning::readme::SCENARIOS] },
+    ScenarioGroup { name: "readme-13", inventory: include_str!("inventories/readme.yaml"), scenarios: &[provisioning::readme::SCENARIOS] },
+    ScenarioGroup {
+        name: "small",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[provisioning::bad_environment::SCENARIOS],
+    },
     ScenarioGroup {
         name: "interrupted",
-        inventory: include_str!("small.yaml"),
-        scenarios: &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS],
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[provisioning::interrupted::SCENARIOS, recovery::restore::QUICK_BACKUP_SCENARIOS],
     },
-    ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
-    ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
+    ScenarioGroup {
+        name: "switchover",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[failover::switchover::SCENARIOS, failover::drill::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "split-brain",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[failover::split_brain::SCENARIOS],
+    },
     ScenarioGroup {
         name: "rollback",
-        inventory: include_str!("rollback.yaml"),
-        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::SCENARIOS],
+        inventory: include_str!("inventories/rollback.yaml"),
+        scenarios: &[failover::rollback::PROVISION_SCENARIOS, failover::rollback::SCENARIOS],
     },
     ScenarioGroup {
         name: "rollback-operator",
-        inventory: include_str!("rollback.yaml"),
-        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::OPERATOR_SCENARIOS],
+        inventory: include_str!("inventories/rollback.yaml"),
+        scenarios: &[failover::rollback::PROVISION_SCENARIOS, failover::rollback::OPERATOR_SCENARIOS],
     },
-    ScenarioGroup { name: "rebuilt", inventory: include_str!("rollback.yaml"), scenarios: &[restore::rebuilt::SCENARIOS] },
-    ScenarioGroup { name: "jobs", inventory: include_str!("jobs.yaml"), scenarios: &[scheduled_jobs::SCENARIOS] },
+    ScenarioGroup {
+        name: "rebuilt",
+        inventory: include_str!("inventories/rollback.yaml"),
+        scenarios: &[recovery::restore::rebuilt::SCENARIOS],
+    },
+    ScenarioGroup { name: "jobs", inventory: include_str!("inventories/jobs.yaml"), scenarios: &[operations::scheduled_jobs::SCENARIOS] },
     ScenarioGroup {
         name: "three-machines",
-        inventory: include_str!("three-machines.yaml"),
-        scenarios: &[three_machines::SCENARIOS, reboot::SCENARIOS],
+        inventory: include_str!("inventories/three-machines.yaml"),
+        scenarios: &[failover::three_machines::SCENARIOS, operations::reboot::SCENARIOS],
     },
     ScenarioGroup {
         name: "restore",
-        inventory: include_str!("small.yaml"),
-        scenarios: &[restore::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, restore::sources::SCENARIOS],
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[recovery::restore::SCENARIOS, recovery::restore::CORE_RESTORE_SCENARIOS, recovery::restore::sources::SCENARIOS],
     },
-    ScenarioGroup { name: "restore-damage", inventory: include_str!("small.yaml"), scenarios: &[restore::damage::SCENARIOS] },
-    ScenarioGroup { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS, chunk_mounts::SCENARIOS] },
-    ScenarioGroup { name: "lost-disk", inventory: include_str!("small.yaml"), scenarios: &[restore::lost_disk::SCENARIOS] },
-    ScenarioGroup { name: "adopt", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
-    ScenarioGroup { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
-    ScenarioGroup { name: "alerts", inventory: include_str!("alerts.yaml"), scenarios: &[alerts::SCENARIOS] },
-    ScenarioGroup { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
-    ScenarioGroup { name: "frozen", inventory: include_str!("small.yaml"), scenarios: &[frozen::SCENARIOS] },
-    ScenarioGroup { name: "warm", inventory: include_str!("chaos.yaml"), scenarios: &[warm::SCENARIOS] },
-    ScenarioGroup { name: "group-commit", inventory: include_str!("chaos.yaml"), scenarios: &[group_commit::SCENARIOS] },
-    ScenarioGroup { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
-    ScenarioGroup { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, remedies::SCENARIOS] },
-    ScenarioGroup { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT_SCENARIOS] },
-    ScenarioGroup { name: "startstop-long", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::LONG_SCENARIOS] },
-    ScenarioGroup { name: "grow", inventory: include_str!("scale.yaml"), scenarios: &[grow::SCENARIOS] },
-    ScenarioGroup { name: "scale", inventory: include_str!("scale.yaml"), scenarios: &[scale::SCENARIOS] },
-    ScenarioGroup { name: "remove", inventory: include_str!("small.yaml"), scenarios: &[remove::SCENARIOS] },
-    ScenarioGroup { name: "renamed", inventory: include_str!("small.yaml"), scenarios: &[renamed::SCENARIOS] },
-    ScenarioGroup { name: "returned", inventory: include_str!("returned.yaml"), scenarios: &[returned::SCENARIOS] },
-    ScenarioGroup { name: "changed", inventory: include_str!("changed.yaml"), scenarios: &[changed::SCENARIOS] },
-    ScenarioGroup { name: "files", inventory: include_str!("small.yaml"), scenarios: &[files::SCENARIOS] },
-    ScenarioGroup { name: "files-four", inventory: include_str!("files-four.yaml"), scenarios: &[files::SCENARIOS] },
-    ScenarioGroup { name: "tried", inventory: include_str!("small.yaml"), scenarios: &[tried::SCENARIOS] },
-    ScenarioGroup { name: "tenants", inventory: include_str!("tenants.yaml"), scenarios: &[tenants::SCENARIOS] },
-    ScenarioGroup { name: "secrets", inventory: include_str!("secrets.yaml"), scenarios: &[secrets::SCENARIOS] },
-    ScenarioGroup { name: "upgrade", inventory: include_str!("upgrade.yaml"), scenarios: &[upgrade::SCENARIOS] },
-    ScenarioGroup { name: "released", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
-    ScenarioGroup { name: "released-second", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
-    ScenarioGroup { name: "released-third", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
+    ScenarioGroup {
+        name: "restore-damage",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[recovery::restore::damage::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "volume",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[recovery::volume::SCENARIOS, operations::chunk_mounts::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "lost-disk",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[recovery::restore::lost_disk::SCENARIOS],
+    },
+    ScenarioGroup { name: "adopt", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::SCENARIOS] },
+    ScenarioGroup { name: "adopt-beside", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::SCENARIOS] },
+    ScenarioGroup { name: "alerts", inventory: include_str!("inventories/alerts.yaml"), scenarios: &[monitoring::alerts::SCENARIOS] },
+    ScenarioGroup { name: "paused", inventory: include_str!("inventories/alerts.yaml"), scenarios: &[failover::paused::SCENARIOS] },
+    ScenarioGroup { name: "frozen", inventory: include_str!("inventories/small.yaml"), scenarios: &[failover::frozen_agent::SCENARIOS] },
+    ScenarioGroup { name: "warm", inventory: include_str!("inventories/chaos.yaml"), scenarios: &[failover::warm_standby::SCENARIOS] },
+    ScenarioGroup {
+        name: "group-commit",
+        inventory: include_str!("inventories/chaos.yaml"),
+        scenarios: &[failover::group_commit::SCENARIOS],
+    },
+    ScenarioGroup { name: "backup", inventory: include_str!("inventories/small.yaml"), scenarios: &[recovery::backup::SCENARIOS] },
+    ScenarioGroup {
+        name: "doctor",
+        inventory: include_str!("inventories/doctor.yaml"),
+        scenarios: &[monitoring::doctor::SCENARIOS, monitoring::remedies::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "startstop",
+        inventory: include_str!("inventories/startstop.yaml"),
+        scenarios: &[operations::start_stop::SHORT_SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "startstop-long",
+        inventory: include_str!("inventories/startstop.yaml"),
+        scenarios: &[operations::start_stop::LONG_SCENARIOS],
+    },
+    ScenarioGroup { name: "grow", inventory: include_str!("inventories/scale.yaml"), scenarios: &[operations::grow::SCENARIOS] },
+    ScenarioGroup { name: "scale", inventory: include_str!("inventories/scale.yaml"), scenarios: &[operations::chunkservers::SCENARIOS] },
+    ScenarioGroup {
+        name: "remove",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[provisioning::cluster_removal::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "renamed",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[provisioning::renamed_nodes::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "returned",
+        inventory: include_str!("inventories/returned.yaml"),
+        scenarios: &[operations::returning_nodes::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "changed",
+        inventory: include_str!("inventories/changed.yaml"),
+        scenarios: &[provisioning::inventory_changes::SCENARIOS],
+    },
+    ScenarioGroup { name: "files", inventory: include_str!("inventories/small.yaml"), scenarios: &[operations::files::SCENARIOS] },
+    ScenarioGroup {
+        name: "files-four",
+        inventory: include_str!("inventories/files-four.yaml"),
+        scenarios: &[operations::files::SCENARIOS],
+    },
+    ScenarioGroup { name: "tried", inventory: include_str!("inventories/small.yaml"), scenarios: &[provisioning::config_trial::SCENARIOS] },
+    ScenarioGroup { name: "tenants", inventory: include_str!("inventories/tenants.yaml"), scenarios: &[operations::tenants::SCENARIOS] },
+    ScenarioGroup { name: "secrets", inventory: include_str!("inventories/secrets.yaml"), scenarios: &[operations::secrets::SCENARIOS] },
+    ScenarioGroup {
+        name: "upgrade",
+        inventory: include_str!("inventories/upgrade.yaml"),
+        scenarios: &[versions::rolling_upgrade::SCENARIOS],
+    },
+    ScenarioGroup { name: "released", inventory: include_str!("inventories/small.yaml"), scenarios: &[versions::released::SCENARIOS] },
+    ScenarioGroup {
+        name: "released-second",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[versions::released::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "released-third",
+        inventory: include_str!("inventories/small.yaml"),
+        scenarios: &[versions::released::SCENARIOS],
+    },
     ScenarioGroup {
         name: "four",
-        inventory: include_str!("four.yaml"),
-        scenarios: &[four::PROVISION_SCENARIOS, restore::CORE_RESTORE_SCENARIOS, four::SCENARIOS],
+        inventory: include_str!("inventories/four.yaml"),
+        scenarios: &[versions::moosefs_4::PROVISION_SCENARIOS, recovery::restore::CORE_RESTORE_SCENARIOS, versions::moosefs_4::SCENARIOS],
     },
     // Debian's next release, which has the web interface in one package.
-    ScenarioGroup { name: "forky", inventory: include_str!("four.yaml"), scenarios: &[four::PROVISION_SCENARIOS, four::SCENARIOS] },
-    ScenarioGroup { name: "four-upgrade", inventory: include_str!("four.yaml"), scenarios: &[four::UPGRADE_SCENARIOS] },
-    // Needs the packages of an older MooseFS: see `old::PACKAGES_ENV_VAR`.
+    ScenarioGroup {
+        name: "forky",
+        inventory: include_str!("inventories/four.yaml"),
+        scenarios: &[versions::moosefs_4::PROVISION_SCENARIOS, versions::moosefs_4::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "four-upgrade",
+        inventory: include_str!("inventories/four.yaml"),
+        scenarios: &[versions::moosefs_4::UPGRADE_SCENARIOS],
+    },
+    // Needs the packages of an older MooseFS: see `versions::old_moosefs::PACKAGES_ENV_VAR`.
     ScenarioGroup {
         name: "old",
-        inventory: include_str!("old.yaml"),
-        scenarios: &[old::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, old::UPGRADE_SCENARIOS],
+        inventory: include_str!("inventories/old.yaml"),
+        scenarios: &[versions::old_moosefs::SCENARIOS, recovery::restore::CORE_RESTORE_SCENARIOS, versions::old_moosefs::UPGRADE_SCENARIOS],
     },
     // These two need the modules of DRBD 9: see `harness::KERNEL_ENV_VAR`.
-    ScenarioGroup { name: "drbd9", inventory: include_str!("chaos.yaml"), scenarios: &[drbd9::SCENARIOS] },
+    ScenarioGroup { name: "drbd9", inventory: include_str!("inventories/chaos.yaml"), scenarios: &[versions::drbd9::SCENARIOS] },
     ScenarioGroup {
         name: "drbd9-rollback",
-        inventory: include_str!("rollback.yaml"),
-        scenarios: &[rollback::PROVISION_SCENARIOS, rollback::OPERATOR_SCENARIOS],
+        inventory: include_str!("inventories/rollback.yaml"),
+        scenarios: &[failover::rollback::PROVISION_SCENARIOS, failover::rollback::OPERATOR_SCENARIOS],
     },
-    ScenarioGroup { name: "states", inventory: include_str!("seeing.yaml"), scenarios: &[states::SCENARIOS] },
-    ScenarioGroup { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
-    ScenarioGroup { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
-    ScenarioGroup { name: "takeover", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::KEY_FAULT_SCENARIOS] },
-    ScenarioGroup { name: "large", inventory: include_str!("chaos.yaml"), scenarios: &[large::SCENARIOS] },
-    ScenarioGroup { name: "reference", inventory: include_str!("../../inventory/lab.yaml"), scenarios: &[reference::SCENARIOS] },
-    ScenarioGroup { name: "lived-in", inventory: include_str!("lived-in.yaml"), scenarios: &[lived_in::SCENARIOS] },
-    ScenarioGroup { name: "selinux", inventory: include_str!("servers.yaml"), scenarios: &[selinux::SCENARIOS] },
-    ScenarioGroup { name: "servers", inventory: include_str!("servers.yaml"), scenarios: &[servers::SCENARIOS] },
-    ScenarioGroup { name: "routed", inventory: include_str!("servers.yaml"), scenarios: &[routed::SCENARIOS] },
-    ScenarioGroup { name: "debian-13", inventory: include_str!("four.yaml"), scenarios: &[four::PROVISION_SCENARIOS] },
+    ScenarioGroup {
+        name: "states",
+        inventory: include_str!("inventories/seeing.yaml"),
+        scenarios: &[monitoring::degraded_states::SCENARIOS],
+    },
+    ScenarioGroup {
+        name: "seeing",
+        inventory: include_str!("inventories/seeing.yaml"),
+        scenarios: &[monitoring::logs_and_metrics::SCENARIOS],
+    },
+    ScenarioGroup { name: "slow", inventory: include_str!("inventories/slow.yaml"), scenarios: &[monitoring::doctor_slow::SCENARIOS] },
+    ScenarioGroup { name: "takeover", inventory: include_str!("inventories/chaos.yaml"), scenarios: &[chaos::KEY_FAULT_SCENARIOS] },
+    ScenarioGroup { name: "large", inventory: include_str!("inventories/chaos.yaml"), scenarios: &[failover::many_files::SCENARIOS] },
+    ScenarioGroup {
+        name: "reference",
+        inventory: include_str!("../../inventory/lab.yaml"),
+        scenarios: &[provisioning::reference::SCENARIOS],
+    },
+    ScenarioGroup { name: "lived-in", inventory: include_str!("inventories/lived-in.yaml"), scenarios: &[platforms::lived_in::SCENARIOS] },
+    ScenarioGroup { name: "selinux", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::selinux::SCENARIOS] },
+    ScenarioGroup { name: "servers", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::servers::SCENARIOS] },
+    ScenarioGroup { name: "routed", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::routed_vip::SCENARIOS] },
+    ScenarioGroup {
+        name: "debian-13",
+        inventory: include_str!("inventories/four.yaml"),
+        scenarios: &[versions::moosefs_4::PROVISION_SCENARIOS],
+    },
 ];
 
 /// Describes the external files that a group needs and does not have, or returns `None` if it can run.
 fn missing_prerequisite(group: &str) -> Option<String> {
     match group {
-        "old" if old::old_packages_dir().is_none() => {
-            Some(format!("{} names no directory with packages of an older MooseFS", old::PACKAGES_ENV_VAR))
+        "old" if versions::old_moosefs::old_packages_dir().is_none() => {
+            Some(format!("{} names no directory with packages of an older MooseFS", versions::old_moosefs::PACKAGES_ENV_VAR))
         }
-        "drbd9" | "drbd9-rollback" if drbd9::drbd9_kernel_dir().is_none() => {
+        "drbd9" | "drbd9-rollback" if versions::drbd9::drbd9_kernel_dir().is_none() => {
             Some(format!("{} names no directory with a kernel and the modules of DRBD 9", harness::KERNEL_ENV_VAR))
         }
         _ => None,

@@ -78,7 +78,7 @@ pub fn run_warm_benchmark() -> bool {
 
 /// Provisions a lab with a warm standby and room for `files` files.
 fn provision_warm_lab(files: u64) -> LabWorld {
-    let mut world = LabWorld::new("warm-bench", include_str!("../chaos.yaml"));
+    let mut world = LabWorld::new("warm-bench", include_str!("../inventories/chaos.yaml"));
     warm::enable_warm_standby(&world);
     provision_for_file_count(&mut world, files);
     world

@@ -1,5 +1,5 @@
 #!/bin/bash
-# What NOT to do: the pair of the runbook, built by hand, with its mistakes. A part a call; its files come first (see tests/lab/adopt.rs).
+# What NOT to do: the pair of the runbook, built by hand, with its mistakes. A part a call; its files come first (see tests/lab/provisioning/adopt.rs).
 # usage: runbook.sh packages PACKAGE... | volume | primary | master | standby | chunkserver | client
 set -eu
 export DEBIAN_FRONTEND=noninteractive

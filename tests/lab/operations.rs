@@ -1,0 +1,12 @@
+//! Tests of the everyday commands on a running cluster.
+
+pub mod chunk_mounts;
+pub mod chunkservers;
+pub mod files;
+pub mod grow;
+pub mod reboot;
+pub mod returning_nodes;
+pub mod scheduled_jobs;
+pub mod secrets;
+pub mod start_stop;
+pub mod tenants;

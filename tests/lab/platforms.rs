@@ -1,0 +1,6 @@
+//! Tests on machines and networks that differ from a fresh Debian installation.
+
+pub mod lived_in;
+pub mod routed_vip;
+pub mod selinux;
+pub mod servers;

@@ -1,0 +1,12 @@
+//! Tests of building, adopting, changing and removing a cluster.
+
+pub mod adopt;
+pub mod adopt_variants;
+pub mod bad_environment;
+pub mod cluster_removal;
+pub mod config_trial;
+pub mod interrupted;
+pub mod inventory_changes;
+pub mod readme;
+pub mod reference;
+pub mod renamed_nodes;

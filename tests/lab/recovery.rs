@@ -1,0 +1,5 @@
+//! Tests of backups, restores and repairs of the metadata.
+
+pub mod backup;
+pub mod restore;
+pub mod volume;

@@ -1,0 +1,147 @@
+//! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current mfsctl takes it over while a client
+//! writes.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::LabScenario;
+use crate::chaos::client::{self, RecorderRun};
+use crate::failover::switchover::serving_master;
+use crate::harness::LabWorld;
+
+/// The commit of the first release, which wrote format version 1 of all stored data.
+const FIRST_RELEASE: &str = "4ddd1b8";
+/// The commit of the second release.
+const SECOND_RELEASE: &str = "83ec65d4";
+/// The commit of the third release, the first whose HA agent is a program instead of shell scripts.
+const THIRD_RELEASE: &str = "04b1f27b";
+const VIP: &str = "172.16.1.47";
+/// Long enough for a heavily loaded host.
+const TIMEOUT_SECS: u64 = 1200;
+/// The archive on both masters that keeps the release's HA agent and the units that run it.
+const SAVED_SCRIPTS_ARCHIVE: &str = "/root/released.tar";
+const NODE_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
+/// The longest that a client operation may take during the update. Any failover would take longer.
+const MAX_STALL_SECS: f64 = 4.5;
+
+pub const SCENARIOS: &[LabScenario] = &[
+    ("earlier_release_provisions_the_cluster", |w| {
+        let earlier = build_earlier_release(w);
+        let today = std::mem::replace(&mut w.program, earlier);
+        w.boot_lab();
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["backup-meta", "--to", backup_dir(w).to_str().unwrap()], 300).assert_exit(0);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
+        w.program = today;
+        for node in ["m1", "m2"] {
+            let program = if release_commit(w) == THIRD_RELEASE { NODE_PROGRAM } else { "" };
+            w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha {program} /etc/systemd/system/mfs-ha*.service"));
+        }
+    }),
+    ("current_commands_work_before_any_provision", |w| {
+        w.mfsctl(&["status", "--format", "json"], 120).assert_exit(1).assert_output(&["scripts-old"]);
+        let serves = serving_master(w);
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        assert_ne!(serving_master(w), serves);
+        w.mfsctl(&["restore-meta", "--list"], 200).assert_exit(0);
+        w.mfsctl(&["stop", "--yes"], 500).assert_exit(0);
+        w.mfsctl(&["start", "--yes"], 500).assert_exit(0);
+    }),
+    ("current_provision_updates_the_cluster_without_an_outage", |w| {
+        client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
+        assert_provision_without_outage(w, &[]);
+    }),
+    ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
+        let earlier = build_earlier_release(w);
+        let today = std::mem::replace(&mut w.program, earlier);
+        assert_provision_without_outage(w, if release_commit(w) == FIRST_RELEASE { &[] } else { &["--accept-older"] });
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        w.program = today;
+    }),
+    // The earlier release's HA agent is still running, while DRBD and keepalived already call the current node program.
+    ("partial_update_survives_the_loss_of_the_active_master", |w| {
+        w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS).assert_exit(0);
+        let serves = serving_master(w);
+        let other = if serves == "m1" { "m2" } else { "m1" };
+        let runs_earlier_agent = match release_commit(w) {
+            THIRD_RELEASE => {
+                format!("! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && systemctl is-active mfs-ha")
+            }
+            _ => "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned(),
+        };
+        w.sh(other, &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"));
+        w.wait_until(other, "mfs-ha check", 120);
+        w.lab().cut_power(&serves).unwrap();
+        w.wait_until(other, "mfs-ha await serving 5", 120);
+        w.lab().boot(&serves).unwrap();
+        w.wait_until(other, "drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 300);
+        assert_provision_without_outage(w, &[]);
+    }),
+    ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
+        // One chunkserver cannot hold two copies, which causes a warning. The single witness and the missing `jobs` cause notices.
+        w.mfsctl(&["status"], 120).assert_exit(1).assert_output(&[
+            "(1 warning, 2 notices)",
+            "witnesses-few",
+            "jobs-unscheduled",
+            "missing 0",
+        ]);
+        w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
+        w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200).assert_exit(0);
+        let serves = serving_master(w);
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        assert_ne!(serving_master(w), serves);
+    }),
+    // This is the state in the middle of `provision`.
+    ("the_service_moves_between_masters_of_both_versions", |w| {
+        let serves = serving_master(w);
+        let other = if serves == "m1" { "m2" } else { "m1" };
+        w.sh(other, &format!("tar -xPf {SAVED_SCRIPTS_ARCHIVE} && systemctl daemon-reload && systemctl restart mfs-ha-agent mfs-ha"));
+        for _ in 0..2 {
+            w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        }
+        assert_eq!(serving_master(w), serves);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0);
+    }),
+];
+
+/// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the service does not move, and that a second run
+/// has nothing to do.
+fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
+    let active = serving_master(w);
+    let client = RecorderRun::start(w, "cl", "cl", format!("released-{}", jiff::Timestamp::now().as_second()));
+    let run = w.mfsctl(&[&["provision", "--yes"], extra_args].concat(), TIMEOUT_SECS).assert_exit(0);
+    println!("  {:.0} s", run.elapsed.as_secs_f64());
+    let stall = client.finish_and_assert_no_loss("provision");
+    assert!(stall < MAX_STALL_SECS, "an operation took {stall:.1} s");
+    assert_eq!(serving_master(w), active, "nobody asked for a move");
+    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
+}
+
+/// Returns the commit of the release that this group tests.
+fn release_commit(w: &LabWorld) -> &'static str {
+    match w.name.rsplit('-').next() {
+        Some("second") => SECOND_RELEASE,
+        Some("third") => THIRD_RELEASE,
+        _ => FIRST_RELEASE,
+    }
+}
+
+fn backup_dir(w: &LabWorld) -> PathBuf {
+    w.state_dir().join("shelf")
+}
+
+/// Builds the group's release from the project's git history unless it is built already, and returns the executable. The releases share
+/// their compiled dependencies.
+fn build_earlier_release(w: &LabWorld) -> PathBuf {
+    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), release_commit(w));
+    let program = dir.join(format!("mfsctl-{release}"));
+    let make = format!(
+        "set -e; [ ! -x {1} ] || exit 0; mkdir -p {0}/{release}; git archive {release} | tar -xm -C {0}/{release}
+        cargo build -q --manifest-path {0}/{release}/Cargo.toml --target-dir {0}/build; mv {0}/build/debug/mfsctl {1}",
+        dir.display(),
+        program.display()
+    );
+    let made = Command::new("sh").args(["-c", &make]).current_dir(env!("CARGO_MANIFEST_DIR")).status().unwrap();
+    assert!(made.success(), "{release} does not build: is this a clone with its whole history?");
+    program
+}
