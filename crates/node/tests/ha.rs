@@ -7,7 +7,7 @@ mod commands;
 mod group_commit;
 mod ha_agent;
 mod monitors;
-mod real_mfsmaster;
+pub mod real_mfsmaster;
 mod sandbox;
 mod scheduler;
 mod start;

@@ -284,8 +284,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, file) = (dir.path().join("i.yaml"), dir.path().join("secrets/tenant-a"));
         fs::write(&path, "old").unwrap();
-        // Only root may change the owner.
-        let is_root = chown(&path, Some(1), Some(2)).is_ok();
+        chown(&path, Some(1), Some(2)).expect("this test needs root, to change the owner of a file");
         let (cluster, secret) = (crate::step::testing::reference_cluster(), Some((file.clone(), "secret".to_owned())));
         let draft = TenantDraft {
             path,
@@ -302,7 +301,7 @@ mod tests {
         assert_eq!(fs::read_to_string(&file).unwrap(), "secret\n");
         for made in [file.parent().unwrap(), file.as_path()] {
             let owner = fs::metadata(made).unwrap();
-            assert!(!is_root || (owner.uid(), owner.gid()) == (1, 2), "{}", made.display());
+            assert_eq!((owner.uid(), owner.gid()), (1, 2), "{}", made.display());
         }
     }
 }

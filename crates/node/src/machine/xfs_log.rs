@@ -189,16 +189,17 @@ mod tests {
 
     use super::*;
 
-    /// Runs a program of xfsprogs on `image` and returns its output, or `None` if it is not installed.
-    fn run_xfsprogs(program: &str, args: &[&str], image: &Path) -> Option<String> {
-        let output = Command::new(program).args(args).arg(image).output().ok()?;
+    /// Runs a program of xfsprogs on `image` and returns its output.
+    fn run_xfsprogs(program: &str, args: &[&str], image: &Path) -> String {
+        let output = Command::new(program).args(args).arg(image).output();
+        let output = output.unwrap_or_else(|error| panic!("cannot run {program} of xfsprogs, which scripts/setup installs: {error}"));
         assert!(output.status.success(), "{output:?}");
-        Some(String::from_utf8_lossy(&output.stdout).into_owned())
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Asserts that the log's head is in `cycle`, at the sector that `xfs_logprint` finds.
     fn assert_head_matches_logprint(image: &Path, cycle: u64) -> DiskPosition {
-        let printed = run_xfsprogs("xfs_logprint", &["-t"], image).unwrap();
+        let printed = run_xfsprogs("xfs_logprint", &["-t"], image);
         let head: u64 = printed.split(" head: ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
         let position = read_disk_position(image, false).unwrap();
         assert_eq!(position.offset, cycle << 32 | head, "{printed}");
@@ -212,9 +213,9 @@ mod tests {
         for options in [["-b", "size=4096"], ["-b", "size=1024"], ["-s", "size=4096"], ["-l", "su=64k"]] {
             // The size of an allocation group is then no power of two.
             File::create(&image).unwrap().set_len(333 << 20).unwrap();
-            let Some(_) = run_xfsprogs("mkfs.xfs", &options, &image) else { return };
+            run_xfsprogs("mkfs.xfs", &options, &image);
             let new = assert_head_matches_logprint(&image, 1);
-            run_xfsprogs("xfs_db", &["-x", "-c", "logformat -c 5"], &image).unwrap();
+            run_xfsprogs("xfs_db", &["-x", "-c", "logformat -c 5"], &image);
             assert!(new.is_behind(assert_head_matches_logprint(&image, 5)) && !identities.contains(&new.file_system));
             identities.push(new.file_system);
         }

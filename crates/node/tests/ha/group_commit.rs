@@ -34,5 +34,5 @@ fn write_control(node: &MasterSandbox, fields: &[(ControlField, u64)]) {
 }
 
 fn oldest_mfsmaster() -> RealMfsmaster {
-    RealMfsmaster::find_all().into_iter().next().expect("no mfsmaster: run scripts/setup")
+    RealMfsmaster::find_all().remove(0)
 }

@@ -10,6 +10,15 @@ fn lab_cache() -> PathBuf {
     path("MFSCTL_LAB_CACHE").or_else(|| Some(path("XDG_CACHE_HOME")?.join("mfsctl"))).unwrap_or_else(|| "/var/cache/mfsctl".into())
 }
 
+/// Returns the path of the mfsmaster 3.0 that `scripts/setup` provides. Panics if it is missing or does not run.
+pub fn mfsmaster_3_path() -> PathBuf {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs-3/mfsmaster");
+    let output = Command::new(&path).arg("-v").output();
+    let is_version_3 = output.as_ref().is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("version: 3.0."));
+    assert!(is_version_3, "mfsmaster 3.0 is missing: run scripts/setup ({}: {output:?})", path.display());
+    path
+}
+
 /// One version of the real mfsmaster, unpacked from the lab's packages or by `scripts/setup`.
 pub struct RealMfsmaster {
     pub version: String,
@@ -22,6 +31,7 @@ pub struct RealMfsmaster {
 
 impl RealMfsmaster {
     /// Returns the newest cached package of each major version of MooseFS that runs here, or else the mfsmaster of `scripts/setup`.
+    /// Panics if there is none.
     pub fn find_all() -> Vec<Self> {
         let below = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.path()).collect::<Vec<_>>();
         let cache = below(&lab_cache());
@@ -36,14 +46,15 @@ impl RealMfsmaster {
         }
         let library = cache.into_iter().find(|entry| entry.join("ld-linux-x86-64.so.2").exists());
         let masters: Vec<Self> = newest.into_values().filter_map(|(key, package)| Self::unpack(&key, &package, library.clone())).collect();
-        if masters.is_empty() { Self::from_setup_script().into_iter().collect() } else { masters }
+        if masters.is_empty() { vec![Self::from_setup_script()] } else { masters }
     }
 
-    /// Returns the mfsmaster that `scripts/setup` unpacked, if it runs. It is the fallback where no lab has run yet.
-    fn from_setup_script() -> Option<Self> {
+    /// Returns the mfsmaster that `scripts/setup` unpacked. It is the fallback where no lab has run yet.
+    fn from_setup_script() -> Self {
         let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs");
         let master = Self { version: "of this system".to_owned(), tree, _unpacked: None, library: None };
-        Some(master).filter(Self::can_run)
+        assert!(master.can_run(), "mfsmaster is missing: run scripts/setup");
+        master
     }
 
     /// Returns whether `mfsmaster -v` succeeds on this machine.

@@ -248,7 +248,7 @@ fn result_with_an_unexpected_version_is_discarded() {
 
 #[test]
 fn full_disk_is_detected_before_writing() {
-    let Some((node, _disk)) = RestoreSandbox::on_tmpfs("1500k") else { return };
+    let (node, _disk) = RestoreSandbox::on_tmpfs("1500k");
     load_crashed_directory(&node);
     fs::write(node.path("work/filler"), vec![1; 1_000_000]).unwrap();
     assert!(node.keep_and_build(203, BACK_METADATA).unwrap_err().contains("MiB are needed"));
@@ -262,7 +262,7 @@ fn full_disk_is_detected_before_writing() {
 #[test]
 fn files_that_the_build_does_not_use_need_no_scratch_space() {
     // The two files and their copies leave 6 MiB.
-    let Some((node, _disk)) = RestoreSandbox::on_tmpfs("22m") else { return };
+    let (node, _disk) = RestoreSandbox::on_tmpfs("22m");
     load_crashed_directory(&node);
     fs::write(node.path("data/metadata.mfs.back.3"), vec![1; 4 << 20]).unwrap();
     fs::write(node.path("data/changelog.9.mfs"), "9: 1795342932|ACCESS(1)\n".repeat(175_000)).unwrap();

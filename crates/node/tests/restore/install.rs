@@ -90,7 +90,7 @@ fn refusals_change_nothing() {
 
 #[test]
 fn reserve_is_released_on_a_full_volume_only_if_that_is_enough() {
-    let Some((node, disk)) = RestoreSandbox::on_tmpfs("8m") else { return };
+    let (node, disk) = RestoreSandbox::on_tmpfs("8m");
     let node = with_rebuilt_metadata(node);
     fs::create_dir(node.path(".mfs-ha")).unwrap();
     fs::write(node.path(".mfs-ha/reserve"), vec![1; 3 << 20]).unwrap();

@@ -150,7 +150,7 @@ fn starting_over_twice_keeps_both_old_sets_of_files() {
 /// Copying hundreds of gigabytes on a slow disk takes hours, during which no client is served.
 #[test]
 fn large_unneeded_files_are_moved_aside_instead_of_copied() {
-    let Some((node, _disk)) = RestoreSandbox::on_tmpfs("100g") else { return };
+    let (node, _disk) = RestoreSandbox::on_tmpfs("100g");
     let node = as_metalogger(node);
     fs::File::create(node.path("ml/metadata_ml.mfs.back.1")).unwrap().set_len(21 << 30).unwrap();
     assert_eq!(

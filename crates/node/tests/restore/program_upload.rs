@@ -71,7 +71,7 @@ fn unwritable_directory_is_skipped() {
     let node = RestoreSandbox::new();
     fs::write(node.path("first"), "no directory").unwrap();
     assert!(upload_and_run(&node, "v1", 99, &["gather"]).unwrap().starts_with(&node.path_string("second/v1")));
-    let Some((node, _disk)) = RestoreSandbox::on_tmpfs("1m") else { return };
+    let (node, _disk) = RestoreSandbox::on_tmpfs("1m");
     assert!(upload_and_run(&node, "v1", 2 << 20, &["gather"]).unwrap_err().contains("free 3 MiB in one of them"));
     assert!(list_dir(&node, "first").is_empty() && list_dir(&node, "second").is_empty());
     // Nothing is run from, or written to, a directory that another user owns.

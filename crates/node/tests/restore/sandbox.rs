@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::OnceLock;
 
+use crate::ha::real_mfsmaster::mfsmaster_3_path;
 use crate::node_binary::program_path;
 
 /// The ID of the file system in the fixtures.
@@ -57,31 +57,14 @@ impl Drop for TmpfsMount {
     }
 }
 
-/// Returns the real mfsmaster 3.0, which the first call unpacks from the lab's package cache. Returns `None` if no cached package runs on
-/// this machine.
-fn find_real_mfsmaster() -> Option<&'static Path> {
-    static REAL: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let find = || {
-        let found = Command::new("find").args(["/var/cache/mfsctl", "-path", "*/pool/moosefs-master_3.0*_amd64.deb"]).output().ok()?;
-        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("moosefs-master");
-        let program = dir.join("usr/sbin/mfsmaster");
-        let succeeds = |command: &mut Command| command.output().is_ok_and(|out| out.status.success());
-        // Labs of other systems have packages that do not run here.
-        let runs = |deb: &&str| succeeds(Command::new("dpkg").args(["-x", *deb]).arg(&dir)) && succeeds(Command::new(&program).arg("-v"));
-        String::from_utf8(found.stdout).ok()?.lines().find(runs).map(|_| program.clone())
-    };
-    REAL.get_or_init(find).as_deref()
-}
-
-/// Runs `test` in a new sandbox with the fake mfsmaster, and again with the real one if that is available.
+/// Runs `test` in a new sandbox with the fake mfsmaster, and again with the real mfsmaster 3.0.
 pub fn with_each_mfsmaster(test: impl Fn(&RestoreSandbox)) {
     test(&RestoreSandbox::new());
-    if let Some(real) = find_real_mfsmaster() {
-        let node = RestoreSandbox::new();
-        fs::remove_file(node.path("bin/mfsmaster")).unwrap();
-        std::os::unix::fs::symlink(real, node.path("bin/mfsmaster")).unwrap();
-        test(&node);
-    }
+
+    let node = RestoreSandbox::new();
+    fs::remove_file(node.path("bin/mfsmaster")).unwrap();
+    std::os::unix::fs::symlink(mfsmaster_3_path(), node.path("bin/mfsmaster")).unwrap();
+    test(&node);
 }
 
 impl RestoreSandbox {
@@ -90,16 +73,14 @@ impl RestoreSandbox {
         Self::in_directory(tempfile::tempdir().unwrap())
     }
 
-    /// Creates a sandbox on a tmpfs of `size`. Returns `None` if this user cannot mount one.
-    pub fn on_tmpfs(size: &str) -> Option<(Self, TmpfsMount)> {
+    /// Creates a sandbox on a tmpfs of `size`. Panics if this user cannot mount one.
+    pub fn on_tmpfs(size: &str) -> (Self, TmpfsMount) {
         let dir = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(dir.path()).status();
-        if !mounted.is_ok_and(|status| status.success()) {
-            eprintln!("not root: a small file system cannot be mounted");
-            return None;
-        }
+        assert!(mounted.is_ok_and(|status| status.success()), "cannot mount a tmpfs: this test needs root and the right to mount");
+
         let disk = TmpfsMount(dir.path().to_owned());
-        Some((Self::in_directory(dir), disk))
+        (Self::in_directory(dir), disk)
     }
 
     /// Sets up a sandbox in `dir`.

@@ -207,12 +207,13 @@ mod tests {
     proptest::proptest! {
         #![proptest_config(proptest::prelude::ProptestConfig::with_cases(24))]
         #[test]
-        fn every_installed_shell_passes_the_same_arguments(word in "([ -~]|[^\0]|\n|'|!){0,60}", again in 1_usize..40) {
+        fn every_shell_passes_the_same_arguments(word in "([ -~]|[^\0]|\n|'|!){0,60}", again in 1_usize..40) {
             let word = word.repeat(again);
             let (line, input) = wrap_for_login_shell(&format!("printf %s {}", shell::shell_quote(&word)), Vec::new());
-            for name in ["sh", "bash", "zsh", "fish", "tcsh", "bsd-csh", "busybox"].iter().filter(|name| which::which(name).is_ok()) {
+            for name in ["sh", "bash", "zsh", "fish", "tcsh", "bsd-csh", "busybox"] {
+                proptest::prop_assert!(which::which(name).is_ok(), "{} is missing: run scripts/setup", name);
                 let mut login = Command::new(name);
-                if *name == "busybox" {
+                if name == "busybox" {
                     login.arg("sh");
                 }
                 let mut child = login.arg("-c").arg(&line).stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped()).spawn().unwrap();

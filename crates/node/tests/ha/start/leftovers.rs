@@ -104,9 +104,8 @@ fn emergency_metadata_of_an_mfsmaster_adopted_while_running_are_kept() {
 fn files_on_the_volume_are_chowned_to_the_working_user() {
     let node = master_with_fixture("m1.clean1");
     let file = node.path("data/mfs/metadata.mfs");
-    if fs::metadata(&file).unwrap().uid() != 0 {
-        return; // only root can change the owner of a file
-    }
+    assert!(rustix::process::geteuid().is_root(), "this test needs root, to change the owner of a file");
+
     node.write_master_cfg("# WORKING_USER = other\nWORKING_USER = #4711\nWORKING_GROUP=#4712\n");
     let run_check = || lossy_text(&node.run_ha(&["before-master"]).stderr);
     let stderr = run_check();

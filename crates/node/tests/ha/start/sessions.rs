@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::metadata::run_start_check;
+use crate::ha::real_mfsmaster::mfsmaster_3_path;
 use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text, unix_seconds};
 
 /// The C source of a preloaded library that advances `gettimeofday` by `LOAD_SECONDS`. mfsmaster reads `time` before it loads its metadata,
@@ -91,14 +92,9 @@ fn removed_sessions(node: &MasterSandbox) -> usize {
     node.read("data/mfs/changelog.0.mfs").matches("|SESDEL(").count()
 }
 
-// The test prints a note if there is no mfsmaster to test with.
-#[allow(clippy::print_stdout)]
 #[test]
 fn file_locks_survive_a_long_load_but_not_for_ever() {
-    let master = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs/usr/sbin/mfsmaster");
-    if !Command::new(&master).arg("-v").output().is_ok_and(|out| lossy_text(&out.stdout).contains("version: 3.0.")) {
-        return println!("left out: there is no mfsmaster 3.0 that runs here; `scripts/setup` gets one");
-    }
+    let master = mfsmaster_3_path();
     let dir = tempfile::tempdir().unwrap();
     let clock_jump = compile_clock_jump(dir.path());
     let start = |lock: &str, crashed: bool, seconds: u32| {

@@ -74,7 +74,7 @@ impl WarmPair {
 
     /// Like [`Self::new`] with the oldest available version, and with a file `mnt/first` and a warm standby.
     pub fn warm() -> (Self, RealMfsmaster) {
-        let mfsmaster = RealMfsmaster::find_all().into_iter().next().expect("no mfsmaster: run scripts/setup");
+        let mfsmaster = RealMfsmaster::find_all().remove(0);
         let mut pair = Self::new(&mfsmaster);
         pair.start_feeder();
         pair.sh("touch mnt/first");
