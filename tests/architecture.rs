@@ -219,7 +219,7 @@ fn every_integration_test_file_is_part_of_its_test_program() {
 #[test]
 fn make_test_runs_every_integration_test_module() {
     let script = fs::read_to_string("scripts/test").unwrap();
-    let module_lists = Regex::new(r"modules='([a-z_ ]+)'").unwrap();
+    let module_lists = Regex::new(r"run_modules '([a-z_ ]+)'").unwrap();
     let selected: BTreeSet<String> =
         module_lists.captures_iter(&script).flat_map(|found| found[1].split(' ').map(str::to_owned).collect::<Vec<_>>()).collect();
     assert_eq!(selected, declared_test_modules(Path::new("tests")), "each module of tests/main.rs needs a kind in scripts/test");
