@@ -41,7 +41,7 @@ lint: setup
 
 bench: build
 	cargo build --release
-	@SUDO="$(SUDO)" scripts/bench
+	@SUDO="$(SUDO)" bench/run
 
 # Every check that a release must pass; takes many hours, and continues after an interruption. CHECKS='lint lab-small' runs only these.
 release-check: setup

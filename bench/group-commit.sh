@@ -120,7 +120,7 @@ for variant in batched+1ms batched+8ms unbatched+1ms; do
     for workload in write read create; do
       limit=-
       [ "$variant $processes" != 'batched+1ms 64' ] || limit=">=${REQUIRED[$workload]}"
-      scripts/bench-row "$workload x$processes, $variant" "$(median "$variant-$workload-$processes")" /s \
+      bench/row "$workload x$processes, $variant" "$(median "$variant-$workload-$processes")" /s \
         'mfsmaster without flushes' "$(median "baseline-$workload-$processes")" "$limit" "$ROUNDS" || status=1
     done
   done

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Makes the cluster of tests/lab/inventories/small.yaml by hand: the packages, files and commands that mfsctl uses, each as early as it can run, and
-# nothing looked at before. It is what scripts/bench-provision measures mfsctl against.
+# nothing looked at before. It is what bench/provision measures mfsctl against.
 # usage: bench/provision.sh DIR     DIR has ssh_config, and files/NODE.tar with the configuration of each node
 set -euo pipefail
 dir=$1

@@ -1,5 +1,5 @@
 # The provision of tests/lab/inventories/small.yaml with Ansible: the same packages and files as mfsctl's, with the modules made for each thing. What
-# does not depend on another host runs on all at once. scripts/bench-provision measures mfsctl against it; ansible.cfg is beside this file.
+# does not depend on another host runs on all at once. bench/provision measures mfsctl against it; ansible.cfg is beside this file.
 - name: Packages and configuration
   hosts: all
   gather_facts: false

@@ -1,4 +1,4 @@
-//! Reports measurements to `scripts/bench-takeover`. The entry point is [`report_benchmark_row`].
+//! Reports measurements to `bench/takeover`. The entry point is [`report_benchmark_row`].
 
 use std::process::Command;
 
@@ -9,6 +9,6 @@ pub fn benchmark_seconds() -> Option<u64> {
 
 /// Prints one row of the benchmark table, and returns whether `figure` is within `limit`.
 pub fn report_benchmark_row(label: &str, figure: f64, unit: &str, limit: f64) -> bool {
-    let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/bench-row"));
+    let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../bench/row"));
     row.args([label, &format!("{figure:.2}"), unit, "-", "-", &limit.to_string(), "1"]).status().unwrap().success()
 }
