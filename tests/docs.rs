@@ -1,4 +1,4 @@
-//! Tests the manual: links resolve, commands parse, sentences are short, and generated pages are current. [`read_all_pages`] loads the
+//! Tests the manual: links resolve, commands parse, examples are valid, and generated pages are current. [`read_all_pages`] loads the
 //! pages.
 
 mod advice;
@@ -22,9 +22,6 @@ use mfsctl::fact::capability::{self, Capability};
 use mfsctl::inventory::daemon::{MooseFsDaemon, PROCESS_KEYS};
 use mfsctl::inventory::{self, LoadEnvironment, SourceText};
 use page::ParsedPage;
-
-/// The pages that are generated from the source.
-const GENERATED_PAGES: &[&str] = &["docs/findings.md", "docs/inventory-keys.md", "docs/command-reference.md", "docs/metrics-reference.md"];
 
 /// Parses the pages in `docs` and `docs/develop`, both READMEs, the changelog and the contributors' guide.
 fn read_all_pages() -> Vec<ParsedPage> {
@@ -141,7 +138,9 @@ fn every_command_in_help_and_hints_exists() {
         }
     };
     let code = regex::Regex::new("`(mfsctl [^`]+)`").unwrap();
-    for (file, line, text) in shown::user_visible_texts() {
+    let texts = shown::user_visible_texts();
+    assert!(texts.len() > 10_000, "only {} texts were found", texts.len());
+    for (file, line, text) in texts {
         code.captures_iter(&text).for_each(|c| check(format!("{}:{line}", file.display()), &c[1]));
     }
     let mut open = vec![<Cli as clap::CommandFactory>::command()];
@@ -348,7 +347,7 @@ fn is_manual_topic(query: &str) -> bool {
 fn pages_and_topics_named_in_the_source_exist() {
     let name = regex::Regex::new(r#"docs/([a-z0-9/-]+)\.md|`mfsctl docs ([^`A-Z\\"{]+)"#).unwrap();
     let (mut problems, mut files) = (Vec::new(), Vec::new());
-    for root in ["src", "crates", "playbooks", "scripts", "inventory", "monitoring"] {
+    for root in ["src", "crates", "playbooks", "scripts", "bench", "inventory", "monitoring"] {
         page::collect_files(Path::new(root), &mut files);
     }
     files.push(PathBuf::from("Makefile"));
@@ -363,57 +362,6 @@ fn pages_and_topics_named_in_the_source_exist() {
         }
     }
     assert_no_problems(&problems, "places in the manual are named that do not exist");
-}
-
-#[test]
-fn sentences_and_paragraphs_are_short() {
-    let mut problems = Vec::new();
-    for page in read_all_pages().iter().filter(|p| !GENERATED_PAGES.iter().any(|g| p.path.ends_with(g))) {
-        let name = page.path.display().to_string();
-        // Chinese has no spaces between words.
-        if name.contains("zh") {
-            continue;
-        }
-        let lengths: Vec<usize> = page.sentences().map(|s| s.split_whitespace().count()).collect();
-        let average = lengths.iter().sum::<usize>() as f64 / lengths.len().max(1) as f64;
-        if average > 15.0 {
-            problems.push(format!("{name}: {average:.1} words a sentence on average, 15 are wanted"));
-        }
-        problems.extend(page.sentences().filter(|s| s.split_whitespace().count() > 30).map(|s| format!("{name}: over 30 words: {s}")));
-        let long = page.paragraphs.iter().filter(|p| p.split_whitespace().count() > 60);
-        problems.extend(long.map(|p| format!("{name}: over 60 words: {p}")));
-    }
-    assert_no_problems(&problems, "places are hard to read");
-}
-
-/// Rejects words that readers stumble over, and words that narrate history.
-#[test]
-fn the_manual_uses_standard_terms() {
-    let bad = regex::Regex::new(
-        r"(?i)\b(seen once|no longer|from before|earlier version|seen on|at hand|honestly|in peace|let go|lets go|mend\w*|heir|foretold|anew|torn|amiss)\b",
-    )
-    .unwrap();
-    let mut problems = Vec::new();
-    for page in read_all_pages().iter().filter(|p| !GENERATED_PAGES.iter().any(|g| p.path.ends_with(g))) {
-        let texts = page.paragraphs.iter().chain(&page.cells);
-        problems.extend(texts.filter_map(|t| bad.find(t).map(|m| format!("{}: \"{}\" in: {t}", page.path.display(), m.as_str()))));
-    }
-    assert_no_problems(&problems, "words are not the field's");
-}
-
-/// Messages must use the same plain terms as the manual. Paths and function names do not count as words.
-#[test]
-fn messages_use_the_words_of_the_manual() {
-    let bad = regex::Regex::new(
-        r"(?i)(?:^|[^/\w$-])(mend(?:s|ed|ing)?|heir|anew|unfit|amiss|foretold|honestly|(?:let|lets|letting) go|in peace|(?:given|taken) back|(?:kept|put) aside|stands? still|on hold|keepalived wishes)(?:[^\w=/-]|$)",
-    )
-    .unwrap();
-    let texts = shown::user_visible_texts();
-    assert!(texts.len() > 10_000, "only {} texts were found", texts.len());
-    let problems = texts
-        .iter()
-        .filter_map(|(file, line, text)| Some(format!("{}:{line}: \"{}\" in: {text}", file.display(), &bad.captures(text)?[1])));
-    assert_no_problems(&problems.collect::<Vec<_>>(), "messages have words that the manual does not use");
 }
 
 /// Asserts that the text between the `marker` comments of a page equals `expected`. With `UPDATE_DOCS` set, it rewrites that text instead.

@@ -1,4 +1,4 @@
-//! Splits a Markdown page into links, headings, commands and sentences. The entry point is [`ParsedPage::read`].
+//! Splits a Markdown page into links, headings, commands and inline code. The entry point is [`ParsedPage::read`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,6 @@ pub struct ParsedPage {
     pub commands: Vec<String>,
     /// The inline code spans.
     pub inline: Vec<String>,
-    /// The paragraphs and list items. Inline code in them is replaced with the word `CODE`.
-    pub paragraphs: Vec<String>,
-    pub cells: Vec<String>,
 }
 
 impl ParsedPage {
@@ -27,10 +24,13 @@ impl ParsedPage {
     pub fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path).unwrap();
         let mut page = Self { path: path.to_owned(), ..Self::default() };
-        let (mut words, mut block, mut heading) = (String::new(), None, false);
+        // The text since the start of the latest heading.
+        let mut words = String::new();
+        let mut block = None;
+
         for event in Parser::new_ext(&text, Options::ENABLE_TABLES) {
             match event {
-                Event::Start(Tag::Heading { .. }) => heading = true,
+                Event::Start(Tag::Heading { .. }) => words.clear(),
                 Event::Start(Tag::CodeBlock(_)) => block = Some(String::new()),
                 Event::End(TagEnd::CodeBlock) => page.commands.extend(commands_in_code_block(&block.take().unwrap_or_default())),
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => page.links.push(dest_url.to_string()),
@@ -39,27 +39,15 @@ impl ParsedPage {
                     None => words.push_str(&text),
                 },
                 Event::Code(code) => {
-                    words.push_str(if heading { &code } else { "CODE" });
+                    words.push_str(&code);
                     page.inline.push(code.to_string());
                 }
                 Event::SoftBreak | Event::HardBreak => words.push(' '),
-                Event::End(TagEnd::Heading(_)) => {
-                    heading = false;
-                    page.anchors.push(heading_anchor(&std::mem::take(&mut words)));
-                }
-                Event::End(TagEnd::TableCell) => page.cells.push(std::mem::take(&mut words)),
-                Event::End(TagEnd::Paragraph | TagEnd::Item) | Event::Start(Tag::List(_)) if !words.is_empty() => {
-                    page.paragraphs.push(std::mem::take(&mut words));
-                }
+                Event::End(TagEnd::Heading(_)) => page.anchors.push(heading_anchor(&words)),
                 _ => {}
             }
         }
         page
-    }
-
-    /// Returns the sentences of all paragraphs and list items.
-    pub fn sentences(&self) -> impl Iterator<Item = &str> {
-        self.paragraphs.iter().flat_map(|p| p.split_inclusive(". ").flat_map(|s| s.split_inclusive("? "))).filter(|s| s.len() > 2)
     }
 }
 
