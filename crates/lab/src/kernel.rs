@@ -192,25 +192,25 @@ mod tests {
 
     use super::*;
 
-    /// What a mirror offers as the kernel of one release.
+    /// The state of one release's kernel package on a fake mirror.
     #[derive(Clone, Copy, Debug)]
-    enum Offer {
+    enum FakeKernelPackage {
         Working,
         Missing,
         WithoutDrbd,
         FailsToRun,
     }
 
-    /// Fills `dir` as a download of `offer` would. The kernel is a script, whose version is the name of its release.
-    fn download_fake_kernel(offer: Offer, suite: DebianSuite, dir: &Path) -> Result<()> {
+    /// Fills `dir` as a download of `package` would. The kernel is a script, whose version is the name of its release.
+    fn download_fake_kernel(package: FakeKernelPackage, suite: DebianSuite, dir: &Path) -> Result<()> {
         let modules = dir.join("modules");
         fs::create_dir_all(modules.join(suite.codename())).unwrap();
 
-        let script = match offer {
-            Offer::Working => format!("#!/bin/sh\necho {suite}\n"),
-            Offer::FailsToRun => "#!/bin/sh\nexit 127\n".to_owned(),
-            Offer::WithoutDrbd => return check_drbd_version(suite, &modules),
-            Offer::Missing => return Err(LabError::BadFile { path: dir.to_owned(), reason: format!("no package in {suite}") }),
+        let script = match package {
+            FakeKernelPackage::Working => format!("#!/bin/sh\necho {suite}\n"),
+            FakeKernelPackage::FailsToRun => "#!/bin/sh\nexit 127\n".to_owned(),
+            FakeKernelPackage::WithoutDrbd => return check_drbd_version(suite, &modules),
+            FakeKernelPackage::Missing => return Err(LabError::BadFile { path: dir.to_owned(), reason: format!("no package in {suite}") }),
         };
 
         // A program that this process had open for writing could not be run while another test forks.
@@ -220,12 +220,12 @@ mod tests {
     }
 
     /// The result of one request for a kernel, and the notes that the user has seen.
-    struct Selection {
+    struct KernelWithNotes {
         kernel: Result<UmlKernel>,
         notes: String,
     }
 
-    fn select_kernel(cache_dir: &Path, preferred: Offer, fallback: Offer) -> Selection {
+    fn select_kernel(cache_dir: &Path, preferred: FakeKernelPackage, fallback: FakeKernelPackage) -> KernelWithNotes {
         let notes = Mutex::new(String::new());
         let collect_note = |event: LabEvent<'_>| {
             if let LabEvent::Note(note) = event {
@@ -236,30 +236,30 @@ mod tests {
         let kernel = ensure_debian_kernel(&BuildCache::new(cache_dir.to_owned()), &collect_note, |suite, dir, _| {
             download_fake_kernel(if suite == PREFERRED_SUITE { preferred } else { fallback }, suite, dir)
         });
-        Selection { kernel, notes: notes.into_inner().unwrap() }
+        KernelWithNotes { kernel, notes: notes.into_inner().unwrap() }
     }
 
     #[test]
     fn a_working_kernel_of_the_next_release_is_preferred_and_cached() {
         let cache = tempfile::tempdir().unwrap();
-        for offer in [Offer::Working, Offer::Missing] {
-            let selection = select_kernel(cache.path(), offer, Offer::Working);
-            assert_eq!(selection.kernel.unwrap().version, "forky");
-            assert_eq!(selection.notes, "");
+        for package in [FakeKernelPackage::Working, FakeKernelPackage::Missing] {
+            let selected = select_kernel(cache.path(), package, FakeKernelPackage::Working);
+            assert_eq!(selected.kernel.unwrap().version, "forky");
+            assert_eq!(selected.notes, "");
         }
     }
 
     #[test]
     fn the_stable_kernel_replaces_an_unusable_one_and_stays_in_use() {
-        for offer in [Offer::Missing, Offer::WithoutDrbd, Offer::FailsToRun] {
+        for package in [FakeKernelPackage::Missing, FakeKernelPackage::WithoutDrbd, FakeKernelPackage::FailsToRun] {
             let cache = tempfile::tempdir().unwrap();
 
-            let first = select_kernel(cache.path(), offer, Offer::Working);
-            assert_eq!(first.kernel.unwrap().version, "trixie", "{offer:?}");
+            let first = select_kernel(cache.path(), package, FakeKernelPackage::Working);
+            assert_eq!(first.kernel.unwrap().version, "trixie", "{package:?}");
             assert!(first.notes.contains("cannot use the kernel of Debian forky"), "{}", first.notes);
 
-            let second = select_kernel(cache.path(), Offer::Working, Offer::Missing);
-            assert_eq!(second.kernel.unwrap().version, "trixie", "{offer:?}");
+            let second = select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Missing);
+            assert_eq!(second.kernel.unwrap().version, "trixie", "{package:?}");
             assert!(second.notes.contains("slower"), "{}", second.notes);
         }
     }
@@ -268,10 +268,10 @@ mod tests {
     fn a_failure_of_both_releases_shows_both_causes_and_is_not_cached() {
         let cache = tempfile::tempdir().unwrap();
 
-        let selection = select_kernel(cache.path(), Offer::Missing, Offer::Missing);
-        assert!(selection.notes.contains("no package in forky"), "{}", selection.notes);
-        assert!(selection.kernel.unwrap_err().to_string().contains("no package in trixie"));
+        let selected = select_kernel(cache.path(), FakeKernelPackage::Missing, FakeKernelPackage::Missing);
+        assert!(selected.notes.contains("no package in forky"), "{}", selected.notes);
+        assert!(selected.kernel.unwrap_err().to_string().contains("no package in trixie"));
 
-        assert_eq!(select_kernel(cache.path(), Offer::Working, Offer::Working).kernel.unwrap().version, "forky");
+        assert_eq!(select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Working).kernel.unwrap().version, "forky");
     }
 }
