@@ -50,7 +50,7 @@ pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] = &[
         world.boot_lab();
         world.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
     }),
-    ("key_faults_lose_no_data", |world| assert_faults_lose_nothing(world, &KEY_FAULTS)),
+    ("key_faults_under_load_lose_no_data", |world| assert_faults_under_load_lose_nothing(world, 16, &KEY_FAULTS)),
 ];
 
 /// The scenarios of the group `first`: a cluster is provisioned on bare machines and checked, then goes through a switchover and a power

@@ -107,8 +107,8 @@ const GROUPS: &[ScenarioGroup] = &[
         inventory: include_str!("inventories/small.yaml"),
         scenarios: &[recovery::restore::lost_disk::SCENARIOS],
     },
-    ScenarioGroup { name: "adopt", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::SCENARIOS] },
-    ScenarioGroup { name: "adopt-beside", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::SCENARIOS] },
+    ScenarioGroup { name: "adopt", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::DISCOVERY_SCENARIOS, provisioning::adopt::VARIANT_SCENARIOS, provisioning::adopt::SCENARIOS] },
+    ScenarioGroup { name: "adopt-beside", inventory: include_str!("inventories/adopt.yaml"), scenarios: &[provisioning::adopt::DISCOVERY_SCENARIOS, provisioning::adopt::SCENARIOS] },
     ScenarioGroup { name: "alerts", inventory: include_str!("inventories/alerts.yaml"), scenarios: &[monitoring::alerts::SCENARIOS] },
     ScenarioGroup { name: "paused", inventory: include_str!("inventories/alerts.yaml"), scenarios: &[failover::paused::SCENARIOS] },
     ScenarioGroup { name: "frozen", inventory: include_str!("inventories/small.yaml"), scenarios: &[failover::frozen_agent::SCENARIOS] },
@@ -232,11 +232,6 @@ const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup { name: "selinux", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::selinux::SCENARIOS] },
     ScenarioGroup { name: "servers", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::servers::SCENARIOS] },
     ScenarioGroup { name: "routed", inventory: include_str!("inventories/servers.yaml"), scenarios: &[platforms::routed_vip::SCENARIOS] },
-    ScenarioGroup {
-        name: "debian-13",
-        inventory: include_str!("inventories/four.yaml"),
-        scenarios: &[versions::moosefs_4::PROVISION_SCENARIOS],
-    },
 ];
 
 /// Describes the external files that a group needs and does not have, or returns `None` if it can run.

@@ -1,8 +1,6 @@
-//! Tests group commit under systemd and DRBD: what `status` shows, the bursts of changes that mfsmaster writes in one loop, and power cuts
-//! under load.
+//! Tests group commit under systemd and DRBD: what `status` shows, and the bursts of changes that mfsmaster writes in one loop.
 
 use crate::LabScenario;
-use crate::chaos::assert_faults_under_load_lose_nothing;
 use crate::chaos::client::install_recorder;
 use crate::chaos::many_chunks::add_chunks;
 use crate::chaos::runner::{READER_NODE, VIP, WRITER_NODE};
@@ -72,9 +70,6 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         w.mfsctl(&["switchover", "--yes"], 300).assert_exit(0);
         assert_group_commit_active(w, WRITER_NODE);
-    }),
-    ("faults_under_load_lose_no_data", |w| {
-        assert_faults_under_load_lose_nothing(w, 16, &["master-killed", "active-power-cut", "both-power-cut"]);
     }),
 ];
 

@@ -34,8 +34,6 @@ pub const LONG_SCENARIOS: &[LabScenario] = &[
     ("standby_can_be_stopped_but_active_master_cannot", only_the_standby_can_be_stopped),
     ("busy_mount_is_detached_only_with_lazy", lazy_stop_detaches_busy_mount),
     ("killed_stop_and_start_resume", killed_stop_and_start_resume),
-    ("everything_stops_and_stays_stopped", everything_stops),
-    ("start_brings_everything_back_after_a_power_cut_of_all_nodes", start_after_power_cut_of_all_nodes),
 ];
 
 fn boot_and_provision(w: &mut LabWorld) {

@@ -54,7 +54,7 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ 
 const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' /proc/meminfo) && \
     head -c ${free}M /dev/zero >/run/used/all && umount /run/used && rmdir /run/used";
 
-pub const SCENARIOS: &[LabScenario] = &[
+pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
     ("unmanaged_cluster_is_built_from_the_runbook", |w| {
         w.boot_lab();
         on_nodes_in_parallel(&NODES, |node| install_packages_and_files(w, node));
@@ -98,6 +98,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("{}", run.stdout);
         w.sh("node2", "[ ! -e /var/lib/mfsctl/adopted ] && systemctl -q is-active keepalived");
     }),
+];
+
+pub const VARIANT_SCENARIOS: &[LabScenario] = &[
     ("traits_of_other_hand_built_clusters_are_reported", |w| {
         let output = format!("{}.variant", adopted_inventory_path(w));
         for variant in VARIANTS {
@@ -114,6 +117,9 @@ pub const SCENARIOS: &[LabScenario] = &[
             }]);
         }
     }),
+];
+
+pub const SCENARIOS: &[LabScenario] = &[
     ("interrupted_adoption_can_be_undone", |w| {
         let old = |w: &LabWorld, node: &str| w.sh(node, &format!("{PRINT_ORIGINAL_CONFIG} | sha256sum"));
         let chunkservers = || ["node3", "node4", "node5"].map(|node| w.sh(node, "sha256sum /etc/mfs/mfschunkserver.cfg"));
