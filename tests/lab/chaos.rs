@@ -44,25 +44,14 @@ const KEY_FAULTS: [&str; 8] = [
     "both-power-cut",
 ];
 
-/// The scenarios of the group `takeover`, which check that the most important faults lose no data.
-pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] = &[
-    ("the_cluster_is_provisioned", |world| {
-        world.boot_lab();
-        world.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
-    }),
-    ("key_faults_under_load_lose_no_data", |world| assert_faults_under_load_lose_nothing(world, 16, &KEY_FAULTS)),
-];
+/// The scenarios of the group `main-faults`, which check that the most important faults lose no data.
+pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] =
+    &[("key_faults_under_load_lose_no_data", |world| assert_faults_under_load_lose_nothing(world, 16, &KEY_FAULTS))];
 
-/// The scenarios of the group `first`: a cluster is provisioned on bare machines and checked, then goes through a switchover and a power
+/// The scenarios of the group `smoke`: a cluster is provisioned on bare machines and checked, then goes through a switchover and a power
 /// cut of its active master.
 pub const SMOKE_SCENARIOS: &[crate::LabScenario] = &[
     ("provision_makes_a_healthy_cluster_and_then_finds_nothing_to_do", |world| {
-        // After a power cut, a chunk can have only one copy until mfsmaster's scan of all chunks reaches it, which takes up to five minutes
-        // by default.
-        world.edit_inventory(
-            "auth: chaos-auth-code",
-            "auth: chaos-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}",
-        );
         world.boot_lab();
         world.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
         world.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do: all 7 hosts"]);
@@ -90,7 +79,7 @@ pub fn assert_faults_under_load_lose_nothing(world: &LabWorld, load_writers: u64
 }
 
 /// The number of faults under one client load. Reading the data back takes as long as a fault.
-pub const FAULTS_PER_BATCH: usize = 8;
+const FAULTS_PER_BATCH: usize = 8;
 
 /// Reads a number from an environment variable, or returns `default` if it is unset or empty. Panics on any other value.
 pub fn env_number(name: &str, default: u64) -> u64 {

@@ -1,5 +1,5 @@
-//! The test program behind `make chaos`, which injects faults for hours. Its quick subset is the group `takeover` of the test `lab`. With
-//! `BENCH` set, it measures outages for `make bench` instead.
+//! The test program behind `make chaos`, which injects faults for hours. Its quick subset is the group `main-faults` of the test `lab`.
+//! With `BENCH` set, it measures outages for `make bench` instead.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr, dead_code)]
 
@@ -12,10 +12,6 @@ use std::process::ExitCode;
 pub type LabScenario = (&'static str, fn(&mut harness::LabWorld));
 
 fn main() -> ExitCode {
-    if std::env::args().any(|argument| argument == "--list") {
-        list_fault_batches();
-        return ExitCode::SUCCESS;
-    }
     let has_passed = match std::env::var("BENCH").unwrap_or_default().as_str() {
         "" => chaos::run_chaos(),
         "throughput" => chaos::throughput_bench::run_throughput_benchmark(),
@@ -23,14 +19,4 @@ fn main() -> ExitCode {
         _ => chaos::bench::run_benchmark(),
     };
     ExitCode::from(u8::from(!has_passed))
-}
-
-/// Prints all faults as lines of `BATCH FAULT,FAULT…`. `scripts/release-check` records one result for each batch.
-fn list_fault_batches() {
-    for (standby, faults) in [("cold", chaos::scenarios::ALL_FAULTS), ("warm", chaos::warm::WARM_FAULTS)] {
-        for (number, batch) in (1..).zip(faults.chunks(chaos::FAULTS_PER_BATCH)) {
-            let names: Vec<&str> = batch.iter().map(|fault| fault.name).collect();
-            println!("{standby}-{number} {}", names.join(","));
-        }
-    }
 }

@@ -1,8 +1,11 @@
 //! The harness of the lab tests: it boots a lab and runs mfsctl and shell commands against it, each with a timeout. The entry point is
 //! [`LabWorld`].
 
+pub mod cluster;
+mod lab_cache;
+
 use std::fs;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,8 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 const OUTPUT_MARKER: &str = "answer:";
 /// The environment variable that names a directory with a custom kernel and its modules.
 pub const KERNEL_ENV_VAR: &str = "MFSCTL_LAB_KERNEL";
+/// The environment variable that names a file, to which the arguments of each effective run of mfsctl are appended.
+pub const COMMAND_LOG_ENV_VAR: &str = "MFSCTL_TEST_COMMAND_LOG";
 /// Defines the shell function `drbd`, which prints the state of the resource. DRBD 9 has only its version in `/proc/drbd`, so its state is
 /// translated into the format of 8.4.
 const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
@@ -47,6 +52,8 @@ fn mfsctl_under_test() -> PathBuf {
 /// `MFSCTL_TEST_KEEP` is set.
 pub struct LabWorld {
     pub name: String,
+    /// The variant of the test's group, or an empty string.
+    pub variant: &'static str,
     pub lab: Option<Lab>,
     dirs: LabDirs,
     dir: PathBuf,
@@ -94,9 +101,23 @@ impl MfsctlRun {
     /// Asserts that the command had nothing to do on any host. The words alone also appear for each idle host of a run with changes.
     #[track_caller]
     pub fn assert_nothing_to_do(self) -> Self {
-        let has_changes = self.stdout.lines().chain(self.stderr.lines()).any(|line| line.starts_with("done: "));
-        assert!(!has_changes, "the command changed something:\n{}\n{}", self.stdout, self.stderr);
+        assert!(!self.has_line_starting_with("done: "), "the command changed something:\n{}\n{}", self.stdout, self.stderr);
         self.assert_output(&["nothing to do"])
+    }
+
+    fn has_line_starting_with(&self, prefix: &str) -> bool {
+        self.stdout.lines().chain(self.stderr.lines()).any(|line| line.starts_with(prefix))
+    }
+
+    /// Logs the duration of the run, and adds it to the command log if it succeeded and had something to do.
+    fn log(&self, args: &[&str]) {
+        let Some(command_log) = std::env::var_os(COMMAND_LOG_ENV_VAR) else { return };
+        let line = args.join(" ");
+        println!("{:7.1} s  mfsctl {line}", self.elapsed.as_secs_f64());
+
+        if self.code == Some(0) && !self.has_line_starting_with("nothing to do") {
+            writeln!(fs::OpenOptions::new().append(true).open(command_log).unwrap(), "{line}").unwrap();
+        }
     }
 
     /// Parses stdout as JSON, and panics if it is invalid.
@@ -116,6 +137,7 @@ impl LabWorld {
         fs::write(&source, inventory).unwrap();
         let mut world = Self {
             name,
+            variant: "",
             lab: None,
             dirs: LabDirs::from_env(),
             dir,
@@ -138,6 +160,7 @@ impl LabWorld {
         let clock = Mutex::new((SystemTime::now(), Instant::now()));
         Self {
             name: name.to_owned(),
+            variant: "",
             lab: Some(lab),
             dirs,
             dir,
@@ -457,5 +480,6 @@ pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> Mfsc
         elapsed: begin.elapsed(),
     };
     assert!(status.is_some(), "mfsctl {args:?} did not end within {timeout:?}:\n{}\n{}", run.stdout, run.stderr);
+    run.log(args);
     run
 }

@@ -2,6 +2,8 @@
 
 pub mod chunk_mounts;
 pub mod chunkservers;
+pub mod cluster_commands;
+pub mod file_commands;
 pub mod files;
 pub mod grow;
 pub mod reboot;

@@ -357,7 +357,7 @@ impl BenchLimit {
         let [ours, baseline_secs] =
             [self.measured, baseline_secs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.3}")));
         let maximum = self.maximum.map_or_else(|| "-".to_owned(), |maximum| maximum.to_string());
-        let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
+        let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/row"));
         row.args([&self.title, &ours, "s", baseline_name, &baseline_secs, &maximum, &rounds.to_string()]).status().unwrap().success()
     }
 }

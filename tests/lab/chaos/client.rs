@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use crate::harness::LabWorld;
 
 /// Where the mount of both clients is.
 const MOUNT: &str = "/mnt/mfs";
-/// The mount point on both clients.
 /// The number of threads that write records, and the pause between two records. In the lab, mfschunkserver spends much CPU time on chunks
 /// that changed in the last minutes, so more load makes every fault take longer.
 const THREADS_AND_PAUSE_MS: (&str, &str) = ("3", "250");
@@ -19,13 +19,12 @@ const THREADS_AND_PAUSE_MS: (&str, &str) = ("3", "250");
 /// Builds the recorder and installs it on the clients and the masters. On the masters it also starts the service that logs their state to
 /// the console.
 pub fn install_recorder(world: &LabWorld, clients: &[&str], vip: &str, masters: &[&str]) {
-    let program = build_recorder(&std::env::temp_dir());
-    let bytes = fs::read(&program).unwrap();
-    let _ = fs::remove_file(&program);
+    static PROGRAM: LazyLock<Vec<u8>> = LazyLock::new(build_recorder);
+
     for node in clients.iter().chain(masters) {
         let put = "cat >/usr/local/bin/recorder.new && chmod 755 /usr/local/bin/recorder.new && \
             mv -f /usr/local/bin/recorder.new /usr/local/bin/recorder && sync";
-        let (code, text) = world.try_sh_with_input(node, put, &bytes, 120);
+        let (code, text) = world.try_sh_with_input(node, put, &PROGRAM, 120);
         assert!(code == 0, "{node}: {text}");
     }
     let unit = format!(
@@ -41,9 +40,10 @@ pub fn install_recorder(world: &LabWorld, clients: &[&str], vip: &str, masters: 
     }
 }
 
-/// Compiles the recorder into `dir`, statically linked so that it needs no library of the host. Returns its path.
-pub fn build_recorder(dir: &Path) -> std::path::PathBuf {
-    let program = dir.join(format!("recorder-{}", std::process::id()));
+/// Compiles the recorder, statically linked so that it needs no library of the host, and returns the executable.
+fn build_recorder() -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    let program = dir.path().join("recorder");
     let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/recorder/main.rs");
     let built = Command::new(rustc)
@@ -53,7 +53,7 @@ pub fn build_recorder(dir: &Path) -> std::path::PathBuf {
         .output()
         .unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
-    program
+    fs::read(program).unwrap()
 }
 
 /// One run of the recorder, which writes on one node and reads back on another. If both are the same node, it remounts before reading so

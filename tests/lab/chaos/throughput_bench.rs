@@ -28,7 +28,7 @@ pub fn run_throughput_benchmark() -> bool {
     let mut has_met_limits = true;
     for (case, (processes, limit)) in CASES.into_iter().enumerate() {
         let median = |results: &[[f64; 2]]| super::report::median(results.iter().map(|round| round[case])).unwrap().to_string();
-        let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
+        let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/row"));
         row.args([&format!("create x{processes}, lab with DRBD"), &median(&batched), "/s"]);
         row.args(["mfsmaster without flushes", &median(&baseline), limit, &rounds.to_string()]);
         has_met_limits &= row.status().unwrap().success();

@@ -1,4 +1,4 @@
-//! Implements `scripts/bench-warm`, which measures the longest wait of a client with a warm standby. The entry point is
+//! Implements `bench/warm`, which measures the longest wait of a client with a warm standby. The entry point is
 //! [`run_warm_benchmark`].
 
 use std::collections::BTreeMap;

@@ -13,11 +13,6 @@ const AGENT_PID: &str = "$(systemctl show -p MainPID --value mfs-ha)";
 const NO_WATCHDOG_DROP_IN: &str = "/run/systemd/system/mfs-ha.service.d/no-watchdog.conf";
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("cluster_is_provisioned_for_frozen_agents", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
-        wait_until_pair_is_healthy(w);
-    }),
     // The bound is the watchdog's 15 seconds, the restart of the agent, and a start of mfsmaster.
     ("service_returns_when_mfsmaster_dies_under_a_frozen_agent", |w| {
         let active = active_master(w);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
+use crate::monitoring::alerts::start_cluster_with_alerts;
 use crate::monitoring::doctor::{active_master, standby_master};
 use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy};
 
@@ -18,8 +19,7 @@ const WAIT_SERVING: &str = "mfs-ha wait-serving 5";
 pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_is_provisioned_with_unreachable_alert_receivers", |w| {
         w.remove_from_inventory("  ca: PEM", "chunkservers:");
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        start_cluster_with_alerts(w);
         w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
     }),
     // This must run soon after the first alert, because ten minutes of failed deliveries cause the same finding.

@@ -31,9 +31,8 @@ const FULL_RESYNC_THRESHOLD_KIB: u64 = 256 * 1024;
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 300;
 
-pub const PROVISION_SCENARIOS: &[LabScenario] = &[("a_cluster_with_three_witnesses_serves", |w| {
-    w.boot_lab();
-    w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+pub const SETUP: &[LabScenario] = &[("a_cluster_with_three_witnesses_serves", |w| {
+    w.start_cluster();
     MasterPair::observe(w).wait_until_settled(w);
     w.wait_until_healthy(TIMEOUT_SECS);
 })];

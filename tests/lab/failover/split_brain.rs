@@ -11,8 +11,7 @@ const RESOLVE_KEEPING_M1: &[&str] = &["split-brain", "resolve", "--keep", "m1", 
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("the_pair_serves", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.sh("cl", "for i in 1 2 3; do echo both$i >/mnt/mfs/both$i; done; sync");
         w.mfsctl(&["split-brain", "show"], 120).assert_exit(0).assert_output(&["no split brain", "same data"]);
         w.mfsctl(RESOLVE_KEEPING_M1, 120).assert_exit(0).assert_nothing_to_do();

@@ -23,10 +23,6 @@ const IS_SERVING: &str = "ip -o -4 addr | grep -q '172.16.1.47/' && grep -q ':24
 const TIMEOUT_SECS: u64 = 400;
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
-    }),
     ("client_starts_writing", |w| {
         w.sh("cl", "rm -f /root/stop /root/written /root/errors /mnt/mfs/numbers");
         w.sh("cl", &format!("setsid sh -c '{WRITER_SCRIPT}' >/dev/null 2>&1 </dev/null &"));

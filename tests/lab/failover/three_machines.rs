@@ -12,8 +12,7 @@ const TIMEOUT_SECS: u64 = 300;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("three_machines_are_healthy", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+        w.start_cluster();
         w.wait_until_healthy(TIMEOUT_SECS);
         w.mfsctl(&["status", "--format", "json"], 120).assert_exit(0).assert_output(&["witnesses-few"]);
     }),

@@ -3,7 +3,7 @@ name: seeing
 vip: 172.16.16.47
 masters: {disk: /dev/ubdb, size: 512MiB}
 drbd: {secret: seeing-drbd-secret}
-moosefs: {auth: seeing-auth-code}
+moosefs: {auth: seeing-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}}
 ha: {witness_secret: seeing-witness-secret}
 notify:
   to: [ops@example.com]

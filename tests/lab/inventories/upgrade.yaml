@@ -3,7 +3,7 @@ name: upgrade
 vip: 172.16.9.47
 masters: {disk: /dev/ubdb, size: 512MiB}
 drbd: {secret: upgrade-drbd-secret}
-moosefs: {auth: upgrade-auth-code}
+moosefs: {auth: upgrade-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}}
 ha: {witness_secret: upgrade-witness-secret}
 chunkservers:
   disks: [{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}]

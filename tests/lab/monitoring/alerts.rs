@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::LabScenario;
+use crate::harness::LabWorld;
 use crate::server::{MailServer, MailServerBehaviour, ReceivedMail, TlsIdentity, WebhookServer};
 
 const PROVISION: &[&str] = &["provision", "--yes"];
@@ -108,6 +109,17 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["notify", "test"], 20).assert_exit(2).assert_output(&["has no alert recipients", "notify:"]);
     }),
 ];
+
+/// Starts a saved cluster without the inventory's `notify` section, and then provisions that section. Alerts that were saved with the
+/// cluster would be overdue.
+pub fn start_cluster_with_alerts(w: &mut LabWorld) {
+    let inventory = std::fs::read(w.inventory_path()).unwrap();
+    w.remove_from_inventory("notify:", "chunkservers:");
+    w.start_cluster();
+
+    std::fs::write(w.inventory_path(), inventory).unwrap();
+    w.mfsctl(PROVISION, 900).assert_exit(0);
+}
 
 /// Waits until the TLS mail server has a mail that contains `text`, and returns the mail's text.
 #[track_caller]

@@ -16,8 +16,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("healthy_cluster_has_only_permanent_findings", |w| {
         // No receiver accepts alerts here, which would become a finding after ten minutes.
         w.remove_from_inventory("notify:", "chunkservers:");
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
         w.sh(
             "cl",

@@ -27,8 +27,7 @@ const TIMEOUT_SECS: u64 = 240;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("provisioned_cluster_has_only_permanent_findings", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.wait_until("m1", "drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
         wait_until_only_findings(w, PERMANENT_FINDINGS);
         let report = w.mfsctl(&["doctor", "--format", "json"], TIMEOUT_SECS).json();

@@ -2,7 +2,7 @@
 //! idle cluster.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -12,8 +12,7 @@ const MAX_LOAD_SECS: u32 = 120;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_quiet_cluster_is_not_slow", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.wait_until("m1", "drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
         thread::sleep(Duration::from_secs(5));
         w.mfsctl(&["doctor", "slow"], 120).assert_exit(0).assert_output(&["nothing is slow here"]);
@@ -84,7 +83,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         make_snapshots(w, "copies", "million", 1_000_000 / (20 * large_directory_size()));
         start_load(w, "cl1", "cd /mnt/mfs/million", &format!("ls | xargs -n 1 -P {} rm -rf", load_intensity(9) + 1));
         // The snapshots of the previous minute are reported until that minute has passed.
-        thread::sleep(Duration::from_secs(60));
+        wait_for_first_cause(w, "slow-client", "cl1", 60);
         assert_first_cause(w, "slow-client", "cl1", "files deleted per second");
         stop_load(w, "cl1");
     }),
@@ -125,7 +124,7 @@ while True:
         );
         w.sh("cl1", "setsid timeout 150 sh -c 'while :; do for i in 1 2 3 4 5 6 7 8; do date >/mnt/mfs/$i; done; sleep 1; done' >/dev/null 2>&1 </dev/null &");
         // A chunkserver reports statistics for whole minutes.
-        thread::sleep(Duration::from_secs(130));
+        wait_for_first_cause(w, "disk-slow", "cs2", 130);
         assert_first_cause(w, "disk-slow", "cs2", "/mnt/mfs1 takes");
     }),
 ];
@@ -165,6 +164,17 @@ fn start_load(w: &LabWorld, node: &str, setup: &str, body: &str) {
 /// Stops the load on a node by signalling `timeout`, which forwards the signal.
 fn stop_load(w: &LabWorld, node: &str) {
     w.sh(node, "kill $(cat /root/load.pid); sleep 1; :");
+}
+
+/// Waits until the first cause that `doctor slow` reports has this id and node, but for at most `seconds`.
+fn wait_for_first_cause(w: &LabWorld, id: &str, node: &str, seconds: u64) {
+    let begin = Instant::now();
+    while begin.elapsed().as_secs() < seconds {
+        let first = &w.mfsctl(&["doctor", "slow", "--format", "json"], 120).json()["causes"][0];
+        if first["id"] == id && first["host"] == node {
+            return;
+        }
+    }
 }
 
 /// Asserts that the first cause that `doctor slow` reports has this id and node, and that its measurement contains `expected_text`.

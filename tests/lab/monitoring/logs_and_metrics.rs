@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::LabScenario;
 use crate::harness::{stream_lines, wait_for_exit};
+use crate::monitoring::alerts::start_cluster_with_alerts;
 
 const NODES: [&str; 5] = ["m1", "m2", "cs1", "cs2", "cl"];
 const SECRETS: [&str; 6] =
@@ -20,9 +21,8 @@ const SECRETS: [&str; 6] =
 const EXPORTER_ADDRESS: &str = "127.0.0.1:19426";
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+    ("a_provisioned_cluster_starts", |w| {
+        start_cluster_with_alerts(w);
         w.wait_until("m1", "/usr/local/sbin/mfs-ha check", 180);
     }),
     ("logs_of_a_keepalived_restart_are_in_time_order", |w| {
@@ -30,7 +30,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let since = jiff::Timestamp::from_second(since.parse().unwrap()).unwrap().to_string();
         w.sh("m2", "logger -t mfs-ha 'seeing: before'; systemctl restart keepalived; logger -t mfs-ha 'seeing: after'");
         w.wait_until("m2", "systemctl is-active keepalived", 60);
-        thread::sleep(Duration::from_secs(3));
+        w.wait_until("m2", "journalctl -t mfs-ha | grep 'seeing: after'", 10);
         let ran = w.mfsctl(&["logs", "--since", &since, "--format", "json"], 120).assert_exit(0);
         let lines: Vec<serde_json::Value> = ran.stdout.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
         let times: Vec<&str> = lines.iter().map(|l| l["time"].as_str().unwrap()).collect();
@@ -57,7 +57,9 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_new_line_is_followed_within_seconds_and_nothing_is_left_behind", |w| {
         let mut follow = w.spawn_mfsctl(&w.inventory_arg(), &["logs", "masters", "cs1", "--follow"]);
         let lines = stream_lines(follow.stdout.take().unwrap());
-        thread::sleep(Duration::from_secs(8));
+        for node in ["m1", "cs1", "m2"] {
+            w.wait_until(node, "pgrep -f 'journalctl.*--no-tai[l]'", 20);
+        }
         for node in ["m1", "cs1", "m2"] {
             let begin = Instant::now();
             w.sh(node, &format!("logger -t {} 'seeing: new on {node}'", if node == "cs1" { "mfschunkserver" } else { "mfs-ha" }));

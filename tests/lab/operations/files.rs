@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
+use crate::harness::cluster::ClusterOptions;
 use crate::monitoring::remedies::apply_remedy;
 
 /// Prints one checksum over all files. Several are read at once, because each small file waits for the network.
@@ -20,8 +21,8 @@ const TIMEOUT_SECS: u64 = 900;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("the_cluster_comes_up", |w| {
-        w.boot_lab_with(if w.name.ends_with("four") { &["--suite", "trixie"] } else { &[] });
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+        let lab_args: &[&str] = if w.variant == "trixie" { &["--suite", "trixie"] } else { &[] };
+        w.start_cluster_with(&ClusterOptions { lab_args, ..ClusterOptions::default() });
         // Snapshots are used because creating a small file takes a tenth of a second on a busy host.
         let make = "mkdir -p /mnt/mfs/project/1 && cd /mnt/mfs/project && for f in $(seq 100); do echo $f >1/$f; done && \
                     for d in $(seq 2 100); do mfsmakesnapshot 1 $d || exit; done";

@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{thread, time::Instant};
 
 use crate::LabScenario;
+use crate::harness::cluster::ClusterOptions;
 use crate::harness::{LabWorld, wait_for_exit};
 use crate::monitoring::remedies::apply_remedy;
 
@@ -20,9 +21,10 @@ const INSTALL_SLOW_LVEXTEND: &str = "printf '#!/bin/sh\\nsleep 300\\n' >/usr/loc
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("three_chunkservers_serve_a_writer", |w| {
-        w.boot_lab_with(&["--spare", "m1:/dev/ubdc", "--spare", "m2:/dev/ubdc"]);
-        w.edit_inventory(FOURTH_CHUNKSERVER, "");
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster_with(&ClusterOptions {
+            lab_args: &["--spare", "m1:/dev/ubdc", "--spare", "m2:/dev/ubdc"],
+            unprovisioned_node: Some(FOURTH_CHUNKSERVER),
+        });
         w.mfsctl(&["grow", "--dry-run"], 120).assert_exit(0).assert_nothing_to_do();
         ensure_writer_runs(w);
     }),

@@ -3,6 +3,7 @@
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
+use crate::harness::cluster::ClusterOptions;
 use crate::monitoring::remedies::DRBD_CONNECTED_AND_IN_SYNC;
 use crate::operations::chunkservers::wait_until_fully_replicated;
 
@@ -16,8 +17,8 @@ const REMOVE_SECOND_MACHINE: &[&str] = &["node", "remove", "c2", "--accept", "wi
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("two_machines_serve_and_use_files", |w| {
-        w.boot_lab_with(&["--spare", "c1:/dev/ubdc", "--spare", "c1:/dev/ubdd"]);
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        let lab_args: &[&str] = &["--spare", "c1:/dev/ubdc", "--spare", "c1:/dev/ubdd"];
+        w.start_cluster_with(&ClusterOptions { lab_args, ..ClusterOptions::default() });
         w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
         w.sh("c1", "mkdir /mnt/mfs/kept && mfssetgoal 1 /mnt/mfs/kept");
         write_checksummed_files(w);

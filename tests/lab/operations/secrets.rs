@@ -26,9 +26,8 @@ const TIMEOUT_SECS: u64 = 600;
 const MAX_STALL_SECS: f64 = 5.0;
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+    ("a_provisioned_cluster_starts", |w| {
+        w.start_cluster();
         client::install_recorder(w, &["cl"], "172.16.18.47", &["m1", "m2"]);
     }),
     ("secrets_edited_in_the_inventory_change_without_an_outage", |w| {

@@ -15,8 +15,7 @@ const TIMEOUT_SECS: u64 = 500;
 /// Keeps a file of the mount open, with a working directory in the mount.
 const KEEP_MOUNT_BUSY: &str = "cd /mnt/mfs/d1 && exec 7</mnt/mfs/d1/f1 && exec sleep 4711";
 
-pub const SHORT_SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", boot_and_provision),
+pub const CLUSTER_SCENARIOS: &[LabScenario] = &[
     ("files_with_known_checksums", write_checksummed_files),
     ("a_busy_mount_is_named_and_nothing_is_stopped", busy_mount_blocks_stop),
     ("ok_to_stop_refuses_only_with_goal_one_files", ok_to_stop_refuses_with_goal_one),
@@ -24,8 +23,7 @@ pub const SHORT_SCENARIOS: &[LabScenario] = &[
     ("start_brings_everything_back_after_a_power_cut_of_all_nodes", start_after_power_cut_of_all_nodes),
 ];
 
-pub const LONG_SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", boot_and_provision),
+pub const NODE_SCENARIOS: &[LabScenario] = &[
     ("files_with_known_checksums", write_checksummed_files),
     ("a_chunkserver_stops_in_maintenance_and_comes_back", stop_and_start_one_chunkserver),
     ("unsafe_stops_are_refused", unsafe_stops_are_refused),
@@ -35,11 +33,6 @@ pub const LONG_SCENARIOS: &[LabScenario] = &[
     ("busy_mount_is_detached_only_with_lazy", lazy_stop_detaches_busy_mount),
     ("killed_stop_and_start_resume", killed_stop_and_start_resume),
 ];
-
-fn boot_and_provision(w: &mut LabWorld) {
-    w.boot_lab();
-    w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
-}
 
 fn write_checksummed_files(w: &mut LabWorld) {
     w.sh("cl1", "mfssetgoal 2 /mnt/mfs && mkdir /mnt/mfs/d1 && cd /mnt/mfs/d1 && for n in 1 2 3 4 5 6 7 8; do head -c 3000000 /dev/urandom >f$n; sync f$n; done");
@@ -80,7 +73,7 @@ fn ok_to_stop_refuses_with_goal_one(w: &mut LabWorld) {
 
 fn everything_stops(w: &mut LabWorld) {
     w.mfsctl(&["stop", "--dry-run"], 120).assert_exit(0).assert_output(&["unmount /mnt/mfs", "stop moosefs-chunkserver", "stop mfsmaster"]);
-    let run = w.mfsctl(STOP, TIMEOUT_SECS).assert_exit(0).assert_output(&["metadata-stored-whole", "done: stop startstop"]);
+    let run = w.mfsctl(STOP, TIMEOUT_SECS).assert_exit(0).assert_output(&["metadata-stored-whole", "done: stop chaos"]);
     println!("  stopped in {:.0} s", run.elapsed.as_secs_f64());
     assert_cluster_stopped(w);
     w.mfsctl(STOP, 180).assert_exit(0).assert_nothing_to_do();
@@ -95,12 +88,7 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
     for node in NODES {
         w.lab().cut_power(node).unwrap();
     }
-    for node in NODES {
-        w.lab().boot(node).unwrap();
-    }
-    for node in NODES {
-        w.lab().wait_for_ssh(node, Duration::from_secs(240)).unwrap();
-    }
+    w.boot_lab();
     for master in ["m1", "m2"] {
         w.wait_until(master, "systemctl -q is-active keepalived mfs-ha mfs-ha-agent && drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
     }
@@ -108,7 +96,7 @@ fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
     for master in ["m1", "m2"] {
         assert_ne!(w.try_sh(master, "pgrep -x mfsmaster || mountpoint -q /data/drbd", 20).0, 0, "{master} began to serve after the boot");
     }
-    let run = w.mfsctl(START, TIMEOUT_SECS).assert_exit(0).assert_output(&["no-chunk-missing", "done: start startstop"]);
+    let run = w.mfsctl(START, TIMEOUT_SECS).assert_exit(0).assert_output(&["no-chunk-missing", "done: start chaos"]);
     println!("  started in {:.0} s", run.elapsed.as_secs_f64());
     assert_files_unchanged(w);
     w.mfsctl(START, 180).assert_exit(0).assert_nothing_to_do();
@@ -274,7 +262,7 @@ fn assert_cluster_stopped(w: &LabWorld) {
         assert!(code != 0 && text.trim().is_empty(), "{node}: {text}");
     }
     for master in ["m1", "m2"] {
-        w.sh(master, "drbd | grep -q 'ro:Secondary/Secondary ds:UpToDate/UpToDate' && ! ip -o -4 addr | grep -q '172.16.15.47/'");
+        w.sh(master, "drbd | grep -q 'ro:Secondary/Secondary ds:UpToDate/UpToDate' && ! ip -o -4 addr | grep -q '172.16.2.47/'");
     }
     w.sh("m1", "grep -q '^whole ' /var/lib/mfs-ha/stored || [ ! -e /var/lib/mfs-ha/stored ]");
 }

@@ -24,8 +24,7 @@ fn mount_states(w: &LabWorld) -> Vec<String> {
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("the_cluster_comes_up", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+        w.start_cluster();
         w.sh("c1", "echo kept >/mnt/mfs/kept");
         assert_eq!(mount_states(w), ["c1 /mnt/mfs well"]);
     }),

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Configures a machine of the group `servers`. $1 is the last number of its addresses.
+# Configures a machine of the group `bonds-and-updates`. $1 is the last number of its addresses.
 set -eu
 
 connection() {

@@ -1,8 +1,8 @@
 //! Tests the adoption of an unmanaged cluster, built exactly as the runbook describes, while a client writes. Afterwards it must pass the
 //! same checks as a provisioned cluster.
 //!
-//! In the group `adopt`, mfsctl is killed twice during the adoption. In `adopt-beside` it is not killed, and the metadata is stored
-//! directly in the mount point, as on many sites.
+//! In the group `adopt`, mfsctl is killed twice during the adoption. In `adopt-in-mount-point` it is not killed, and the metadata is
+//! stored directly in the mount point, as on many sites.
 
 use std::path::PathBuf;
 use std::process::Child;
@@ -54,6 +54,10 @@ const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ 
 const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' /proc/meminfo) && \
     head -c ${free}M /dev/zero >/run/used/all && umount /run/used && rmdir /run/used";
 
+/// The variant of the group whose cluster stores the metadata directly in the mount point.
+pub const METADATA_IN_MOUNT_POINT: &str = "metadata-in-mount-point";
+
+/// Builds the unmanaged cluster, and runs the commands that change nothing.
 pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
     ("unmanaged_cluster_is_built_from_the_runbook", |w| {
         w.boot_lab();
@@ -100,24 +104,18 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-pub const VARIANT_SCENARIOS: &[LabScenario] = &[
-    ("traits_of_other_hand_built_clusters_are_reported", |w| {
-        let output = format!("{}.variant", adopted_inventory_path(w));
-        for variant in VARIANTS {
-            w.sh(variant.node, &format!("{SHELL_FUNCTIONS}{}", variant.change));
-            let _ = std::fs::remove_file(&output);
-            let discovery = run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output, "--format", "json"]].concat(), 180);
-            let dry_run = run_as_operator(w, &["adopt", "--dry-run"], 180);
-            w.sh(variant.node, "sh -e /root/undo && rm /root/undo");
-            discovery.assert_output(&[variant.remark]);
-            dry_run.assert_exit(if variant.blocks { 3 } else { 0 }).assert_output(&[if variant.blocks {
-                variant.remark
-            } else {
-                "DOWNTIME"
-            }]);
-        }
-    }),
-];
+pub const VARIANT_SCENARIOS: &[LabScenario] = &[("traits_of_other_hand_built_clusters_are_reported", |w| {
+    let output = format!("{}.variant", adopted_inventory_path(w));
+    for variant in VARIANTS {
+        w.sh(variant.node, &format!("{SHELL_FUNCTIONS}{}", variant.change));
+        let _ = std::fs::remove_file(&output);
+        let discovery = run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output, "--format", "json"]].concat(), 180);
+        let dry_run = run_as_operator(w, &["adopt", "--dry-run"], 180);
+        w.sh(variant.node, "sh -e /root/undo && rm /root/undo");
+        discovery.assert_output(&[variant.remark]);
+        dry_run.assert_exit(if variant.blocks { 3 } else { 0 }).assert_output(&[if variant.blocks { variant.remark } else { "DOWNTIME" }]);
+    }
+})];
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("interrupted_adoption_can_be_undone", |w| {
@@ -213,7 +211,7 @@ const PRINT_ORIGINAL_CONFIG: &str =
 
 /// Returns whether this is the group that stores the metadata directly in the mount point.
 fn has_metadata_in_mount_point(w: &LabWorld) -> bool {
-    w.name.ends_with("beside")
+    w.variant == METADATA_IN_MOUNT_POINT
 }
 
 /// Calls `work` for each node on its own thread and waits for all of them.

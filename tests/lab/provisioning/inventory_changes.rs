@@ -24,8 +24,7 @@ done";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_with_a_file", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.wait_until("m1", DRBD_UP_TO_DATE, 180);
         let files = "cat >/root/client && seq 100000 >/root/numbers && cp /root/numbers /mnt/mfs/numbers && sync /mnt/mfs/numbers";
         let (code, text) = w.try_sh_with_input("cl", files, CLIENT_SCRIPT.as_bytes(), 60);

@@ -6,9 +6,9 @@ use lab::overlay_path;
 
 use crate::LabScenario;
 
-/// The group `readme-13` runs this on Debian 13.
+/// The group's variant is the Debian release.
 pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w| {
-    w.boot_lab_with(if w.name.ends_with("13") { &["--suite", "trixie"] } else { &[] });
+    w.boot_lab_with(&["--suite", w.variant]);
     let home = w.state_dir().parent().unwrap().join("home");
     fs::create_dir_all(&home).unwrap();
     let readme = fs::read_to_string("README.md").unwrap();
@@ -25,7 +25,7 @@ pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w|
             let overlay = fs::read_to_string(overlay_path(&w.name)).unwrap();
             let file = home.join("inventory.yaml");
             let written = fs::read_to_string(&file).unwrap();
-            let written = if w.name.ends_with("13") { written.replace("version: \"3.0\"", "version: 4") } else { written };
+            let written = if w.variant == "trixie" { written.replace("version: \"3.0\"", "version: 4") } else { written };
             let (before, after) = written.split_once("repositories:\n").unwrap();
             let after = after.split_once("\n\n").unwrap().1;
             fs::write(file, format!("{before}{}\n{after}", &overlay[overlay.find("repositories:").unwrap()..])).unwrap();

@@ -15,8 +15,7 @@ pub const DRBD_UP_TO_DATE: &str = "drbd | grep -q 'ds:UpToDate/UpToDate'";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_serves_a_writer", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.wait_until("m1", DRBD_UP_TO_DATE, 180);
         w.sh("cl", &format!("(setsid sh -c '{WRITER_SCRIPT}' >/root/ticks 2>/root/errors </dev/null &)"));
     }),

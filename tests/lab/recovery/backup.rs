@@ -20,8 +20,7 @@ const BACKUP_TIMEOUT_SECS: u64 = 600;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("cluster_is_provisioned_and_a_client_writes", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.start_cluster();
         w.sh("cl", "rm -f /root/stop; for i in 1 2 3; do echo kept$i >/mnt/mfs/kept$i; done; sync");
         w.sh("cl", &format!("setsid sh -c '{LOAD_SCRIPT}' >/dev/null 2>&1 </dev/null &"));
         w.wait_until("cl", "[ -e /mnt/mfs/load-10 ]", 60);

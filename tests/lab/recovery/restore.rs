@@ -48,10 +48,14 @@ pub const CORE_RESTORE_SCENARIOS: &[LabScenario] = &[("the_metadata_of_both_mast
     verify_files(w, "told");
 })];
 
-pub const SCENARIOS: &[LabScenario] = &[
-    ("a_cluster_with_checksummed_files", |w| {
-        boot_and_provision(w);
-        write_files(w, "a");
+/// Starts a cluster, and writes the set of files `a`.
+pub const SETUP: &[LabScenario] = &[("a_cluster_with_checksummed_files", |w| {
+    w.start_cluster();
+    write_files(w, "a");
+})];
+
+pub const REHEARSAL_SCENARIOS: &[LabScenario] = &[
+    ("a_healthy_cluster_needs_no_restore", |w| {
         w.mfsctl(&["restore-meta", "--list"], 300).assert_exit(0).assert_output(&["volume on", "metalogger of m1", "Lost: nothing"]);
         w.mfsctl(RESTORE, 300).assert_exit(0).assert_output(&["nothing to do: mfsmaster serves"]);
     }),
@@ -96,6 +100,9 @@ pub const SCENARIOS: &[LabScenario] = &[
             .assert_output(&["mfsmaster is not installed on that node"]);
         verify_files(w, "a");
     }),
+];
+
+pub const SCENARIOS: &[LabScenario] = &[
     ("a_power_cut_loses_nothing", |w| {
         let client = start_recorder(w, "cut");
         let active = active_master(w);
@@ -180,12 +187,6 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("m1", "systemctl start moosefs-metalogger");
     }),
 ];
-
-/// Boots the lab and provisions the cluster.
-pub fn boot_and_provision(w: &mut LabWorld) {
-    w.boot_lab();
-    w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
-}
 
 /// Returns the JSON document of `restore-meta --list`, retrying for up to five minutes until every node has answered.
 pub fn list_restore_sources(w: &LabWorld) -> Value {

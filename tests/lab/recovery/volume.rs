@@ -9,16 +9,14 @@ use crate::harness::LabWorld;
 use crate::monitoring::doctor::active_master;
 use crate::monitoring::remedies::apply_remedy;
 use crate::recovery::restore::{
-    RESTORE_TIMEOUT_SECS, assert_nothing_lost, assert_writes_resume, boot_and_provision, crash_service_under_hold, peer_of,
-    run_on_mounted_volume, start_recorder, verify_files, wait_until_in_sync, write_files,
+    RESTORE_TIMEOUT_SECS, assert_nothing_lost, assert_writes_resume, crash_service_under_hold, peer_of, run_on_mounted_volume,
+    start_recorder, verify_files, wait_until_in_sync, write_files,
 };
 
 const REPAIR: &[&str] = &["restore-meta", "--repair-volume", "--yes"];
 
-pub const SCENARIOS: &[LabScenario] = &[
-    ("a_cluster_with_files", |w| {
-        boot_and_provision(w);
-        write_files(w, "a");
+pub const SHUTDOWN_SCENARIOS: &[LabScenario] = &[
+    ("a_healthy_volume_needs_no_repair", |w| {
         w.mfsctl(REPAIR, 300).assert_exit(0).assert_output(&["needs no repair", "nothing to do"]);
     }),
     ("a_shutdown_of_the_file_system_during_the_save_ends_the_demotion", |w| {
@@ -36,6 +34,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         // A shutdown alone is no corruption.
         wait_until_recovered(w);
     }),
+];
+
+pub const SCENARIOS: &[LabScenario] = &[
     ("a_master_with_unsaved_changes_on_a_full_volume_is_not_killed", |w| {
         let first = active_master(w);
         let fill =

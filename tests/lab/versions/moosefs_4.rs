@@ -20,9 +20,9 @@ const NODES: [&str; 6] = ["m1", "m2", "cs1", "cs2", "cs3", "cl"];
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1500;
 
-/// Provisions the cluster and checks that it runs MooseFS 4. The group `debian-13` consists of only this.
+/// Provisions the cluster and checks that it runs MooseFS 4. The group's variant is the Debian release.
 pub const PROVISION_SCENARIOS: &[LabScenario] = &[("provision_succeeds_and_is_idempotent", |w| {
-    w.boot_lab_with(&if w.name.ends_with("forky") { ["--suite", "forky"] } else { TRIXIE_ARGS });
+    w.boot_lab_with(&["--suite", w.variant]);
     w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
     w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
     let status = w.mfsctl(&["status", "--format", "json"], 120).assert_exit(0).json();

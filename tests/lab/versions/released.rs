@@ -1,5 +1,5 @@
 //! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current mfsctl takes it over while a client
-//! writes.
+//! writes. The group's variant is the commit of that release.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,10 +11,8 @@ use crate::harness::LabWorld;
 
 /// The commit of the first release, which wrote format version 1 of all stored data.
 const FIRST_RELEASE: &str = "4ddd1b8";
-/// The commit of the second release.
-const SECOND_RELEASE: &str = "83ec65d4";
-/// The commit of the third release, the first whose HA agent is a program instead of shell scripts.
-const THIRD_RELEASE: &str = "04b1f27b";
+/// The releases whose HA agent consists of shell scripts instead of the node program.
+const SHELL_AGENT_RELEASES: [&str; 2] = [FIRST_RELEASE, "83ec65d4"];
 const VIP: &str = "172.16.1.47";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1200;
@@ -34,7 +32,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
         w.program = today;
         for node in ["m1", "m2"] {
-            let program = if release_commit(w) == THIRD_RELEASE { NODE_PROGRAM } else { "" };
+            let program = if has_node_program(w.variant) { NODE_PROGRAM } else { "" };
             w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha {program} /etc/systemd/system/mfs-ha*.service"));
         }
     }),
@@ -54,7 +52,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
         let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
-        assert_provision_without_outage(w, if release_commit(w) == FIRST_RELEASE { &[] } else { &["--accept-older"] });
+        assert_provision_without_outage(w, if w.variant == FIRST_RELEASE { &[] } else { &["--accept-older"] });
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         w.program = today;
     }),
@@ -63,11 +61,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS).assert_exit(0);
         let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
-        let runs_earlier_agent = match release_commit(w) {
-            THIRD_RELEASE => {
-                format!("! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && systemctl is-active mfs-ha")
-            }
-            _ => "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned(),
+        let runs_earlier_agent = if has_node_program(w.variant) {
+            format!("! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && systemctl is-active mfs-ha")
+        } else {
+            "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned()
         };
         w.sh(other, &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"));
         w.wait_until(other, "mfs-ha check", 120);
@@ -117,13 +114,8 @@ fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
     w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
 }
 
-/// Returns the commit of the release that this group tests.
-fn release_commit(w: &LabWorld) -> &'static str {
-    match w.name.rsplit('-').next() {
-        Some("second") => SECOND_RELEASE,
-        Some("third") => THIRD_RELEASE,
-        _ => FIRST_RELEASE,
-    }
+fn has_node_program(release: &str) -> bool {
+    !SHELL_AGENT_RELEASES.contains(&release)
 }
 
 fn backup_dir(w: &LabWorld) -> PathBuf {
@@ -133,7 +125,7 @@ fn backup_dir(w: &LabWorld) -> PathBuf {
 /// Builds the group's release from the project's git history unless it is built already, and returns the executable. The releases share
 /// their compiled dependencies.
 fn build_earlier_release(w: &LabWorld) -> PathBuf {
-    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), release_commit(w));
+    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), w.variant);
     let program = dir.join(format!("mfsctl-{release}"));
     let make = format!(
         "set -e; [ ! -x {1} ] || exit 0; mkdir -p {0}/{release}; git archive {release} | tar -xm -C {0}/{release}

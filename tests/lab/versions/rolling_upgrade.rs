@@ -18,9 +18,8 @@ const TIMEOUT_SECS: u64 = 1500;
 const PRINT_START_TIME: &str = "cut -d' ' -f22 /proc/$(systemctl show -p MainPID moosefs-chunkserver | cut -d= -f2)/stat";
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", |w| {
-        w.boot_lab();
-        w.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+    ("a_provisioned_cluster_starts", |w| {
+        w.start_cluster();
         client::install_recorder(w, &["cl1", "cl2"], "172.16.9.47", &["m1", "m2"]);
     }),
     ("maintenance_is_switched_shown_and_ends_by_itself", |w| {

@@ -3,8 +3,8 @@
 
 use super::{
     METADATA_DIR, METALOGGER_DIR, RESTORE, RESTORE_TIMEOUT_SECS, active_master, assert_nothing_lost, assert_writes_resume,
-    boot_and_provision, crash_service_under_hold, create_backup, find_source, hold_both_masters, last_change_id, list_restore_sources,
-    peer_of, restore_chosen_source, run_on_mounted_volume, start_recorder, verify_files, write_files,
+    crash_service_under_hold, create_backup, find_source, hold_both_masters, last_change_id, list_restore_sources, peer_of,
+    restore_chosen_source, run_on_mounted_volume, start_recorder, verify_files, write_files,
 };
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -30,10 +30,6 @@ const RECOVERABLE_DAMAGE: &[(&str, &str, &str)] = &[
 const CORRUPT_SECTION_NAME: &str = "find . -name 'metadata.mfs*' ! -size +99c -delete; for f in $(find . -name 'metadata.mfs*' -size +99c); do printf '\\377\\377\\377\\377\\377\\377\\377\\377' | dd of=$f bs=1 seek=24 conv=notrunc status=none; done";
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("a_cluster_with_a_metadata_file_on_every_node", |w| {
-        boot_and_provision(w);
-        write_files(w, "a");
-    }),
     ("damaged_volume_is_restored_without_loss", |w| {
         let client = start_recorder(w, "mended");
         for (name, damage, why) in RECOVERABLE_DAMAGE {

@@ -5,10 +5,7 @@ use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use super::{
-    RESTORE, active_master, boot_and_provision, list_restore_sources, peer_of, restore_chosen_source, verify_files, wait_until_in_sync,
-    write_files,
-};
+use super::{RESTORE, active_master, list_restore_sources, peer_of, restore_chosen_source, verify_files, wait_until_in_sync, write_files};
 use crate::LabScenario;
 use crate::chaos::standby::{FAIL_ACTIVE_DISK, HAS_STEPPED_DOWN};
 use crate::harness::{LabWorld, replace_in_file};
@@ -17,10 +14,6 @@ use crate::harness::{LabWorld, replace_in_file};
 const LOST_DISK_ADVICE: &[&str] = &["reattach the missing disk", "`mfsctl restore-meta --list`"];
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("a_cluster_with_files", |w| {
-        boot_and_provision(w);
-        write_files(w, "both");
-    }),
     ("stale_metadata_is_not_copied_to_a_replacement_machine", |w| {
         // Add a metalogger that is not lost together with a master.
         w.edit_inventory("roles: [chunkserver]}", "roles: [chunkserver, metalogger]}");
@@ -47,7 +40,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().boot(&lost).unwrap();
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         wait_until_in_sync(w, 300);
-        verify_files(w, "both");
+        verify_files(w, "a");
         verify_files(w, "machine");
     }),
     ("stale_metadata_is_not_served_and_the_newest_comes_from_a_metalogger", |w| {
@@ -65,7 +58,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         restore_chosen_source(w, &listed, &[]);
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         wait_until_in_sync(w, 300);
-        verify_files(w, "both");
+        verify_files(w, "a");
         verify_files(w, "alone");
     }),
     ("stale_metadata_is_not_served_if_the_disk_dies_in_a_power_cut", |w| {

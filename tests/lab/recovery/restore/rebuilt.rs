@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::lost_disk::replace_machine;
-use super::{active_master, boot_and_provision, create_backup, restore_chosen_source, verify_files, wait_until_in_sync, write_files};
+use super::{active_master, create_backup, restore_chosen_source, verify_files, wait_until_in_sync, write_files};
 use crate::LabScenario;
 
 const MASTERS: [&str; 2] = ["m1", "m2"];
@@ -14,7 +14,7 @@ const LATE_WITNESS: &str = "c1";
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_whose_witnesses_have_changed", |w| {
         w.edit_inventory("witnesses: [c1, cs, cl]", "witnesses: [cs]");
-        boot_and_provision(w);
+        w.start_cluster();
         wait_until_in_sync(w, 300);
         w.edit_inventory("witnesses: [cs]", "witnesses: [c1, cs, cl]");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);

@@ -1,4 +1,4 @@
-//! Tests how long a start of mfsmaster holds clients back. The blocking policy itself is tested on the lab, in the group `warm`.
+//! Tests how long a start of mfsmaster holds clients back. The blocking policy itself is tested on the lab, by `warm-standby`.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

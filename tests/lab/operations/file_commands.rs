@@ -1,0 +1,61 @@
+//! Runs each command that changes files once, and checks its effect on a client with MooseFS's own tools. `tests/files/` tests the details
+//! without a lab.
+
+use crate::LabScenario;
+use crate::harness::LabWorld;
+
+const EXPORTS: &str = r#"exports:
+  - {network: "*", path: /, options: [rw, alldirs, maproot=0, admin]}
+  - {network: "*", path: ., options: [rw]}
+clients:
+"#;
+
+pub const SCENARIOS: &[LabScenario] = &[
+    ("the_exports_allow_administration", |w| {
+        w.edit_inventory("clients:\n", EXPORTS);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
+
+        w.sh("cl", "mkdir /mnt/mfs/data && cd /mnt/mfs/data && for name in first second third damaged; do echo $name >$name; done && sync");
+        w.sh("cl", "mkdir /mnt/meta && mfsmount -m -H mfsmaster /mnt/meta");
+    }),
+    ("settings_of_files_change", |w| {
+        assert_effect(w, "goal set 1 /data --recursive", "mfsgetgoal data/first | grep ': 1$'");
+        assert_effect(w, "class create single 1", "mfsscadmin list | grep -w single");
+        assert_effect(w, "class set single /data/first", "mfsgetsclass data/first | grep ': single$'");
+        assert_effect(w, "trashtime set 2h /data --recursive", "mfsgettrashtime data/first | grep ': 7200$'");
+        assert_effect(w, "eattr set noowner /data", "mfsgeteattr data | grep noowner");
+        assert_effect(w, "eattr delete noowner /data", "! mfsgeteattr data | grep noowner");
+        assert_effect(w, "quota set /data --inodes 4711", "mfsgetquota -n data | grep -w 4711");
+        assert_effect(w, "quota delete /data", "! mfsgetquota -n data | grep -w 4711");
+    }),
+    ("files_share_their_chunks", |w| {
+        assert_effect(w, "snapshot create /data --to /copy", "grep -x first copy/first");
+        assert_effect(w, "snapshot remove /copy --yes", "! test -e copy");
+        assert_effect(w, "append-chunks /data/first /data/second", "tail -c 7 data/first | grep -ax second");
+    }),
+    ("deleted_files_are_restored_or_purged", |w| {
+        w.sh("cl", "cd /mnt/mfs/data && rm first second third");
+
+        assert_effect(w, "trash restore /data/third --yes", "grep -x third data/third");
+        assert_effect(w, "trash purge /data/second --yes", "! ls /mnt/meta/trash/00? | grep second && ls /mnt/meta/trash/00? | grep first");
+        assert_effect(w, "trash empty --older-than 0 --yes", "! ls /mnt/meta/trash/00? | grep first");
+    }),
+    ("a_file_without_its_chunk_is_repaired", |w| {
+        w.sh("cs", "systemctl stop moosefs-chunkserver && cd /mnt/mfs1 && rm $(grep -l damaged */chunk_*) && rm -f .chunkdb");
+        w.sh("cs", "systemctl start moosefs-chunkserver");
+        w.wait_until("cl", "cd /mnt/mfs/data && mfsfileinfo third | grep VALID && mfsfileinfo damaged | grep 'no valid copies'", 120);
+
+        assert_effect(w, "file repair /data/damaged --yes", "mfsfileinfo data/damaged | grep -w empty && cmp -n 8 data/damaged /dev/zero");
+    }),
+];
+
+/// Asserts that an mfsctl command makes a shell condition true in the client's mount.
+#[track_caller]
+fn assert_effect(w: &LabWorld, command: &str, condition: &str) {
+    let condition = format!("cd /mnt/mfs && {condition}");
+    assert_ne!(w.try_sh("cl", &condition, 60).0, 0, "this holds before `{command}`: {condition}");
+
+    w.mfsctl(&command.split(' ').collect::<Vec<_>>(), 120).assert_exit(0);
+    // The mount caches attributes and names for a second.
+    w.wait_until("cl", &condition, 10);
+}
