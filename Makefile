@@ -23,7 +23,7 @@ demo-down:
 test: setup
 	@scripts/test
 
-# Every group of tests on virtual machines: five hours on two cores that do nothing else. LAB=upgrade,scale runs only these.
+# All tests on virtual machines that have not passed on this code; takes hours. LAB=drill,backup runs only these groups.
 test-lab: setup
 	@scripts/test all-lab
 
@@ -43,7 +43,7 @@ bench: build
 	cargo build --release
 	@SUDO="$(SUDO)" bench/run
 
-# Every check that a release must pass; takes many hours, and continues after an interruption. CHECKS='lint lab-small' runs only these.
+# Every check that a release must pass; at most 150 minutes. Continues after an interruption. CHECKS='lint dist' runs only these.
 release-check: setup
 	@scripts/release-check $(CHECKS)
 

@@ -1,21 +1,23 @@
-//! Tests the bookkeeping of `scripts/release-check` in a small repository. `make` and `cargo` are stubs, and `make` records its calls.
+//! Tests the bookkeeping of `scripts/release-check` in a small repository. `make` is a stub that records its calls.
+
+mod lab_bookkeeping;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-const CARGO_STUB: &str = r#"case $* in *lab*) printf '%s\n' first small drbd9 drbd9-rollback old ;; *) printf '%s\n' 'cold-1 power,cable' 'warm-1 feeder' ;; esac"#;
-/// Runs `$DURING_SIMULATION` as the target `simulate`.
-const MAKE_STUB: &str = r#"all=$*; echo "${all% REPORT=*}${MFSCTL_LAB_KERNEL-}${MFSCTL_TEST_UNTIL-}" >>../calls
-[ "$1" != simulate ] || eval "${DURING_SIMULATION-}""#;
-const ALL_CALLS: [&str; 7] = [
+/// Runs `$DURING_SIMULATION` as the check `simulate`.
+const MAKE_STUB: &str = r#"echo "$*${MFSCTL_LAB_KERNEL-}${MFSCTL_TEST_UNTIL-}" >>../calls
+[ "$*" != "simulate RUNS=1000000" ] || eval "${DURING_SIMULATION-}""#;
+const ALL_CALLS: [&str; 8] = [
     "lint",
     "test",
     "simulate RUNS=1000000",
+    "simulate UPGRADE=1 RUNS=300000",
+    "test-lab LAB=every-command",
+    "test-lab LAB=main-faults",
+    "test-lab LAB=upgrade-from-9266a11f",
     "dist",
-    "test-lab LAB=small",
-    "chaos RUNS=1 WARM=0 ONLY=power,cable",
-    "chaos RUNS=1 WARM=1 ONLY=feeder",
 ];
 
 struct Checkout(tempfile::TempDir);
@@ -25,10 +27,8 @@ impl Checkout {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir_all(dir.path().join("tree/scripts")).unwrap();
         fs::copy("scripts/release-check", dir.path().join("tree/scripts/release-check")).unwrap();
-        for (name, body) in [("cargo", CARGO_STUB), ("make", MAKE_STUB)] {
-            fs::write(dir.path().join(name), format!("#!/bin/sh\n{body}\n")).unwrap();
-            fs::set_permissions(dir.path().join(name), Permissions::from_mode(0o755)).unwrap();
-        }
+        fs::write(dir.path().join("make"), format!("#!/bin/sh\n{MAKE_STUB}\n")).unwrap();
+        fs::set_permissions(dir.path().join("make"), Permissions::from_mode(0o755)).unwrap();
         let checkout = Self(dir);
         checkout.commit("git init -q && git config user.name test && git config user.email test@example.org");
         checkout
@@ -56,11 +56,11 @@ impl Checkout {
 #[test]
 fn results_survive_a_change_of_the_docs_but_not_of_the_code() {
     let checkout = Checkout::new();
-    assert!(checkout.assert_run("scripts/release-check", 0, &ALL_CALLS).contains("7 of 7 checks have passed"));
-    checkout.commit("mkdir docs && touch README.md docs/figure.svg");
+    assert!(checkout.assert_run("scripts/release-check", 0, &ALL_CALLS).contains("8 of 8 checks have passed"));
+    checkout.commit("mkdir -p docs tests/lab && touch tests/lab/results.csv README.md docs/figure.svg");
     checkout.assert_run("scripts/release-check", 0, &[]);
-    checkout.commit("mkdir tests && touch tests/expected.md");
-    assert!(checkout.assert_run("scripts/release-check --table", 1, &[]).contains("0 of 7 checks have passed"));
+    checkout.commit("touch tests/expected.md");
+    assert!(checkout.assert_run("scripts/release-check --table", 1, &[]).contains("0 of 8 checks have passed"));
     checkout.assert_run("scripts/release-check", 0, &ALL_CALLS);
 }
 
@@ -69,7 +69,7 @@ fn a_failed_check_is_repeated_and_stays_on_record() {
     let checkout = Checkout::new();
     checkout.assert_run("DURING_SIMULATION=false scripts/release-check", 1, &ALL_CALLS);
     let table = checkout.assert_run("scripts/release-check", 0, &ALL_CALLS[2..3]);
-    assert!(regex::Regex::new(r"simulate passed \d+ 1 dist").unwrap().is_match(&table), "{table}");
+    assert!(regex::Regex::new(r"simulate passed \d+ 1 simulate-upgrade").unwrap().is_match(&table), "{table}");
 }
 
 #[test]
@@ -90,16 +90,25 @@ fn uncommitted_code_gets_no_result() {
 
 #[test]
 fn the_environment_cannot_shorten_a_check_or_change_its_kernel() {
-    let line = "MFSCTL_TEST_UNTIL=1 MFSCTL_LAB_KERNEL=/kernel scripts/release-check lab-small lab-drbd9 lab-drbd9-rollback lab-old";
-    let table =
-        Checkout::new().assert_run(line, 1, &["test-lab LAB=small", "test-lab LAB=drbd9/kernel", "test-lab LAB=drbd9-rollback/kernel"]);
-    assert!(table.contains("lab-old needs outside files") && table.contains("3 of 9"), "{table}");
+    let line = "MFSCTL_TEST_UNTIL=1 MFSCTL_LAB_KERNEL=/kernel scripts/release-check main-faults";
+    let table = Checkout::new().assert_run(line, 1, &["test-lab LAB=main-faults"]);
+    assert!(table.contains("upgrade not run") && table.contains("1 of 8"), "{table}");
+}
+
+#[test]
+fn checks_that_pass_too_slowly_fail_the_release_check() {
+    let checkout = Checkout::new();
+    checkout.assert_run("scripts/release-check", 0, &ALL_CALLS);
+
+    let slow_down = "echo passed 9001 | tee ~/.local/state/mfsctl/release-check/*/dist.attempts";
+    let table = checkout.assert_run(&format!("{slow_down} && scripts/release-check --table"), 1, &[]);
+    assert!(table.contains("8 of 8") && table.contains("151 of at most 150 minutes"), "{table}");
 }
 
 #[test]
 fn unknown_checks_and_concurrent_runs_are_refused() {
     let checkout = Checkout::new();
-    assert!(checkout.assert_run("scripts/release-check lint lab-smal", 2, &[]).contains("unknown check lab-smal"));
+    assert!(checkout.assert_run("scripts/release-check lint main-fault", 2, &[]).contains("unknown check main-fault"));
     let line = "DURING_SIMULATION='scripts/release-check lint 2>../refusal' scripts/release-check simulate; cat ../refusal";
     assert!(checkout.assert_run(line, 0, &ALL_CALLS[2..3]).contains("another release check is running"));
 }
