@@ -50,7 +50,7 @@ fn run_one_seed(mut simulation: Simulation) -> ExitCode {
         println!("{line}");
     }
     for violation in &simulation.outcome.violations {
-        let suffix = simulation.outcome.excuse_for(violation).map(|limitation| format!(" ({})", limitation.text())).unwrap_or_default();
+        let suffix = violation.excuse.map(|limitation| format!(" ({})", limitation.text())).unwrap_or_default();
         println!("{}: {}{suffix}", describe_violation_kind(violation.kind), violation.message);
     }
     if simulation.outcome.violations.is_empty() {
@@ -84,7 +84,7 @@ fn run_many_seeds(create: SimulationFactory, first_seed: u64, runs: u64, cores: 
             finished.fetch_add(1, Ordering::Relaxed);
 
             for violation in &simulation.outcome.violations {
-                let excuse = simulation.outcome.excuse_for(violation);
+                let excuse = violation.excuse;
                 if excuse.is_none() {
                     eprintln!("seed {seed}: {}", violation.message);
                 }

@@ -141,18 +141,16 @@ impl Simulation {
             return;
         }
         self.client.acknowledged.insert(record);
+        self.extend_excuses(record);
+
         if self.accepts_writes(1 - node) && self.accepts_writes(node) {
             self.record_violation(ViolationKind::TwoWriters, "both masters take writes");
         }
         if let Some(missing) = self.nodes[node].missing_at_load.take() {
             log_timeline!(self, MACHINE_NAMES[node], "serves: clients' changes are acknowledged");
-            if missing > 0 {
-                self.record_violation(
-                    ViolationKind::StaleDataServed,
-                    &format!("{} lacks {missing} acknowledged records", MACHINE_NAMES[node]),
-                );
-            }
+            self.record_lost_records(node, ViolationKind::StaleDataServed, &missing, "serves without");
         }
+
         let SimulatedClient { served_by, served_at, longest_outage, .. } = self.client;
         // A switchover that nobody has ended expires by itself.
         let planned = (0..MASTER_COUNT).any(|node| self.uptime(node) < self.nodes[node].core.runtime.keep_serving_until + 60_000);
@@ -166,9 +164,13 @@ impl Simulation {
             self.client.initial_master = Some(node);
         }
     }
-    /// Returns how many acknowledged records are missing from the data that this master would serve.
-    pub fn count_missing_records(&self, node: usize) -> u32 {
-        self.client.acknowledged.difference(self.volume_records(node)).count()
+    /// Returns the acknowledged records that are missing from the data that this master would serve.
+    pub fn records_missing_from_volume(&self, node: usize) -> RecordSet {
+        self.client.acknowledged.difference(self.volume_records(node))
+    }
+    /// Returns the acknowledged records that are missing from this master's own disk.
+    pub fn records_missing_from_disk(&self, node: usize) -> RecordSet {
+        self.client.acknowledged.difference(&self.nodes[node].backing_disk.records)
     }
     /// Returns the records that this master reads from the volume.
     pub fn volume_records(&self, node: usize) -> &RecordSet {

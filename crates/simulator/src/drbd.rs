@@ -76,6 +76,7 @@ impl Simulation {
         }
         if self.nodes[node].role == DrbdRole::Secondary && self.nodes[peer].role == DrbdRole::Primary && self.observe(node).is_in_sync() {
             self.nodes[node].disk = DrbdDiskState::Outdated;
+            self.nodes[node].knowledge.has_missed_replication = true;
             self.send_state_to_peer(node);
         }
         self.save_drbd_metadata(node);
@@ -251,7 +252,7 @@ impl Simulation {
         };
         if succeeded {
             if self.observe(node).has_diskless_peer() && self.holds_majority(1 - node) {
-                self.record_limitation(Limitation::PrimaryBesideDisklessHolder);
+                self.record_limitation(Limitation::PrimaryBesideDisklessHolder, node);
             }
             self.set_drbd_primary(node);
         }

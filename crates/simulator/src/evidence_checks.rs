@@ -28,6 +28,10 @@ pub struct MasterKnowledge {
     pub lost_system_state: bool,
     /// The DRBD disk has been rolled back at some time.
     pub has_had_disk_rollback: bool,
+    /// A disk has been rolled back, and no resync has made up for that yet.
+    pub has_unrepaired_rollback: bool,
+    /// The DRBD disk has failed or was outdated since the masters were last in sync.
+    pub has_missed_replication: bool,
     /// The position of the DRBD disk after the last rollback.
     pub restored_offset: u64,
     /// The highest epoch of its list of witnesses that a reply has shown to the running HA agent.
@@ -103,7 +107,9 @@ impl Simulation {
         if request.context.is_some() && is_known_stale && request.verb != WitnessVerb::Seize {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} does not abstain", MACHINE_NAMES[MASTER_COUNT + number]));
         } else if gives_forgotten_vote {
-            self.record_limitation(if request.context.is_some() { Limitation::WitnessForgotUnnoticed } else { Limitation::OlderRelease });
+            let limitation = if request.context.is_some() { Limitation::WitnessForgotUnnoticed } else { Limitation::OlderRelease };
+            // Both masters now count on this vote, so either may serve without the changes of the other.
+            (0..MASTER_COUNT).for_each(|node| self.record_limitation(limitation, node));
         }
     }
 
@@ -152,22 +158,21 @@ impl Simulation {
         let is_system_rollback_noticed = master.core.persistent.data_uncertain;
         let lacks_changes = lost_disk_state && master.backing_disk.untracked_missing.count() > 0;
         if self.is_legacy_master[node] || self.witnesses.iter().any(|witness| witness.is_legacy) {
-            self.record_limitation(Limitation::OlderRelease);
+            self.record_limitation(Limitation::OlderRelease, node);
         } else if is_ignored {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} ignores its rollback", MACHINE_NAMES[node]));
         } else if has_evidence {
-            self.record_limitation(Limitation::RollbackWithoutEvidence);
+            self.record_limitation(Limitation::RollbackWithoutEvidence, node);
         } else if lacks_changes || !is_system_rollback_noticed {
-            self.record_limitation(Limitation::RecentSnapshot);
+            self.record_limitation(Limitation::RecentSnapshot, node);
         }
         self.forget_rollback(node);
     }
     /// Records a violation if the disk that a master is about to discard has acknowledged records that its peer lacks.
     pub fn check_overwritten_records(&mut self, node: usize) {
         let only_here = self.nodes[node].backing_disk.records.difference(&self.nodes[1 - node].backing_disk.records);
-        if only_here.intersection(&self.client.acknowledged).count() > 0 {
-            self.record_violation(ViolationKind::RecordLost, &format!("{} discards records that only it has", MACHINE_NAMES[node]));
-        }
+        let lost = only_here.intersection(&self.client.acknowledged);
+        self.record_lost_records(node, ViolationKind::RecordLost, &lost, "discards the only copy of");
     }
     /// Notes that a master's rollback has been dealt with.
     pub fn forget_rollback(&mut self, node: usize) {

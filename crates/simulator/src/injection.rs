@@ -131,7 +131,7 @@ impl Simulation {
                     let reaches_witness =
                         (MASTER_COUNT..MACHINE_COUNT).any(|witness| self.can_reach(node, witness) && self.can_reach(witness, node));
                     if !reaches_witness {
-                        self.outcome.record_contact_loss(self.now, node);
+                        self.record_contact_loss(node);
                     }
                 }
             }
@@ -149,7 +149,7 @@ impl Simulation {
                 self.restore_snapshot(index);
             }
             InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
-                self.outcome.record_disk_failure(self.now, node);
+                self.record_disk_failure(node);
                 self.fail_disk(node);
             }
             InjectedFault::FileSystemShutdown(FaultTarget::Master(node)) => {
@@ -162,7 +162,7 @@ impl Simulation {
                 machine.hangs_since = machine.master_running.then_some(self.now);
             }
             InjectedFault::Suspended(FaultTarget::Master(node), _) if self.nodes[node].powered_on => {
-                self.outcome.record_suspension(self.now, node);
+                self.failure_times.record_suspension(self.now, node);
                 self.expect_peer_to_serve(node, self.active_faults - 1);
                 if !std::mem::replace(&mut self.nodes[node].suspended, true) {
                     self.nodes[node].suspended_at = self.now;
@@ -371,7 +371,7 @@ impl Simulation {
 
     /// Powers a master off, and keeps it off until the fault ends.
     fn cut_power(&mut self, node: usize) {
-        self.outcome.record_contact_loss(self.now, node);
+        self.record_contact_loss(node);
         if self.nodes[node].powered_on {
             self.expect_peer_to_serve(node, self.active_faults - 1);
             self.power_off(node);
@@ -388,7 +388,7 @@ impl Simulation {
     fn begin_clean_shutdown(&mut self, node: usize) {
         self.power_cuts[node] += 1;
         if self.nodes[node].powered_on && !self.nodes[node].suspended {
-            self.outcome.record_contact_loss(self.now, node);
+            self.record_contact_loss(node);
             self.expect_peer_to_serve(node, self.active_faults - 1);
             self.stop_keepalived(node);
             self.schedule_at(
@@ -497,7 +497,12 @@ impl Simulation {
             if self.fault_count == 1 + u32::from(self.witness_set.current != 0) {
                 self.schedule_at(
                     self.now + 30_000 + self.metadata_load_time,
-                    SimulationEvent::ServiceDeadline { node, fault_count: self.fault_count, kind: ViolationKind::StandbyDidNotTakeOver },
+                    SimulationEvent::ServiceDeadline {
+                        node,
+                        set_at: self.now,
+                        fault_count: self.fault_count,
+                        kind: ViolationKind::StandbyDidNotTakeOver,
+                    },
                 );
             }
             self.send_operator_command(node, OperatorCommand::ForceWithoutWitnesses);
@@ -525,7 +530,7 @@ impl Simulation {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }
         if is_untold {
-            self.record_limitation(Limitation::ForcedFailoverUnrecorded);
+            self.record_limitation(Limitation::ForcedFailoverUnrecorded, 1 - node);
         }
         self.power_cuts[1 - node] -= 1;
         self.boot_if_powered(1 - node);

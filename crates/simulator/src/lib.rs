@@ -13,6 +13,7 @@ mod combinations;
 mod decision_checks;
 mod drbd;
 mod evidence_checks;
+mod excuses;
 pub mod faults;
 mod injection;
 mod keepalived;
@@ -175,6 +176,7 @@ pub enum SimulationEvent {
     /// The time by which a master has to serve, unless another fault has begun.
     ServiceDeadline {
         node: usize,
+        set_at: Millis,
         fault_count: u32,
         kind: ViolationKind,
     },
@@ -280,6 +282,7 @@ pub struct Simulation {
     /// Since when both masters have had the virtual IP although they reach each other.
     pub vip_duplicated_since: Option<Millis>,
     pub client: SimulatedClient,
+    failure_times: excuses::FailureTimes,
     pub outcome: SimulationOutcome,
     /// The lines that describe the run. Set this to `Some` before the run to collect them.
     pub timeline: Option<Vec<String>>,
@@ -472,8 +475,8 @@ impl Simulation {
             SimulationEvent::ShutdownPoll { node, boot, deadline } => self.finish_clean_shutdown(node, boot, deadline),
             SimulationEvent::FinishWitnessChange => self.finish_witness_change(),
             SimulationEvent::WitnessSetArrives(node, witness_set) => self.apply_witness_set(node, witness_set),
-            SimulationEvent::ServiceDeadline { node: expected_master, fault_count, kind } => {
-                self.check_service_deadline(expected_master, fault_count, kind)
+            SimulationEvent::ServiceDeadline { node: expected_master, set_at, fault_count, kind } => {
+                self.check_service_deadline(expected_master, set_at, fault_count, kind)
             }
         }
     }
@@ -489,6 +492,7 @@ impl Simulation {
                 self.run_feeder(node);
                 self.send_to_core(node, CoreEvent::Tick);
                 self.check_liveness(node);
+                self.expire_excuses(node);
                 self.schedule_on_master(node, 1_000, MasterEvent::Tick);
             }
             MasterEvent::DrbdPoll => self.poll_drbd_connection(node),

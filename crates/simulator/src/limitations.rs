@@ -74,8 +74,8 @@ impl Limitation {
                  may vote for node2 until a master informs it of the earlier vote."
             }
             Self::NoQuorum => {
-                "**Witnesses lose their records.** Each witness records its vote on disk. Half or more of the witnesses lose that \
-                 record. If the active master then fails, you must force the failover."
+                "**No quorum.** The cluster has no witnesses, or half or more of them have lost the record of their vote. If the active \
+                 master then fails or is rolled back, you must force the failover."
             }
             Self::ForcedFailoverUnrecorded => {
                 "**Early return after a forced failover.** You force a failover to node2. node1 returns before the witnesses have \

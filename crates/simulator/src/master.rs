@@ -17,6 +17,7 @@ use crate::legacy;
 use crate::liveness_checks::LivenessTimers;
 use crate::probabilities;
 use crate::rate_checks::ActionRates;
+use crate::records::RecordSet;
 use crate::violations::ViolationKind;
 use crate::warm_standby::{MasterRun, SimulatedWarmProcess};
 use crate::{MACHINE_NAMES, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};
@@ -121,8 +122,8 @@ pub struct SimulatedMaster {
     pub pending_write: Option<PendingWrite>,
     pub run: MasterRun,
     pub warm_process: Option<SimulatedWarmProcess>,
-    /// How many acknowledged records its data lacked when mfsmaster loaded them. Cleared when the first client is served.
-    pub missing_at_load: Option<u32>,
+    /// The acknowledged records that its data lacked when mfsmaster loaded them. Cleared when the first client is served.
+    pub missing_at_load: Option<RecordSet>,
     /// Counts the steps that were started, because only the newest one takes effect.
     step_generation: u32,
 
@@ -380,7 +381,7 @@ impl Simulation {
                 let started = master.writable && master.master_running && master.start_blockers == 0;
                 (master.master_listening, master.master_running) = (started, started);
                 (master.hangs_since, master.master_sleeps) = (None, false);
-                self.nodes[node].missing_at_load = Some(self.count_missing_records(node));
+                self.nodes[node].missing_at_load = Some(self.records_missing_from_volume(node));
                 self.nodes[node].run = MasterRun { started_at: self.now, records: self.volume_records(node).to_vec() };
                 started
             }
@@ -453,8 +454,8 @@ impl Simulation {
         let has_not_noticed = !master.is_agent_working() && master.core.runtime.data_state != LocalDataState::Diskless;
         let has_not_saved = master.state_write.is_some() && master.system_disk.state != master.core.persistent;
         if master.drbd_up && master.disk == DrbdDiskState::Diskless && (has_not_noticed || has_not_saved) {
-            self.outcome.record_disk_failure(self.now, node);
-            self.outcome.record_contact_loss(self.now, node);
+            self.record_disk_failure(node);
+            self.record_contact_loss(node);
         }
         self.kill_agent(node);
         let master = &mut self.nodes[node];
@@ -478,7 +479,7 @@ impl Simulation {
             log_timeline!(self, MACHINE_NAMES[node], "is lost while both were green");
             self.schedule_at(
                 self.now + 60_000 + self.metadata_load_time,
-                SimulationEvent::ServiceDeadline { node: other, fault_count: self.fault_count, kind },
+                SimulationEvent::ServiceDeadline { node: other, set_at: self.now, fault_count: self.fault_count, kind },
             );
         }
     }

@@ -96,8 +96,8 @@ impl Simulation {
             }
             return;
         }
-        if (0..2).any(|n| primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)) {
-            self.record_limitation(Limitation::PrimaryBesideDisklessHolder);
+        if let Some(primary) = (0..2).find(|&n| primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)) {
+            self.record_limitation(Limitation::PrimaryBesideDisklessHolder, primary);
         }
         let held_back_records = [0, 1].map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
         self.serial += 1;
@@ -219,7 +219,7 @@ impl Simulation {
         self.send_state_to_peer(1 - source);
         self.send_state_to_peer(source);
         self.notify_core_of_drbd_change(source);
-        self.outcome.record_leftover_vote(self.now);
+        self.failure_times.record_leftover_vote(self.now, source);
     }
 
     /// Makes a master's DRBD resource diskless, and informs its peer and both cores.
@@ -229,6 +229,7 @@ impl Simulation {
         }
         self.save_drbd_metadata(node);
         self.nodes[node].disk = DrbdDiskState::Diskless;
+        self.nodes[node].knowledge.has_missed_replication = true;
         self.notify_core_of_drbd_change(0);
         self.notify_core_of_drbd_change(1);
         // A failed disk ends any resync.

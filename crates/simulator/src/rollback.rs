@@ -5,6 +5,7 @@ use failover_core::{DrbdDiskState, DrbdRole, Millis, OperatorCommand};
 
 use crate::agent::SystemDisk;
 use crate::drbd::SimulatedDisk;
+use crate::excuses::ViolationSubject;
 use crate::faults::{InjectedFault, RollbackScope};
 use crate::limitations::Limitation;
 use crate::violations::ViolationKind;
@@ -50,6 +51,7 @@ impl Simulation {
                     master.system_disk = system_disk;
                 }
                 self.nodes[node].knowledge.restored_offset = self.nodes[node].backing_disk.records.last();
+                self.nodes[node].knowledge.has_unrepaired_rollback = true;
                 self.rollback_counts[node] += 1;
                 if !std::mem::replace(&mut self.is_operator_watching, true) {
                     self.schedule_at(self.now + 60_000, SimulationEvent::RollbackRecoveryPoll);
@@ -80,7 +82,7 @@ impl Simulation {
         let lost_for_good = removed.difference(&self.nodes[1 - node].backing_disk.records).intersection(&self.client.acknowledged);
         self.client.acknowledged = self.client.acknowledged.difference(&lost_for_good);
         if lost_for_good.count() > 0 {
-            self.record_limitation(Limitation::OnlyCopyRolledBack);
+            self.record_limitation(Limitation::OnlyCopyRolledBack, node);
         }
         let master = &mut self.nodes[node];
         let untracked_missing =
@@ -135,27 +137,13 @@ impl Simulation {
         if self.operator_action_count <= MAX_OPERATOR_ACTIONS {
             self.allow_time_for_operator();
         }
-        if self.rollback_counts.iter().all(|count| *count > 0) {
-            self.record_limitation(Limitation::BothMastersRolledBack);
-        }
-        if self.has_legacy_master() {
-            self.record_limitation(Limitation::OlderRelease);
-        }
+
+        let node = marked[0];
         let is_served = self.client.served_at + 10_000 > self.now;
-        let (node, peer) = (marked[0], &self.nodes[1 - marked[0]]);
-        let is_peer_behind =
-            peer.disk < DrbdDiskState::Consistent || peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
-        let is_provably_older = self.nodes[node].knowledge.restored_offset <= self.long_replicated_offset
-            || peer.backing_disk.has_in_journal(self.nodes[node].backing_disk.position());
-        if is_peer_behind || self.current_witnesses().any(|witness| witness.vote().is_some_and(|(holder, _)| holder == node)) {
-            self.record_limitation(Limitation::OnlyCopyRolledBack);
-        } else if is_served && !is_provably_older {
-            self.record_limitation(Limitation::NotProvablyOlder);
-        }
-        if !is_served && !self.witness_lists().all(|list| self.can_majority_of_list_vote(list)) {
-            self.record_limitation(Limitation::NoQuorum);
-        }
-        self.record_violation(ViolationKind::OperatorNeeded, &format!("{} stays rolled back", MACHINE_NAMES[node]));
+        self.record_obstacles_to_repair(node, is_served);
+        let message = format!("{} stays rolled back", MACHINE_NAMES[node]);
+        self.record_violation_about(ViolationSubject::Master(node), ViolationKind::OperatorNeeded, &message);
+
         if is_served {
             return self.send_operator_command(node, OperatorCommand::DiscardRolledBackDisk);
         }
@@ -169,6 +157,36 @@ impl Simulation {
         }
         self.schedule_at(self.now + 10_000, SimulationEvent::ForcePrimary(chosen));
     }
+
+    /// Records each limitation that keeps the rolled-back master `node` from being repaired automatically.
+    fn record_obstacles_to_repair(&mut self, node: usize, is_served: bool) {
+        let master = &self.nodes[node];
+        let peer = &self.nodes[1 - node];
+        let are_both_rolled_back = self.rollback_counts[node] > 0 && peer.knowledge.has_unrepaired_rollback;
+
+        // A marker of the peer's core counts only if the history of its disk confirms it.
+        let is_peer_marked = peer.system_disk.state.data_outdated || peer.system_disk.state.data_uncertain;
+        let is_peer_behind = peer.disk < DrbdDiskState::Consistent || (is_peer_marked && peer.knowledge.has_missed_replication);
+        let has_vote = self.current_witnesses().any(|witness| witness.vote().is_some_and(|(holder, _)| holder == node));
+        let is_provably_older = master.knowledge.restored_offset <= self.long_replicated_offset
+            || peer.backing_disk.has_in_journal(master.backing_disk.position());
+
+        if are_both_rolled_back {
+            self.record_limitation(Limitation::BothMastersRolledBack, node);
+        }
+        if is_peer_behind || has_vote {
+            self.record_limitation(Limitation::OnlyCopyRolledBack, node);
+        } else if is_served && !is_provably_older {
+            self.record_limitation(Limitation::NotProvablyOlder, node);
+        }
+        if !is_served && !self.witness_lists().all(|list| self.can_majority_of_list_vote(list)) {
+            self.record_limitation(Limitation::NoQuorum, node);
+        }
+        if self.has_legacy_master() {
+            self.record_limitation(Limitation::OlderRelease, node);
+        }
+    }
+
     /// Simulates `mfsctl failover --force --use-outdated-data` to a master whose peer has DRBD down.
     pub fn force_primary(&mut self, node: usize) {
         let master = &mut self.nodes[node];

@@ -1,9 +1,10 @@
-//! The invariants that a run must not violate, and the circumstances that excuse a violation. The main types are [`ViolationKind`] and
-//! [`SimulationOutcome`].
+//! The invariants that a run must not violate. The main types are [`ViolationKind`] and [`SimulationOutcome`].
 
 use failover_core::{DrbdLinkState, HealthProblem, Millis};
 
+use crate::excuses::{Excuse, ViolationSubject};
 use crate::limitations::Limitation;
+use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
 
 /// The invariant that a run has violated. [`Self::ALL`] describes each one.
@@ -72,6 +73,11 @@ impl ViolationKind {
 }
 
 impl Limitation {
+    /// Returns whether the limitation has no later consequences, so that it excuses a violation only at the time when it is recorded.
+    pub fn is_momentary(self) -> bool {
+        matches!(self, Self::MasterLostBeforeRelease | Self::NotProvablyOlder | Self::NoQuorum)
+    }
+
     /// Returns whether a violation of this kind can be a consequence of the limitation.
     pub fn can_cause(self, kind: ViolationKind) -> bool {
         use ViolationKind::*;
@@ -92,80 +98,52 @@ impl Limitation {
     }
 }
 
-/// The first violation of one invariant in a run.
+/// A violation of one invariant.
 #[derive(Clone, Debug)]
 pub struct InvariantViolation {
     pub kind: ViolationKind,
     pub at: Millis,
     pub message: String,
+    /// The documented limitation that explains the violation.
+    pub excuse: Option<Limitation>,
 }
 
-/// The violations of one run, and the times of the failures that may excuse them.
+/// The violations of one run, and the limitations that have come into play.
 #[derive(Default)]
 pub struct SimulationOutcome {
     pub violations: Vec<InvariantViolation>,
-    /// The limitations that have come into play, other than the two that follow from the times below.
-    pub limitations: Vec<(Millis, Limitation)>,
-    /// When which master lost its disk.
-    disk_failures: Vec<(Millis, usize)>,
-    /// When which master became unable to inform anybody, because it lost power or was cut off.
-    contact_losses: Vec<(Millis, usize)>,
-    suspensions: Vec<(Millis, usize)>,
-    /// When a witness held a vote that nobody needed: the masters had just got in sync again, or a slow witness had just written it.
-    leftover_vote_times: Vec<Millis>,
+    pub excuses: Vec<Excuse>,
 }
 
 impl SimulationOutcome {
-    pub fn record_disk_failure(&mut self, now: Millis, node: usize) {
-        self.disk_failures.push((now, node));
-    }
-    /// Records that a master can no longer inform anybody, because it has lost power or is cut off.
-    pub fn record_contact_loss(&mut self, now: Millis, node: usize) {
-        self.contact_losses.push((now, node));
-    }
-    pub fn record_suspension(&mut self, now: Millis, node: usize) {
-        self.suspensions.push((now, node));
-    }
-    /// Records a moment at which the witnesses may hold a vote that nobody needs.
-    pub fn record_leftover_vote(&mut self, now: Millis) {
-        self.leftover_vote_times.push(now);
-    }
-    /// Records that a slow witness has written a vote that its master no longer needs. If that master is not running, the vote counts as
-    /// left over since the time of its loss.
-    pub fn record_late_vote(&mut self, now: Millis, node: usize, is_running: bool) {
-        let lost =
-            self.contact_losses.iter().chain(&self.suspensions).filter(|(_, lost)| !is_running && *lost == node).map(|(at, _)| *at).max();
-        self.leftover_vote_times.push(lost.unwrap_or(now));
-    }
-    /// Returns the documented limitation that preceded `violation` and can cause it, if there is one.
-    pub fn excuse_for(&self, violation: &InvariantViolation) -> Option<Limitation> {
-        let coincide = |first: Millis, second: Millis| first.abs_diff(second) <= 1_000 && first.max(second) <= violation.at;
-        let has_occurred = |limitation: Limitation| match limitation {
-            // The only disk with the newest data failed before anybody could record or report that it was the only one.
-            Limitation::DiskFailsWithSecondFailure => self.disk_failures.iter().any(|(at, node)| {
-                let other_disk = self.disk_failures.iter().filter(|(_, second)| second != node);
-                other_disk.chain(&self.contact_losses).any(|(then, _)| coincide(*at, *then))
-            }),
-            Limitation::MasterLostBeforeRelease => {
-                let mut lost = self.contact_losses.iter().chain(&self.suspensions).chain(&self.disk_failures);
-                lost.any(|(at, _)| self.leftover_vote_times.iter().any(|since| coincide(*at, *since)))
-            }
-            _ => self.limitations.iter().any(|(at, recorded)| *recorded == limitation && *at <= violation.at),
-        };
-        Limitation::ALL.into_iter().find(|limitation| limitation.can_cause(violation.kind) && has_occurred(*limitation))
-    }
     /// Returns the violations that no limitation excuses.
     pub fn avoidable_violations(&self) -> impl Iterator<Item = &InvariantViolation> {
-        self.violations.iter().filter(|violation| self.excuse_for(violation).is_none())
+        self.violations.iter().filter(|violation| violation.excuse.is_none())
     }
 }
 
 impl Simulation {
-    /// Records a violation at the current time, unless one of this kind is recorded already.
+    /// Records a violation that an excuse of either master may cover.
     pub fn record_violation(&mut self, kind: ViolationKind, message: &str) {
-        if self.outcome.violations.iter().all(|known| known.kind != kind) {
-            log_timeline!(self, "*****", "{message}");
-            self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: message.to_owned() });
+        self.record_violation_about(ViolationSubject::BothMasters, kind, message);
+    }
+
+    /// Records a violation at the current time. A run keeps the first excused and the first unexcused one of each kind.
+    pub fn record_violation_about(&mut self, subject: ViolationSubject, kind: ViolationKind, message: &str) {
+        let excuse = self.find_excuse(kind, subject);
+        if self.outcome.violations.iter().any(|known| known.kind == kind && known.excuse.is_some() == excuse.is_some()) {
+            return;
+        }
+
+        log_timeline!(self, if excuse.is_some() { "excused" } else { "*****" }, "{message}");
+        self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: message.to_owned(), excuse });
+    }
+
+    /// Records a violation unless `lost` is empty. `description` says what the master does with those acknowledged records.
+    pub fn record_lost_records(&mut self, node: usize, kind: ViolationKind, lost: &RecordSet, description: &str) {
+        if lost.count() > 0 {
+            let message = format!("{} {description} {} acknowledged records", MACHINE_NAMES[node], lost.count());
+            self.record_violation_about(ViolationSubject::LostRecords(lost), kind, &message);
         }
     }
 
@@ -176,18 +154,17 @@ impl Simulation {
         }
     }
 
-    /// Records that a documented limitation has come into play.
-    pub fn record_limitation(&mut self, limitation: Limitation) {
-        log_timeline!(self, "limit", "{limitation:?}");
-        self.outcome.limitations.push((self.now, limitation));
-    }
-
     /// Records a violation of `kind` if no write was acknowledged in the last five seconds, unless another fault has begun since the
     /// deadline was set.
-    pub fn check_service_deadline(&mut self, node: usize, fault_count: u32, kind: ViolationKind) {
-        if self.fault_count == fault_count && self.client.served_at + 5_000 < self.now {
-            self.record_violation(kind, &format!("{} does not serve", MACHINE_NAMES[node]));
+    pub fn check_service_deadline(&mut self, node: usize, set_at: Millis, fault_count: u32, kind: ViolationKind) {
+        if self.fault_count != fault_count || self.now <= self.client.served_at + 5_000 {
+            return;
         }
+
+        if self.failure_times.was_lost_before_release(set_at, 1 - node) {
+            self.record_limitation(Limitation::MasterLostBeforeRelease, node);
+        }
+        self.record_violation_about(ViolationSubject::Master(node), kind, &format!("{} does not serve", MACHINE_NAMES[node]));
     }
 
     /// Returns whether clients are being served, both masters are green, and no votes remain to be released.
@@ -221,19 +198,12 @@ impl Simulation {
         if self.client.served_at + 10_000 < self.now {
             self.record_violation(ViolationKind::NobodyServes, "all machines work, but nobody serves");
         } else if let Some(node) = self.client.served_by {
-            let missing = self.count_missing_records(node);
-            if missing > 0 {
-                self.record_violation(
-                    ViolationKind::RecordLost,
-                    &format!("{} lacks {missing} acknowledged records at the end", MACHINE_NAMES[node]),
-                );
+            self.record_lost_records(node, ViolationKind::RecordLost, &self.records_missing_from_volume(node), "ends without");
+            if self.observe(node).is_in_sync() && self.observe(1 - node).is_in_sync() {
+                let missing = self.records_missing_from_disk(1 - node);
+                self.record_lost_records(1 - node, ViolationKind::RecordLost, &missing, "is in sync, and lacks");
             }
-            let standby = &self.nodes[1 - node];
-            let missing = self.client.acknowledged.difference(&standby.backing_disk.records).count();
-            if missing > 0 && self.observe(node).is_in_sync() && self.observe(1 - node).is_in_sync() {
-                let message = format!("{} is in sync, and lacks {missing} acknowledged records", MACHINE_NAMES[1 - node]);
-                self.record_violation(ViolationKind::RecordLost, &message);
-            }
+
             if self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone) {
                 self.record_violation(ViolationKind::SplitBrain, "a master ends StandAlone");
             } else if !self.is_cluster_healthy() {

@@ -174,7 +174,7 @@ impl Simulation {
         }
         if record.vote.is_some() && self.observe(from).is_in_sync() {
             let is_running = self.nodes[from].powered_on && !self.nodes[from].suspended;
-            self.outcome.record_late_vote(self.now, from, is_running);
+            self.failure_times.record_late_vote(self.now, from, is_running);
         }
         self.send_witness_reply(from, boot, request, WitnessDecision { record, ..decision });
     }
