@@ -30,10 +30,6 @@ impl FailoverCore {
     pub fn is_fence_pending(&self) -> bool {
         self.pending_fence.is_some()
     }
-    /// Returns whether a fence request was answered while handling the current event.
-    pub(crate) fn has_just_answered_fence(&self) -> bool {
-        self.pending_actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)))
-    }
 
     /// Handles a fence request from DRBD by claiming the witnesses' votes. A standby delays its claim to give the active master a head
     /// start.

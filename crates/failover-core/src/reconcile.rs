@@ -187,10 +187,7 @@ impl FailoverCore {
             self.job = None;
             return self.reconcile();
         }
-        if self.has_just_answered_fence() {
-            // DRBD has yet to act on that answer, so the next observation decides whether the promotion needs a claim of its own.
-            return;
-        }
+
         let observed = self.observed;
         if self.is_waiting_for_peer_demotion() {
             // The peer is demoting itself, and gets the time that this may take.

@@ -83,7 +83,7 @@ impl Simulation {
         }
         self.check_due_decisions(node, call, actions);
         let now = self.uptime(node);
-        let is_for_fence = self.nodes[node].history.pending_fence.is_some() && !matches!(call.event, CoreEvent::Operator(_));
+        let mut is_for_fence = self.nodes[node].history.pending_fence.is_some() && !matches!(call.event, CoreEvent::Operator(_));
         let history = &mut self.nodes[node].decisions;
         for action in actions {
             match *action {
@@ -94,7 +94,12 @@ impl Simulation {
                     (history.last_claim_at, history.is_settled_since_start) = (Some(now), false);
                     history.last_refresh_at = is_routine_refresh(call, verb, is_for_fence).then_some(now);
                 }
-                CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } | CoreAction::AnswerFence(_) => history.last_claim = None,
+                CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.last_claim = None,
+                CoreAction::AnswerFence(_) => {
+                    history.last_claim = None;
+                    // A later claim of the same call does not belong to the request that has just been answered.
+                    is_for_fence = false;
+                }
                 CoreAction::RunStep(_) => history.is_settled_since_start = false,
                 CoreAction::Report(StatusEvent::FaultRaised(cause)) => {
                     let has_failed_alone = call.event == CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: false }
