@@ -150,6 +150,7 @@ impl Simulation {
                 WitnessVerb::Release => persistent.held_votes == Some(token),
                 WitnessVerb::Seize => !persistent.votes_forced && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes),
                 WitnessVerb::Hold if persistent.votes_forced => true,
+                WitnessVerb::Claim if self.has_newest_data_on_failed_disk(node) => false,
                 // Only a node that serves or is elected, or that has the only disk with the newest data, may claim votes.
                 WitnessVerb::Claim | WitnessVerb::Hold => {
                     let needs_none = observed.has_up_to_date_peer()
@@ -250,6 +251,13 @@ impl Simulation {
             }
             _ => false,
         }
+    }
+
+    /// Returns whether a master's failed disk is ahead of its connected peer, which DRBD 8 shows as `UpToDate` all the same.
+    fn has_newest_data_on_failed_disk(&self, node: usize) -> bool {
+        let observed = self.observe(node);
+        let is_peer_outdated = self.nodes[node].backing_disk.peer_outdated && self.nodes[1 - node].knowledge.has_missed_replication;
+        observed.disk == DrbdDiskState::Diskless && observed.has_up_to_date_peer() && is_peer_outdated
     }
 
     /// Returns whether a master that serves must not stop yet. Large metadata take minutes to load, so it has to await the end of an
