@@ -56,8 +56,6 @@ pub(crate) struct PeerTracker {
     /// The number of reconnects since DRBD was first seen waiting for its lost peer. `None` before that.
     reconnect_attempts: Option<u32>,
     standalone_query: Option<StandAloneQuery>,
-    /// Whether the peer's HA agent has not answered the last report although DRBD was connected. An older release never answers.
-    is_agent_silent: bool,
 }
 
 impl FailoverCore {
@@ -100,9 +98,8 @@ impl FailoverCore {
             } else {
                 self.schedule_vote_cleanup();
                 self.runtime.peer_may_hold_votes = self.witnesses.members() != 0;
-                // DRBD 8 shows an outdated peer as `UpToDate` beside a failed disk. That peer learns the truth from the reply to its report.
-                let is_peer_told = observed.has_up_to_date_peer() && !self.peer.is_agent_silent;
-                if (observed.has_diskless_peer() && !self.may_lack_changes()) || (self.is_newest_data_on_failed_disk() && !is_peer_told) {
+                // DRBD 8 shows an outdated peer as `UpToDate` beside a failed disk. The votes keep that peer from serving.
+                if (observed.has_diskless_peer() && !self.may_lack_changes()) || self.is_newest_data_on_failed_disk() {
                     self.claim_votes_for_newest_data();
                     self.claim_missing_votes();
                 }
@@ -178,10 +175,9 @@ impl FailoverCore {
     pub fn is_newest_data_on_failed_disk(&self) -> bool {
         self.observed.disk == DrbdDiskState::Diskless && self.persistent.newest_without_votes && !self.persistent.data_outdated
     }
-    /// Notes whether the peer's HA agent answers, and records that the local data are outdated if the newest are on the peer's failed disk.
+    /// Records that the local data are outdated if the newest are on the peer's failed disk.
     /// DRBD 8 forgets that when it connects to the diskless peer, possibly before it has been observed.
     pub(crate) fn track_peer_reply(&mut self, reply: Option<PeerReply>) {
-        self.peer.is_agent_silent = reply.is_none() && self.observed.is_connected();
         // An operator may have chosen this node's data since.
         let is_chosen = self.observed.is_primary() || self.persistent.held_votes.is_some();
         if reply.is_some_and(|reply| reply.has_newest_data_on_failed_disk) && !is_chosen && !self.persistent.data_outdated {
@@ -379,5 +375,24 @@ mod tests {
         assert_eq!(reconnect_times(5, None, refused_at_first), [25]);
         assert_eq!(reconnect_times(5, Some(22), refused_at_first), []);
         assert_eq!(reconnect_times(20, None, refused_at_first), []);
+    }
+
+    #[test]
+    fn a_failed_disk_with_the_newest_data_claims_the_votes_beside_a_peer_that_looks_up_to_date() {
+        let mut core = FailoverCore::default();
+        core.witnesses.current = 1;
+        core.persistent.newest_without_votes = true;
+        let observed = NodeObservation {
+            role: DrbdRole::Secondary,
+            link: DrbdLinkState::Connected,
+            disk: DrbdDiskState::Diskless,
+            peer_disk: DrbdDiskState::UpToDate,
+            ..NodeObservation::default()
+        };
+
+        let mut actions = Vec::new();
+        core.handle_event(1_000, &observed, CoreEvent::DrbdChanged, &mut actions);
+
+        assert!(matches!(actions[..], [CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. }]), "{actions:?}");
     }
 }
