@@ -11,6 +11,7 @@ mod events;
 mod fault;
 mod fence;
 mod health;
+mod masks;
 mod messages;
 mod observation;
 mod operator;
@@ -29,6 +30,7 @@ pub use applied_changes::{AppliedChanges, HistoryMismatch};
 pub use checkpoint::{Checkpoint, DiskPosition, MasterReport};
 pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEvent};
 pub use fault::FaultCategory;
+pub use masks::ObservationMasks;
 pub use messages::{
     CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext, RequestedRole, WitnessReply, WitnessVerb,
 };

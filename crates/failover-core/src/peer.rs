@@ -3,13 +3,17 @@
 
 use crate::FailoverCore;
 use crate::messages::{CoreAction, FailoverStep, PeerReply, WitnessVerb};
-use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, StandAloneCause};
+use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause};
 use crate::votes::QueryPurpose;
 
 /// For how long after its request the cause of `StandAlone` is used. An older one may no longer be true.
 const STANDALONE_CAUSE_TIMEOUT_MS: Millis = 12_000;
 /// The reports of checkpoints normally show the witnesses' votes more often than this, but they stop while a disk hangs.
 const MAX_TIME_WITHOUT_QUERY_MS: Millis = 40_000;
+/// How long a quorum is assumed after the loss of the peer, while the first query is in progress.
+const QUORUM_GRACE_MS: Millis = 15_000;
+/// How long an answer from a majority of the witnesses stays valid.
+const QUORUM_VALIDITY_MS: Millis = 25_000;
 
 /// The state of this node's data relative to its peer's, as last observed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -119,7 +123,7 @@ impl FailoverCore {
         if self.peer.was_connected {
             // These queries are postponed, because the claim for DRBD's fence request matters most and does not wait for them.
             (self.peer.quorum_grace_until, self.peer.next_quorum_check_at, self.peer.next_vote_refresh_at) =
-                (now + 15_000, now + 12_000, now + 15_000);
+                (now + QUORUM_GRACE_MS, now + 12_000, now + 15_000);
         }
         self.peer.was_connected = false;
         if (observed.is_peer_known_stale() && (observed.is_primary() || observed.disk == DrbdDiskState::Diskless))
@@ -218,12 +222,23 @@ impl FailoverCore {
         self.pending_fence.is_none() && !self.has_pending_query() && self.now >= self.peer.next_newest_data_claim_at
     }
 
+    /// Assumes a quorum for a while if the peer was lost just before or during the start of the HA agent, as a running agent would.
+    /// Otherwise keepalived would learn that this node does not serve. Call it once, before the first event.
+    pub fn restore_quorum_grace(&mut self, now: Millis, observed: &NodeObservation) {
+        let runtime = &mut self.runtime;
+        let has_lost_peer = !observed.is_connected() && (runtime.peer_lost_at.is_some() || runtime.data_state == LocalDataState::InSync);
+        if has_lost_peer && runtime.healthy && runtime.last_quorum_check.is_none() {
+            let grace_ends_at = runtime.peer_lost_at.unwrap_or(now) + QUORUM_GRACE_MS;
+            runtime.last_quorum_check = Some((grace_ends_at.saturating_sub(QUORUM_VALIDITY_MS), true));
+        }
+    }
+
     /// Returns whether a majority of the witnesses answered within the last 25 seconds, or the peer was lost too recently to know. Always
     /// false without witnesses.
     pub fn has_recent_quorum(&self) -> bool {
         self.witnesses.members() != 0
             && (self.now <= self.peer.quorum_grace_until
-                || self.runtime.last_quorum_check.is_some_and(|(at, quorate)| quorate && self.now <= at + 25_000))
+                || self.runtime.last_quorum_check.is_some_and(|(at, quorate)| quorate && self.now <= at + QUORUM_VALIDITY_MS))
     }
     /// Returns whether this node may serve as Primary: its peer is connected or known to be stale, it holds the votes, or the cluster has
     /// no witnesses.
@@ -333,7 +348,7 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-    use crate::{CoreEvent, NodeObservation};
+    use crate::CoreEvent;
     use StandAloneCause::{BindFailed, Disconnected, Refused};
 
     /// Runs a standby without votes for 15 minutes, and returns the seconds at which it reconnects. DRBD is `StandAlone` except at the

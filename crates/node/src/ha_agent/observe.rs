@@ -3,15 +3,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use failover_core::{CoreEvent, DrbdLinkState, Millis, Notification, RequestedRole};
+use failover_core::{CoreEvent, Millis, Notification, ObservationMasks, RequestedRole};
 
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;
 use crate::machine::uptime_ms;
 use crate::{preload, steps};
-
-/// How long to wait for systemd's report of an exit of mfsmaster. It is shorter than the interval between two ticks.
-const EXIT_REPORT_WAIT_MS: Millis = 900;
 
 /// The state that the agent keeps between two observations.
 #[derive(Default)]
@@ -20,17 +17,7 @@ pub struct ObservationState {
     /// How long mfsmaster has neither answered nor worked. It is also measured during a hold, when the core is not shown it.
     pub master_idle_for: Millis,
     on_hold: bool,
-    /// Whether the node's own address was missing when DRBD became `StandAlone`. `None` while DRBD is in another state.
-    lacked_address: Option<bool>,
-    master_was_running: bool,
-    exit_report_deadline: Option<Millis>,
-}
-
-impl ObservationState {
-    /// Notes that the cause of mfsmaster's exit is known, so that the exit is no longer hidden from the core.
-    pub fn mark_master_exit_reported(&mut self) {
-        self.master_was_running = false;
-    }
+    pub masks: ObservationMasks,
 }
 
 impl HaAgent {
@@ -70,14 +57,15 @@ impl HaAgent {
             && (self.mode == AgentMode::StateCommand || steps::is_manual_step_running(&self.settings));
         self.core.externally_controlled = manual_step_running || self.mode == AgentMode::VotesCommand;
         self.queries.set_peer_connected(self.observed.is_connected());
-        self.mask_standalone_without_address();
-        self.mask_unreported_master_exit();
+
         if self.mode == AgentMode::Daemon {
             self.poll_master_liveness();
         }
+        let has_own_address = || self.machine.has_address(&self.settings.address);
+        self.observation_state.masks.apply(uptime_ms(), &self.core, &mut self.observed, has_own_address);
     }
 
-    /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation unless a hold is active.
+    /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation.
     fn poll_master_liveness(&mut self) {
         let (now, runtime) = (uptime_ms(), &self.core.runtime);
         // The measurement starts over when a hold begins or ends.
@@ -91,37 +79,8 @@ impl HaAgent {
             let (idle, hung) =
                 self.observation_state.liveness.poll(&mut self.machine, SocketAddr::new(vip, self.settings.master_port), should_probe);
             self.observation_state.master_idle_for = idle;
-            if !self.observation_state.on_hold {
-                (self.observed.master_unresponsive_for, self.observed.master_hung) = (idle, hung);
-            }
+            self.observed.master_unresponsive_for = idle;
+            self.observed.master_hung = hung;
         }
-    }
-
-    /// Shows a `StandAlone` resource to the core as `Connecting` for as long as the node's own address has been missing since it entered
-    /// that state.
-    ///
-    /// DRBD 8 gives up at once without that address, which a switch that is off may take away. That is neither a refusal nor an operator's
-    /// decision, so the node keeps waiting for its peer and reconnects when the address is back.
-    fn mask_standalone_without_address(&mut self) {
-        if self.observed.link != DrbdLinkState::StandAlone {
-            self.observation_state.lacked_address = None;
-        } else if !self.machine.has_address(&self.settings.address) && *self.observation_state.lacked_address.get_or_insert(true) {
-            self.observed.link = DrbdLinkState::Connecting;
-        } else {
-            self.observation_state.lacked_address.get_or_insert(false);
-        }
-    }
-
-    /// Shows an mfsmaster that has just exited to the core as still running, for at most [`EXIT_REPORT_WAIT_MS`]. systemd reports only a
-    /// moment after the exit how it ended and whether the system is shutting down.
-    fn mask_unreported_master_exit(&mut self) {
-        let (now, state) = (uptime_ms(), &mut self.observation_state);
-        let master_expected = self.requested_role == RequestedRole::Master && !self.core.has_job() && !self.core.externally_controlled;
-        if self.observed.master_running || !state.master_was_running || !master_expected {
-            state.exit_report_deadline = None;
-        } else {
-            self.observed.master_running = now < *state.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
-        }
-        state.master_was_running = self.observed.master_running;
     }
 }

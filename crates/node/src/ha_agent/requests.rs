@@ -208,7 +208,7 @@ impl HaAgent {
             }
             ControlRequest::MasterExited(description) => {
                 self.report_details.master_exit = Some(description);
-                self.observation_state.mark_master_exit_reported();
+                self.observation_state.masks.mark_master_exit_reported();
                 let was_requested = self.files.active_timer("stopping", now / 1000).is_some();
                 self.dispatch_event(CoreEvent::Notified(if was_requested {
                     Notification::MasterStopped

@@ -19,11 +19,6 @@ use crate::state_files::{self, StateFiles};
 use crate::supervision::AgentSupervision;
 use crate::{disk_worker, files, journal, log_message, memory_protection, steps, witness_client};
 
-/// How long a quorum is assumed after the loss of the peer, while the first query is in progress.
-const QUORUM_GRACE_MS: Millis = 15_000;
-/// How long an answer from a majority of the witnesses stays valid.
-const QUORUM_VALIDITY_MS: Millis = 25_000;
-
 /// The threads that listen on the agent's control socket and on its wake-up pipe.
 #[derive(Default)]
 pub struct ControlEndpoints {
@@ -162,7 +157,7 @@ impl HaAgent {
             supervision: AgentSupervision::default(),
         };
         agent.refresh_observation(CoreEvent::Wakeup);
-        agent.restore_quorum_grace();
+        agent.core.restore_quorum_grace(uptime_ms(), &agent.observed);
         if mode != AgentMode::StateCommand {
             agent.migrate_legacy_forced_votes();
         }
@@ -176,20 +171,6 @@ impl HaAgent {
         self.requested_role = self.files.requested_role();
         self.run_core(CoreEvent::RoleRequested(self.requested_role));
         self.dispatch_event(CoreEvent::Wakeup);
-    }
-
-    /// Assumes a quorum for a while if the peer was lost just before or during this start, as a running agent would. Otherwise keepalived
-    /// would learn that this node does not serve.
-    fn restore_quorum_grace(&mut self) {
-        let runtime = &mut self.core.runtime;
-        if runtime.healthy
-            && runtime.last_quorum_check.is_none()
-            && !self.observed.is_connected()
-            && (runtime.peer_lost_at.is_some() || runtime.data_state == failover_core::LocalDataState::InSync)
-        {
-            runtime.last_quorum_check =
-                Some(((runtime.peer_lost_at.unwrap_or_else(uptime_ms) + QUORUM_GRACE_MS).saturating_sub(QUORUM_VALIDITY_MS), true));
-        }
     }
 
     /// Converts the first release's record of votes that an operator forced without the witnesses. That release wrote only the file

@@ -145,7 +145,7 @@ impl HaAgent {
             log_message(&error.to_string());
         }
         if step == FailoverStep::StopMaster {
-            self.observation_state.mark_master_exit_reported();
+            self.observation_state.masks.mark_master_exit_reported();
             self.dispatch_event(CoreEvent::Notified(Notification::MasterStopped));
         }
         self.dispatch_event(CoreEvent::StepFinished { step, succeeded });
