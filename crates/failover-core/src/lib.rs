@@ -37,7 +37,7 @@ pub use messages::{
 pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause};
 pub use peer::LocalDataState;
 pub use rollback::RollbackCheck;
-pub use timeouts::FailoverTimeouts;
+pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FailoverTimeouts};
 pub use witness::{VoteRequest, WitnessDecision, WitnessRecord, WitnessVerdict, decide_vote};
 pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 

@@ -2,7 +2,10 @@
 
 use crate::observation::Millis;
 
-/// The timeouts and delays that an operator can configure.
+/// The time between two adverts of keepalived, unless the inventory sets another.
+pub const DEFAULT_ADVERT_INTERVAL_MS: Millis = 500;
+
+/// The timeouts and delays that an operator can configure. The defaults are those of the inventory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct FailoverTimeouts {
     /// How long attempts to become Primary are repeated.
@@ -21,7 +24,9 @@ pub struct FailoverTimeouts {
 
 impl Default for FailoverTimeouts {
     fn default() -> Self {
-        FailoverTimeouts { promote: 30_000, stop: 45_000, fence: 10_000, head_start: 500, election: 8_000, witness: 8_000 }
+        // Three missed adverts, the skew, and some slack for slow machines.
+        let election = 4 * DEFAULT_ADVERT_INTERVAL_MS + 4_000;
+        FailoverTimeouts { promote: 30_000, stop: 45_000, fence: 10_000, head_start: 500, election, witness: 8_000 }
     }
 }
 

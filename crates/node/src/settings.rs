@@ -250,4 +250,11 @@ mod tests {
         assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\n").unwrap_err(), "VIP is missing");
         assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\nVIP=1.2.3.4\nMASTER_PORT=x\n").unwrap_err(), "MASTER_PORT is no port");
     }
+
+    /// mfsctl derives `SETTLE` from the advert interval, and always writes it.
+    #[test]
+    fn default_timeouts_are_those_of_the_simulator() {
+        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 SETTLE=6").unwrap();
+        assert_eq!(core_timeouts(&settings), FailoverTimeouts::default());
+    }
 }

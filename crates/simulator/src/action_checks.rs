@@ -58,7 +58,9 @@ pub struct CoreCall {
 impl Simulation {
     /// Updates a master's history with the event that its core is about to receive, and returns the state before that call.
     pub fn record_core_call(&mut self, node: usize, event: CoreEvent) -> CoreCall {
-        let (now, observed) = (self.uptime(node), self.observe(node));
+        let now = self.uptime(node);
+        let observed = self.observe_for_core(node, event);
+
         let master = &mut self.nodes[node];
         let (core, history) = (&master.core, &mut master.history);
         match event {

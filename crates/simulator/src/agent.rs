@@ -48,6 +48,13 @@ impl Simulation {
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
         (master.history, master.decisions, master.rates, master.liveness_timers) = Default::default();
         master.rates.last_unhealthy_at = self.now;
+        master.masks = Default::default();
+
+        let now = self.uptime(node);
+        let observed = self.observe_for_core(node, CoreEvent::Wakeup);
+        let master = &mut self.nodes[node];
+        master.core.restore_quorum_grace(now, &observed);
+
         let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
         let requested_role = master.unread_role_request.take().unwrap_or(current_role);
         if requested_role != RequestedRole::Unset {

@@ -168,7 +168,7 @@ impl Simulation {
                     self.nodes[node].suspended_at = self.now;
                 }
             }
-            InjectedFault::MasterExits => self.end_mfsmaster(active),
+            InjectedFault::MasterExits => self.kill_mfsmaster(active),
             InjectedFault::MasterHangs(sleeps) if self.nodes[active].master_listening => {
                 (self.nodes[active].hangs_since, self.nodes[active].master_sleeps) = (Some(self.now), sleeps);
             }
@@ -206,7 +206,7 @@ impl Simulation {
                 self.apply_health_check(node);
             }
             InjectedFault::Outranked(FaultTarget::Master(node)) => {
-                for after in (0..duration).step_by(1_000) {
+                for after in (0..duration).step_by(failover_core::DEFAULT_ADVERT_INTERVAL_MS as usize) {
                     self.schedule_on_master(node, after, MasterEvent::AdvertReceived { priority: 255 });
                 }
             }

@@ -1,7 +1,7 @@
-//! A model of keepalived's VRRP election, with `nopreempt` and one advert per second. The entry points are [`Simulation::start_keepalived`]
-//! and [`Simulation::on_vrrp_timer`].
+//! A model of keepalived's VRRP election, with `nopreempt` and the default advert interval. The entry points are
+//! [`Simulation::start_keepalived`] and [`Simulation::on_vrrp_timer`].
 
-use failover_core::{CoreEvent, Millis, RequestedRole};
+use failover_core::{CoreEvent, DEFAULT_ADVERT_INTERVAL_MS, Millis, RequestedRole};
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 
@@ -65,11 +65,11 @@ impl Simulation {
     }
     /// Returns VRRP's skew time, which is longer for a lower priority.
     fn vrrp_skew(&self, node: usize) -> Millis {
-        Millis::from(256 - self.vrrp_priority(node)) * 1_000 / 256
+        Millis::from(256 - self.vrrp_priority(node)) * DEFAULT_ADVERT_INTERVAL_MS / 256
     }
     /// Returns how long a backup waits without an advert before it takes over: three advert intervals and the skew time.
     fn master_down_interval(&self, node: usize) -> Millis {
-        3_000 + self.vrrp_skew(node)
+        3 * DEFAULT_ADVERT_INTERVAL_MS + self.vrrp_skew(node)
     }
     /// Makes keepalived's timer expire after `delay`. If that only postpones the timer, no new event is queued.
     fn set_vrrp_timer(&mut self, node: usize, delay: Millis) {
@@ -101,7 +101,7 @@ impl Simulation {
             self.set_vrrp_state(node, VrrpState::Master, RequestedRole::Master);
         }
         self.send_advert(node, self.vrrp_priority(node));
-        self.set_vrrp_timer(node, 1_000);
+        self.set_vrrp_timer(node, DEFAULT_ADVERT_INTERVAL_MS);
     }
     /// Sends a VRRP advert to the peer, unless a fault drops it.
     fn send_advert(&mut self, node: usize, priority: u32) {

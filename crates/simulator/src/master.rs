@@ -3,7 +3,7 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
-    PersistentState, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
+    Notification, ObservationMasks, PersistentState, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
@@ -42,6 +42,7 @@ pub struct SimulatedMaster {
     pub deferred_events: Vec<MasterEvent>,
 
     pub core: FailoverCore,
+    pub masks: ObservationMasks,
     pub history: ActionHistory,
     pub decisions: DecisionHistory,
     pub checkpoints: CheckpointHistory,
@@ -210,6 +211,19 @@ impl Simulation {
         self.check_required_actions(node, &call, &actions);
     }
 
+    /// Returns the masked observation that the HA agent passes to its core with `event`.
+    pub fn observe_for_core(&mut self, node: usize, event: CoreEvent) -> NodeObservation {
+        let now = self.uptime(node);
+        let mut observed = self.observe(node);
+
+        let master = &mut self.nodes[node];
+        if matches!(event, CoreEvent::Notified(Notification::MasterExited | Notification::MasterStopped)) {
+            master.masks.mark_master_exit_reported();
+        }
+        master.masks.apply(now, &master.core, &mut observed, || true);
+        observed
+    }
+
     /// Returns what the HA agent would observe on a master now.
     pub fn observe(&self, node: usize) -> NodeObservation {
         let master = &self.nodes[node];
@@ -291,7 +305,7 @@ impl Simulation {
             }
             FailoverStep::KillMaster => {
                 log_timeline!(self, MACHINE_NAMES[node], "mfsmaster is killed");
-                return self.end_mfsmaster(node);
+                return self.kill_mfsmaster(node);
             }
             FailoverStep::RestartKeepalived => {
                 log_timeline!(self, MACHINE_NAMES[node], "keepalived is started again");
@@ -387,6 +401,7 @@ impl Simulation {
             }
             FailoverStep::StopMaster => {
                 self.end_mfsmaster(node);
+                self.send_to_core(node, CoreEvent::Notified(Notification::MasterStopped));
                 true
             }
             FailoverStep::UnmountVolume => {
@@ -407,6 +422,14 @@ impl Simulation {
             | FailoverStep::RestartKeepalived => true,
         };
         self.send_to_core(node, CoreEvent::StepFinished { step, succeeded });
+    }
+    /// Ends mfsmaster unexpectedly, and schedules systemd's report of that to the HA agent.
+    pub fn kill_mfsmaster(&mut self, node: usize) {
+        if self.nodes[node].master_running {
+            let delay = self.random_duration(probabilities::EXIT_REPORT_TIME);
+            self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::Notified(Notification::MasterExited)));
+        }
+        self.end_mfsmaster(node);
     }
     /// Ends the mfsmaster process on a master, and drops its pending write.
     pub fn end_mfsmaster(&mut self, node: usize) {

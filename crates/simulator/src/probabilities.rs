@@ -135,6 +135,8 @@ pub const DRBD_UP_TIME: (Millis, Millis) = (20, 1_500);
 pub const MASTER_STOP_TIME: (Millis, Millis) = (100, 1_500);
 /// A final save of mfsmaster that outlasts the timeouts of a promotion and a stop together.
 pub const LONG_SAVE_TIME: Millis = 82_000;
+/// How long systemd takes to tell the HA agent that mfsmaster has exited.
+pub const EXIT_REPORT_TIME: (Millis, Millis) = (10, 300);
 pub const FENCE_HANDLER_START_TIME: (Millis, Millis) = (10, 60);
 pub const STATE_WRITE_TIME: (Millis, Millis) = (2, 30);
 pub const SLOW_STATE_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);

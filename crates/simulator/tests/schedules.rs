@@ -190,6 +190,12 @@ fn the_agent_is_watched_with_the_timeouts_that_ship() {
 }
 
 #[test]
+fn adverts_are_sent_at_the_interval_that_ships() {
+    let seconds = failover_core::DEFAULT_ADVERT_INTERVAL_MS as f64 / 1000.0;
+    assert!(include_str!("../../../docs/inventory-keys.md").contains(&format!("VRRP advertisements; default {seconds},")));
+}
+
+#[test]
 fn the_same_seed_gives_the_same_timeline() {
     let timeline_of = |seed| {
         let mut simulation = Simulation::new(seed);
