@@ -115,7 +115,7 @@ pub struct FailoverCore {
     pub externally_controlled: bool,
     /// A state file cannot be read, so the state may lack a reason not to serve. A standby is then unhealthy, and claims no votes.
     pub state_unreadable: bool,
-    /// The checkpoint could not be read when the HA agent started, so none is reported or compared.
+    /// The checkpoint could not be read when the HA agent started, so the disk is compared only with those that others know.
     pub checkpoint_unreadable: bool,
     witnesses: WitnessSet,
     // The inputs and outputs of the current call.

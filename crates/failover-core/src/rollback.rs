@@ -161,6 +161,9 @@ impl FailoverCore {
         // sequence, and the evidence would be lost.
         let may_advance = tracker.is_confirmed && tracker.saved == Some(latest) && !is_rolled_back && self.pending_fence.is_none();
         let is_read_due = match check.trusted_position {
+            None if self.checkpoint_unreadable => {
+                observed.role == DrbdRole::Unknown && tracker.unattached_position.is_none() && now >= tracker.next_checkpoint_at
+            }
             None => now >= tracker.next_checkpoint_at,
             Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
@@ -190,7 +193,14 @@ impl FailoverCore {
         if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time {
             return;
         }
-        let Some(report) = report else { return tracker.has_finished_report = true };
+
+        let report = match report {
+            Some(report) => report,
+            // An empty report replaces nothing, and the replies can reveal a rollback before DRBD comes up.
+            None if self.observed.role == DrbdRole::Unknown => MasterReport::default(),
+            None => return tracker.has_finished_report = true,
+        };
+
         let asks_witnesses = can_ask_witnesses && !tracker.is_confirmed;
         (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, Some(report.checkpoint.sequence));
         tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
@@ -254,7 +264,7 @@ impl FailoverCore {
         // The checkpoints prove nothing about the last seconds before the masters lost each other, and the journal, which is a ring,
         // nothing about an old snapshot.
         let is_provably_older = was_replicated || has_last_journal_record;
-        if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() {
+        if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() && !self.checkpoint_unreadable {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }
     }
@@ -268,7 +278,7 @@ impl FailoverCore {
         let Some(saved) = tracker.saved.filter(|saved| Some(saved.sequence) == tracker.reported_sequence) else { return };
         let retry_interval = if self.observed.is_in_sync() { IN_SYNC_RETRY_INTERVAL_MS } else { RETRY_INTERVAL_MS };
         (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + retry_interval);
-        if progress.contains(&ReportProgress::Answered) {
+        if progress.contains(&ReportProgress::Answered) && !self.checkpoint_unreadable {
             let check = &mut self.runtime.rollback_check;
             (tracker.is_confirmed, check.confirmed) = (true, true);
             // A checkpoint keeps the position of its predecessor if the disk could not be read, and that may come from a snapshot.
@@ -288,7 +298,10 @@ impl FailoverCore {
         let is_resync_target = at_start.is_resync_target() || observed.is_resync_target();
         if self.runtime.rollback_check.trusted_position.is_none() {
             let Some(position) = position.map(|position| if is_resync_target { DiskPosition::default() } else { position }) else { return };
-            (self.runtime.rollback_check.trusted_position, self.checkpoints.next_checkpoint_at) = (Some(position), self.now);
+            // Without the checkpoint, the comparison is left to the next process of the HA agent.
+            self.runtime.rollback_check.trusted_position = (!self.checkpoint_unreadable).then_some(position);
+            self.checkpoints.next_checkpoint_at = self.now;
+
             if position.is_behind(latest.position) {
                 self.mark_disk_rolled_back(position.offset);
             }
@@ -331,7 +344,13 @@ impl FailoverCore {
     pub(crate) fn compare_with_known_report(&mut self, known: MasterReport) {
         self.checkpoints.known_witness_epoch = self.checkpoints.known_witness_epoch.max(known.witness_epoch);
         let (own, known) = (self.persistent.checkpoint, known.checkpoint);
-        if self.checkpoint_unreadable || !known.is_missing_from(own) {
+        if self.checkpoint_unreadable {
+            if let Some(disk) = self.checkpoints.unattached_position.filter(|disk| disk.is_behind(known.position)) {
+                self.mark_disk_rolled_back(disk.offset);
+            }
+            return;
+        }
+        if !known.is_missing_from(own) {
             return;
         }
         // The sequence is raised if both have the same, because some nodes may have stored one and some the other.
@@ -447,5 +466,42 @@ mod tests {
         let late_disk = [Tick, DiskPositionRead(None), Tick, read(20), reply];
         assert!(detects_rollback(&late_disk.map(|event| (diskless, event))));
         assert!(!detects_rollback(&[(down, Tick), (down, read(20)), (attached, Tick), (down, reply)]));
+    }
+
+    /// Returns a core that has booted with an unreadable checkpoint, and has found its disk at `offset`.
+    fn boot_without_checkpoint(offset: u64) -> FailoverCore {
+        let mut core = FailoverCore { checkpoint_unreadable: true, ..FailoverCore::default() };
+        read_disk(&mut core, offset);
+        core
+    }
+
+    fn read_disk(core: &mut FailoverCore, offset: u64) {
+        for event in [Tick, DiskPositionRead(Some(position(offset)))] {
+            core.handle_event(0, &NodeObservation::default(), event, &mut Vec::new());
+        }
+    }
+
+    #[test]
+    fn a_rollback_is_detected_after_an_unreadable_checkpoint_is_repaired() {
+        let mut restarted = FailoverCore { runtime: boot_without_checkpoint(5).runtime, ..FailoverCore::default() };
+        restarted.persistent.checkpoint = Checkpoint { sequence: 1, position: position(10), replicated_offset: 10 };
+
+        read_disk(&mut restarted, 5);
+
+        assert_eq!(restarted.persistent.rolled_back_offset, Some(5));
+    }
+
+    #[test]
+    fn the_peer_reveals_a_rollback_while_the_checkpoint_is_unreadable() {
+        let mut reply = PeerReply::default();
+        reply.known_report.checkpoint = Checkpoint { sequence: 1, position: position(10), replicated_offset: 10 };
+
+        for (offset, expected) in [(5, Some(5)), (10, None)] {
+            let mut core = boot_without_checkpoint(offset);
+            core.handle_event(0, &NodeObservation::default(), PeerReplied(Some(reply)), &mut Vec::new());
+
+            assert_eq!(core.persistent.rolled_back_offset, expected);
+            assert!(!core.runtime.rollback_check.confirmed);
+        }
     }
 }
