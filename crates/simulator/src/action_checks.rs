@@ -226,7 +226,7 @@ impl Simulation {
             }
             CoreAction::RunStep(FailoverStep::KeepRolledBackDisk) => master.drbd_up,
             CoreAction::AnswerFence(true) => {
-                !observed.is_primary() && master.unreadable_files > 0 && call.event == CoreEvent::FenceRequested
+                !observed.is_primary() && master.has_unreadable_state() && call.event == CoreEvent::FenceRequested
             }
             CoreAction::SelfFence(_) => {
                 // A machine that was stalled could not query the witnesses meanwhile.

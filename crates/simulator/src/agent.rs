@@ -45,6 +45,11 @@ impl Simulation {
         master.core.runtime.restarting_until = 0;
         let (runtime, disk) = (std::mem::take(&mut master.core.runtime), &master.system_disk);
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
+        if master.checkpoint_faults > 0 && !self.is_legacy_master[node] {
+            master.core.checkpoint_unreadable = true;
+            master.core.persistent.checkpoint = Default::default();
+        }
+
         (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
         (master.history, master.decisions, master.rates, master.liveness_timers) = Default::default();
         master.rates.last_unhealthy_at = self.now;
@@ -62,6 +67,14 @@ impl Simulation {
         }
         if fence_pending {
             self.schedule_on_master(node, 10, MasterEvent::ForCore(CoreEvent::FenceRequested));
+        }
+    }
+    /// Makes a master's checkpoint readable, and restarts an HA agent that could not read it.
+    pub fn repair_checkpoint(&mut self, node: usize) {
+        self.nodes[node].checkpoint_faults -= 1;
+        if self.nodes[node].core.checkpoint_unreadable {
+            self.kill_agent(node);
+            self.schedule_on_master(node, 0, MasterEvent::AgentStarts);
         }
     }
     /// Kills a master's HA agent. A write of its state that is in progress is lost.
@@ -132,7 +145,12 @@ impl Simulation {
         let master = &mut self.nodes[node];
         master.is_state_write_due = master.state_write.is_some();
         if master.state_write.is_none() {
-            master.state_write = Some(master.core.persistent.clone());
+            let state = master.state_write.insert(master.core.persistent.clone());
+            if master.core.checkpoint_unreadable {
+                // The agent never replaces a checkpoint that it could not read.
+                state.checkpoint = master.system_disk.state.checkpoint;
+            }
+
             let (is_slow, agent) = (master.system_disk_slowdowns > 0, master.agent_start_number);
             let duration =
                 self.random_duration(if is_slow { probabilities::SLOW_STATE_WRITE_TIME } else { probabilities::STATE_WRITE_TIME });

@@ -174,5 +174,7 @@ fn all_fault_combinations() -> Vec<FaultCombination> {
         vec![(0.0, F::AgentFrozen(Standby), 8.0), (0.5, F::MastersPartitioned, 40.0), (1.0, F::DiskDetached(Standby), 60.0)],
         // An operator tries to force a failover in a healthy cluster.
         vec![(0.0, F::MistakenSeizure(Standby), 1.0), (5.0, F::MistakenSeizure(Active), 1.0)],
+        // A disk is rolled back, and its master cannot read its checkpoint for longer than DRBD waits at a boot.
+        vec![(99.0, F::CheckpointUnreadable(Standby), 200.0), (100.0, F::RolledBack(Standby, 76_000, DrbdDisk), 10.0)],
     ]
 }

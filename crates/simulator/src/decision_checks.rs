@@ -253,7 +253,7 @@ impl Simulation {
         let has_seized =
             granted_claim.is_some_and(|claim| claim.verb == WitnessVerb::Seize && claim.replied_by == master.agent_witness_set.members());
         let is_demoted = event == CoreEvent::StepFinished { step: FailoverStep::DemoteDrbd, succeeded: true };
-        let is_unreadable_standby = !observed.is_primary() && master.unreadable_files > 0;
+        let is_unreadable_standby = !observed.is_primary() && master.has_unreadable_state();
         let has_hold_ended = event == CoreEvent::Tick && master.decisions.was_on_hold && !call.paused;
         let lacks_only_mfsmaster = master.decisions.is_settled_since_start
             && call.requested_role == RequestedRole::Master

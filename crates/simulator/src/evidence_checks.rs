@@ -143,7 +143,9 @@ impl Simulation {
         }
         let own = MasterReport { checkpoint: master.system_disk.state.checkpoint, witness_epoch: master.agent_witness_set.epoch };
         let reveals_disk = |report: MasterReport| lost_disk_state && self.reveals_lost_changes(node, report);
-        let reveals_system = |report: MasterReport| report.checkpoint.sequence > master.core.persistent.checkpoint.sequence;
+        let has_checkpoint = !master.core.checkpoint_unreadable;
+        let reveals_system =
+            |report: MasterReport| has_checkpoint && report.checkpoint.sequence > master.core.persistent.checkpoint.sequence;
         // Each node that has stored a report about this master, and whether it has been reachable for some time.
         let is_settled = self.is_network_settled();
         let witnesses = self.witnesses.iter().enumerate().map(|(number, witness)| {
@@ -154,7 +156,8 @@ impl Simulation {
         let recorders: Vec<(MasterReport, bool)> = witnesses.chain([(peer_report, self.can_peer_answer(node))]).collect();
         let mut evidence = recorders.iter().filter(|(report, _)| reveals_disk(*report) || reveals_system(*report)).peekable();
         let has_evidence = evidence.peek().is_some();
-        let is_ignored = was_told_of_lost_changes || reveals_disk(own) || evidence.any(|(_, is_reachable)| *is_reachable);
+        let is_ignored =
+            was_told_of_lost_changes || (has_checkpoint && reveals_disk(own)) || evidence.any(|(_, is_reachable)| *is_reachable);
         let is_system_rollback_noticed = master.core.persistent.data_uncertain;
         let lacks_changes = lost_disk_state && master.backing_disk.untracked_missing.count() > 0;
         if self.is_legacy_master[node] || self.witnesses.iter().any(|witness| witness.is_legacy) {
@@ -163,7 +166,7 @@ impl Simulation {
             self.record_violation(ViolationKind::ForbiddenAction, &format!("{} ignores its rollback", MACHINE_NAMES[node]));
         } else if has_evidence {
             self.record_limitation(Limitation::RollbackWithoutEvidence, node);
-        } else if lacks_changes || !is_system_rollback_noticed {
+        } else if lacks_changes || (has_checkpoint && !is_system_rollback_noticed) {
             self.record_limitation(Limitation::RecentSnapshot, node);
         }
         self.forget_rollback(node);

@@ -80,6 +80,8 @@ pub enum InjectedFault {
     SlowSystemDisk(FaultTarget),
     /// A state file of the HA agent cannot be read.
     StateUnreadable(FaultTarget),
+    /// An HA agent that starts cannot read its checkpoint. An operator repairs the file, and restarts that agent.
+    CheckpointUnreadable(FaultTarget),
     /// keepalived is killed, and systemd starts it again.
     KeepalivedKilled(FaultTarget),
     /// keepalived does not elect this master until it is restarted.
@@ -144,6 +146,7 @@ impl InjectedFault {
             | InjectedFault::AgentKilled(_)
             | InjectedFault::AgentFrozen(_)
             | InjectedFault::StateUnreadable(_)
+            | InjectedFault::CheckpointUnreadable(_)
             | InjectedFault::CannotStart(_) => true,
             InjectedFault::PowerLoss(target)
             | InjectedFault::DiskFails(target)
@@ -197,6 +200,7 @@ impl InjectedFault {
             RandomFaultKind::AgentKilled => InjectedFault::AgentKilled(target),
             RandomFaultKind::AgentFrozen => InjectedFault::AgentFrozen(target),
             RandomFaultKind::SlowSystemDisk => InjectedFault::SlowSystemDisk(target),
+            RandomFaultKind::StateUnreadable if duration % 2 == 1 => InjectedFault::CheckpointUnreadable(target),
             RandomFaultKind::StateUnreadable => InjectedFault::StateUnreadable(target),
             RandomFaultKind::KeepalivedKilled => return (InjectedFault::KeepalivedKilled(target), 2_000),
             RandomFaultKind::KeepalivedStuck => InjectedFault::KeepalivedStuck(FaultTarget::Standby),

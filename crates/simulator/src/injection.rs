@@ -65,6 +65,7 @@ impl Simulation {
             InjectedFault::AgentFrozen(target) => InjectedFault::AgentFrozen(resolved(target)),
             InjectedFault::SlowSystemDisk(target) => InjectedFault::SlowSystemDisk(resolved(target)),
             InjectedFault::StateUnreadable(target) => InjectedFault::StateUnreadable(resolved(target)),
+            InjectedFault::CheckpointUnreadable(target) => InjectedFault::CheckpointUnreadable(resolved(target)),
             InjectedFault::KeepalivedKilled(target) => InjectedFault::KeepalivedKilled(resolved(target)),
             InjectedFault::KeepalivedStuck(target) => InjectedFault::KeepalivedStuck(resolved(target)),
             InjectedFault::RolledBack(target, ago, scope) => InjectedFault::RolledBack(resolved(target), *ago, *scope),
@@ -200,6 +201,7 @@ impl Simulation {
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.freeze_agent(node),
             InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns += 1,
             InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files += 1,
+            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => self.nodes[node].checkpoint_faults += 1,
             InjectedFault::KeepalivedKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => self.kill_keepalived(node),
             InjectedFault::KeepalivedStuck(FaultTarget::Master(node)) | InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
                 self.nodes[node].keepalived_stuck = true;
@@ -342,6 +344,7 @@ impl Simulation {
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.thaw_agent(node),
             InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns -= 1,
             InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files -= 1,
+            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => self.repair_checkpoint(node),
             InjectedFault::CleanShutdown(FaultTarget::Master(node)) => {
                 self.power_cuts[node] -= 1;
                 self.boot_if_powered(node);

@@ -71,7 +71,7 @@ impl Simulation {
             && observed.is_in_sync()
             && observed.peer_role == DrbdRole::Primary
             && !persistent.stay_down
-            && master.unreadable_files == 0
+            && !master.has_unreadable_state()
             && !is_list_known_outdated
             && !failed;
         // A disk that does not answer can neither be checked nor attached.
@@ -84,9 +84,11 @@ impl Simulation {
         let has_abstention = members_of(self.witness_set.current).any(|number| self.must_abstain(number));
         let may_vote = has_witnesses && !has_abstention && self.count_votes_for(1 - node) == 0;
         let can_be_checked = self.can_own_witnesses_confirm(node) || (witnesses_reachable && self.can_peer_answer(node));
+        let has_checkpoint = !master.core.checkpoint_unreadable;
         let rolled_back = master.drbd_up && observed.role == DrbdRole::Secondary && persistent.rolled_back_offset.is_some();
         let has_legacy_node = self.has_legacy_master() || self.witnesses.iter().any(|witness| witness.is_legacy);
         let has_unreported_changes = !has_legacy_node
+            && has_checkpoint
             && master.drbd_up
             && master.disk == DrbdDiskState::UpToDate
             && !rolled_back
@@ -158,14 +160,14 @@ impl Simulation {
             (observed.is_in_sync() && witnesses_reachable && releasable > 0 && !has_restored_witness, 10_000, "is slow to release a vote"),
             (observed.has_vip && !observed.is_primary() && !observed.mounted, 3_000, "keeps the address as the standby"),
             (
-                is_current && !alone && witnesses_reachable && master.checkpoints.owes_report && !master.disk_hangs,
+                is_current && has_checkpoint && !alone && witnesses_reachable && master.checkpoints.owes_report && !master.disk_hangs,
                 10_000,
                 "does not report to a peer that has returned",
             ),
             (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
             (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
             (observed.has_vip && alone && self.is_cut_off(node), 6_000, "keeps the address while it is cut off"),
-            (down && can_be_checked, 15_000, "does not bring DRBD up"),
+            (down && can_be_checked && has_checkpoint, 15_000, "does not bring DRBD up"),
             (down, 135_000, "waits for the witnesses for ever"),
             (rolled_back && idle, 5_000, "has DRBD up with a disk that was rolled back"),
             (is_checkpoint_held_up, CHECKPOINT_LIMIT_MS, "does not report a checkpoint to its peer"),
@@ -186,7 +188,7 @@ impl Simulation {
                 50_000,
                 "does not get its vote back from a witness while its peer has no disk",
             ),
-            (master.healthy && master.unreadable_files > 0 && !observed.is_primary(), 4_000, "is healthy, and cannot read its state"),
+            (master.healthy && master.has_unreadable_state() && !observed.is_primary(), 4_000, "is healthy, and cannot read its state"),
             (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),
             (
                 master.drbd_up && observed.link == DrbdLinkState::StandAlone && master.reconnect_attempts.is_some_and(|tries| tries < 5),

@@ -73,6 +73,8 @@ pub struct SimulatedMaster {
     /// How many faults currently slow the system disk down, and how many make a state file unreadable.
     pub system_disk_slowdowns: u8,
     pub unreadable_files: u8,
+    /// How many faults currently make the checkpoint unreadable. The HA agent reads it only when it starts.
+    pub checkpoint_faults: u8,
 
     // DRBD.
     pub backing_disk: SimulatedDisk,
@@ -147,6 +149,10 @@ impl SimulatedMaster {
         let system_disk = SystemDisk { witness_set, ..SystemDisk::default() };
         SimulatedMaster { system_disk, backing_disk: SimulatedDisk::blank(), ..SimulatedMaster::default() }
     }
+    /// Returns whether the HA agent lacks the content of a state file.
+    pub fn has_unreadable_state(&self) -> bool {
+        self.unreadable_files > 0 || self.core.checkpoint_unreadable
+    }
     /// Returns whether the HA agent is running and not frozen.
     pub fn is_agent_working(&self) -> bool {
         self.agent_running && self.agent_frozen_since.is_none()
@@ -176,7 +182,7 @@ impl Simulation {
         if event == CoreEvent::FenceRequested && (!master.fence_pending || master.history.pending_fence.is_some()) {
             return;
         }
-        master.core.state_unreadable = master.unreadable_files > 0;
+        master.core.state_unreadable = master.has_unreadable_state();
         if self.is_legacy_master[node] {
             legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
         }
@@ -461,6 +467,7 @@ impl Simulation {
             agent_blockers: previous.agent_blockers,
             system_disk_slowdowns: previous.system_disk_slowdowns,
             unreadable_files: previous.unreadable_files,
+            checkpoint_faults: previous.checkpoint_faults,
             start_blockers: previous.start_blockers,
             extra_start_time: previous.extra_start_time,
             ..SimulatedMaster::default()

@@ -111,3 +111,13 @@ fn an_outdated_standby_does_not_serve_beside_a_silent_diskless_peer() {
         }
     }
 }
+
+#[test]
+fn a_snapshot_is_repaired_although_the_checkpoint_is_unreadable_at_the_boot() {
+    for scope in [RollbackScope::DrbdDisk, RollbackScope::BothDisks] {
+        for (witnesses, duration) in [(0, 200), (INITIAL_WITNESSES, 70), (INITIAL_WITNESSES, 200)] {
+            let faults = [(59, F::CheckpointUnreadable(Standby), duration), (60, F::RolledBack(Standby, 60_000, scope), 10)];
+            assert!(assert_survives(witnesses, &faults).iter().all(has_full_resync));
+        }
+    }
+}
