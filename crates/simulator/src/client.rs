@@ -155,7 +155,8 @@ impl Simulation {
         // A switchover that nobody has ended expires by itself.
         let planned = (0..MASTER_COUNT).any(|node| self.uptime(node) < self.nodes[node].core.runtime.keep_serving_until + 60_000);
         let calm = self.active_faults == 0 && self.last_fault_change_at + 60_000 < served_at && !planned;
-        if served_by.is_some_and(|by| by != node) && (calm || !self.may_move) {
+        let may_move = std::mem::take(&mut self.may_move_once) || self.may_move;
+        if served_by.is_some_and(|by| by != node) && (calm || !may_move) {
             self.record_violation(ViolationKind::UnjustifiedMove, &format!("to {}", MACHINE_NAMES[node]));
         }
         let longest_outage = if self.fault_count == 0 { 0 } else { longest_outage.max(self.now - served_at) };

@@ -1,7 +1,7 @@
 //! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
 //! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
 
-use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FailoverTimeouts, Millis};
 
 use crate::limitations::Limitation;
 use crate::probabilities;
@@ -10,6 +10,8 @@ use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 
 /// How many records the journal holds before it overwrites the oldest.
 const JOURNAL_RECORDS: u64 = 600;
+/// How much longer one claim may take than another to reach a witness over a sound network.
+const CLAIM_JITTER_MS: Millis = 10;
 
 /// What a master's backing disk keeps without power: the client's records, and DRBD's metadata.
 #[derive(Clone, Default, Debug)]
@@ -173,6 +175,7 @@ impl Simulation {
         let peer_role = if self.drbd_9 { DrbdRole::Secondary } else { DrbdRole::Unknown };
         let master = &mut self.nodes[node];
         (master.session, master.link, master.peer_role) = (0, DrbdLinkState::Connecting, peer_role);
+        master.connection_lost_at = self.now;
         if master.peer_disk == DrbdDiskState::Diskless || master.peer_disk > DrbdDiskState::Unknown {
             master.peer_disk = DrbdDiskState::Unknown;
         }
@@ -200,6 +203,10 @@ impl Simulation {
         self.nodes[node].fence_pending = true;
         let delay = self.random_duration(probabilities::FENCE_HANDLER_START_TIME);
         self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::FenceRequested));
+
+        let peer = &self.nodes[1 - node];
+        let head_start_ends_at = peer.connection_lost_at + FailoverTimeouts::default().head_start;
+        self.nodes[node].has_missed_head_start = peer.session == 0 && self.now + delay + CLAIM_JITTER_MS >= head_start_ends_at;
     }
     /// Applies the core's answer to a fence request. After a yes, DRBD marks the peer as outdated and resumes its writes or its promotion,
     /// unless there was a connection meanwhile.

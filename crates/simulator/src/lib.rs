@@ -255,6 +255,8 @@ pub struct Simulation {
     pub has_failover_cause: bool,
     /// Whether the service may move: there is a cause, and it is not a single fault that the active master must tolerate.
     pub may_move: bool,
+    /// Whether the active master has lost the votes because it missed its head start, and no master has served since.
+    pub may_move_once: bool,
     /// The master that has to keep serving because its switchover is not committed yet, and the fault count when that began.
     pub must_serve_until_commit: Option<(usize, u32)>,
     /// The master that has to stay unhealthy until its interrupted switchover has expired, and the fault count when that began.

@@ -3,7 +3,7 @@
 
 use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
-    Notification, ObservationMasks, PersistentState, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
+    Notification, ObservationMasks, PersistentState, RebootCause, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
@@ -91,6 +91,10 @@ pub struct SimulatedMaster {
     /// Identifies the DRBD connection. Both ends have the same number, and 0 means disconnected.
     pub session: u64,
     pub peer_last_heard_at: Millis,
+    /// When DRBD last declared the peer lost.
+    pub connection_lost_at: Millis,
+    /// Whether DRBD sent its last fence request so late that the standby's claim could reach the witnesses first.
+    pub has_missed_head_start: bool,
     /// Whether DRBD holds back all writes.
     pub io_frozen: bool,
     /// How many DRBD connections there have been in this boot.
@@ -280,6 +284,7 @@ impl Simulation {
             CoreAction::RunStep(step) => self.start_step(node, step),
             CoreAction::SelfFence(cause) => {
                 log_timeline!(self, MACHINE_NAMES[node], "reboots itself: {}", cause.message());
+                self.may_move_once |= cause == RebootCause::PeerHoldsVotes && self.nodes[node].has_missed_head_start;
                 self.expect_peer_to_serve(node, self.active_faults);
                 self.power_off(node);
                 let boot = self.nodes[node].boot_count;
