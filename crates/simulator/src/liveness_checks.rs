@@ -107,6 +107,11 @@ impl Simulation {
         // A master whose settings come from a snapshot cannot release its votes at witnesses that they do not name.
         let releasable =
             if self.rollback_counts[node] == 0 { votes } else { self.count_votes_in(master.agent_witness_set.members(), node) };
+        // Nor can it claim them there. An older release serves with such settings, because it does not detect the rollback.
+        let known_witnesses = master.agent_witness_set.members() & self.witness_set.current;
+        let has_all_known_votes =
+            self.is_legacy_master[node] && master.knowledge.has_unrepaired_rollback && releasable == members_of(known_witnesses).count();
+        let can_claim_more = serves && witnesses_reachable && !has_all_known_votes;
         let needs_no_quorum =
             persistent.votes_forced || !has_witnesses || (observed.is_peer_known_stale() && persistent.held_votes.is_none());
         let has_restored_witness = self.schedule.iter().any(|scheduled| matches!(scheduled.fault, InjectedFault::WitnessRolledBack(..)));
@@ -139,9 +144,9 @@ impl Simulation {
             ),
             (standby && witnesses_reachable && no_votes_held && !master.healthy, 12_000, "has all data, and stays out"),
             (standby && quick_majority && no_votes_held && !master.healthy, 20_000, "stays out because of a witness that is not needed"),
-            (serves && witnesses_reachable && !has_majority && needs_votes, 45_000, "has the only newest data, and not the votes"),
+            (can_claim_more && !has_majority && needs_votes, 45_000, "has the only newest data, and not the votes"),
             (
-                serves && witnesses_reachable && alone && has_majority && may_vote && votes < self.current_witnesses().count(),
+                can_claim_more && alone && has_majority && may_vote && votes < self.current_witnesses().count(),
                 60_000,
                 "leaves a witness untold",
             ),

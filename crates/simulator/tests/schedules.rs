@@ -44,7 +44,7 @@ fn rare_schedules_violate_no_invariant() {
     ] {
         assert_no_violation(seed, Simulation::with_stable_schedule);
     }
-    for seed in [25_806, 131_423, 220_282, 290_442, 629_525] {
+    for seed in [25_806, 131_423, 164_353, 220_282, 290_442, 629_525] {
         assert_no_violation(seed, |seed| Simulation::during_upgrade(seed, false));
     }
 }
