@@ -117,6 +117,8 @@ impl FailoverCore {
             self.promotion_authorised = true;
             self.emit(CoreAction::Report(StatusEvent::VotesWon));
             self.answer_fence(true);
+            // A tick during the claim has lowered the priority, so the peer would win the election if the partition ended now.
+            self.publish_serving();
         } else if is_seizing {
             // An operator is taking the votes, and the result of that counts.
             fence.retry_due = true;
@@ -217,5 +219,26 @@ mod tests {
                 [CoreAction::RunStep(next)]
             );
         }
+    }
+
+    #[test]
+    fn the_serving_priority_returns_with_the_votes() {
+        let mut core = FailoverCore::default();
+        core.witnesses.current = 1;
+        core.runtime.requested_role = RequestedRole::Master;
+        core.runtime.serving = true;
+        let frozen =
+            NodeObservation { role: DrbdRole::Primary, disk: DrbdDiskState::UpToDate, mounted: true, ..NodeObservation::default() };
+
+        let claim = actions_for(&mut core, &frozen, CoreEvent::FenceRequested);
+        assert!(actions_for(&mut core, &frozen, CoreEvent::Tick).contains(&CoreAction::SetServing(false)));
+
+        let reply =
+            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 1, known_report: Default::default() };
+        let mut actions = Vec::new();
+        if let [CoreAction::QueryWitness { query_id, witness, .. }] = claim[..] {
+            actions = actions_for(&mut core, &frozen, CoreEvent::WitnessReplied { query_id, witness, reply });
+        }
+        assert!(actions.ends_with(&[CoreAction::AnswerFence(true), CoreAction::SetServing(true)]), "{actions:?}");
     }
 }
