@@ -99,6 +99,17 @@ impl Simulation {
         }
     }
 
+    /// Records a violation if the observation that a master's core receives hides something without a reason.
+    pub fn check_masks(&mut self, node: usize, masked: &NodeObservation) {
+        let master = &self.nodes[node];
+        let is_elected = master.core.runtime.requested_role == RequestedRole::Master;
+        let rules = [
+            (masked.link != master.link, "hides the state of DRBD, and has its address"),
+            (masked.master_running != master.master_running && !is_elected, "hides an exit of mfsmaster, and is not elected"),
+        ];
+        self.record_first_broken_rule(node, &rules);
+    }
+
     /// Records a violation if `action` is not allowed now or comes too often, and adds it to the master's history.
     pub fn check_action(&mut self, node: usize, call: &CoreCall, action: &CoreAction) {
         if self.is_action_forbidden(node, call, action) {

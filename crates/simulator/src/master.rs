@@ -231,6 +231,8 @@ impl Simulation {
             master.masks.mark_master_exit_reported();
         }
         master.masks.apply(now, &master.core, &mut observed, || true);
+
+        self.check_masks(node, &observed);
         observed
     }
 
