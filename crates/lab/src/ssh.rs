@@ -98,6 +98,8 @@ fn ssh_arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
         &format!("UserKnownHostsFile={}", dir.join(KNOWN_HOSTS_FILE).display()),
         "GlobalKnownHostsFile=/dev/null",
         "HostKeyAlgorithms=ssh-ed25519",
+        // The default, a post-quantum key exchange, costs several times as much CPU time.
+        "KexAlgorithms=curve25519-sha256",
         "ConnectTimeout=10",
         "ServerAliveInterval=5",
         "ServerAliveCountMax=3",
