@@ -54,6 +54,11 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         run_and_read_back(w, "start --yes");
     }),
+    ("nothing_is_left_to_do", |w| {
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
+        w.wait_until_healthy(120);
+    }),
+    // This comes last. The programs in the lab's next release still report the old version, about which `status` rightly warns.
     ("moosefs_is_upgraded", |w| {
         replace_in_file(&overlay_path(&w.name), "components: [main]", "components: [main, next]");
         run_and_read_back(w, "provision --yes");
@@ -62,10 +67,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in &w.lab().spec().nodes {
             assert_eq!(w.sh(&node.name, "dpkg-query -W -f '${Version}\\n' 'moosefs-*' | sort -u").trim(), "3.0.118-1", "{}", node.name);
         }
-    }),
-    ("nothing_is_left_to_do", |w| {
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
-        w.wait_until_healthy(120);
     }),
 ];
 
