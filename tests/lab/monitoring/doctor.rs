@@ -214,6 +214,16 @@ pub fn wait_for_finding(w: &LabWorld, id: &str, seconds: u64) {
     }
 }
 
+/// Waits until `status` does not report the finding `id`.
+#[track_caller]
+pub fn wait_until_finding_is_gone(w: &LabWorld, id: &str, seconds: u64) {
+    let begin = Instant::now();
+    while finding_ids(w, "status").contains(id) {
+        assert!(begin.elapsed() < Duration::from_secs(seconds), "status still reports {id} after {seconds} s");
+        thread::sleep(Duration::from_secs(2));
+    }
+}
+
 /// Waits up to five minutes until `doctor` reports no findings other than `allowed`.
 #[track_caller]
 pub fn wait_until_only_findings(w: &LabWorld, allowed: &[&str]) {

@@ -3,6 +3,7 @@
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
+use crate::monitoring::doctor::wait_until_finding_is_gone;
 
 const EXPORTS: &str = r#"exports:
   - {network: "*", path: /, options: [rw, alldirs, maproot=0, admin]}
@@ -44,6 +45,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs", "systemctl stop moosefs-chunkserver && cd /mnt/mfs1 && rm $(grep -l damaged */chunk_*) && rm -f .chunkdb");
         w.sh("cs", "systemctl start moosefs-chunkserver");
         w.wait_until("cl", "cd /mnt/mfs/data && mfsfileinfo third | grep VALID && mfsfileinfo damaged | grep 'no valid copies'", 120);
+        wait_until_finding_is_gone(w, "chunks-counting", 300);
 
         assert_effect(w, "file repair /data/damaged --yes", "mfsfileinfo data/damaged | grep -w empty && cmp -n 8 data/damaged /dev/zero");
     }),
