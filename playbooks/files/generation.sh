@@ -1,1 +1,1 @@
-# Generation of these scripts: 58
+# Generation of these scripts: 59
