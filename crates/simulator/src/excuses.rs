@@ -7,7 +7,7 @@ use failover_core::{DrbdDiskState, Millis};
 
 use crate::limitations::Limitation;
 use crate::records::RecordSet;
-use crate::violations::ViolationKind;
+use crate::violations::{ViolationKind, ViolationSubject};
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
 
 /// The time that the cluster may need to record a failed disk, or to release a vote.
@@ -22,14 +22,6 @@ pub struct Excuse {
     records: RecordSet,
     began_at: Millis,
     has_ended: bool,
-}
-
-/// What a violation is about.
-#[derive(Clone, Copy)]
-pub enum ViolationSubject<'a> {
-    BothMasters,
-    Master(usize),
-    LostRecords(&'a RecordSet),
 }
 
 /// The times of the events that are a limitation only if two of them coincide.
@@ -79,7 +71,7 @@ impl Simulation {
     pub fn record_limitation(&mut self, limitation: Limitation, node: usize) {
         log_timeline!(self, "limit", "{limitation:?} for {}", MACHINE_NAMES[node]);
         let records = self.records_missing_from_disk(node);
-        self.outcome.excuses.push(Excuse { limitation, node, records, began_at: self.now, has_ended: false });
+        self.excuses.push(Excuse { limitation, node, records, began_at: self.now, has_ended: false });
     }
 
     /// Records that a master has lost its disk, and the limitation if another failure coincides.
@@ -115,7 +107,7 @@ impl Simulation {
     /// Adds a record that has just been acknowledged to each excuse that puts it at risk: the excused master lacks the record, or has
     /// written it alone on top of outdated data.
     pub fn extend_excuses(&mut self, record: u32) {
-        for excuse in self.outcome.excuses.iter_mut().filter(|excuse| !excuse.has_ended) {
+        for excuse in self.excuses.iter_mut().filter(|excuse| !excuse.has_ended) {
             let own_records = &self.nodes[excuse.node].backing_disk.records;
             let peer_records = &self.nodes[1 - excuse.node].backing_disk.records;
 
@@ -143,14 +135,14 @@ impl Simulation {
             return;
         }
         master.knowledge.has_unrepaired_rollback &= master.backing_disk.untracked_missing.count() > 0;
-        for excuse in self.outcome.excuses.iter_mut().filter(|excuse| excuse.node == node) {
+        for excuse in self.excuses.iter_mut().filter(|excuse| excuse.node == node) {
             excuse.has_ended = true;
         }
     }
 
     /// Returns the limitation that explains a violation at the current time, if there is one.
     pub fn find_excuse(&self, kind: ViolationKind, subject: ViolationSubject) -> Option<Limitation> {
-        let mut candidates = self.outcome.excuses.iter().filter(|excuse| excuse.limitation.can_cause(kind));
+        let mut candidates = self.excuses.iter().filter(|excuse| excuse.limitation.can_cause(kind));
         let is_in_effect = |excuse: &Excuse| if excuse.limitation.is_momentary() { excuse.began_at == self.now } else { !excuse.has_ended };
 
         let excuse = match subject {

@@ -286,6 +286,8 @@ pub struct Simulation {
     pub client: SimulatedClient,
     failure_times: excuses::FailureTimes,
     pub outcome: SimulationOutcome,
+    /// The limitations that have come into play.
+    pub excuses: Vec<excuses::Excuse>,
     /// The lines that describe the run. Set this to `Some` before the run to collect them.
     pub timeline: Option<Vec<String>>,
     recent_lines: Vec<((String, String), Millis)>,

@@ -5,10 +5,9 @@ use failover_core::{DrbdDiskState, DrbdRole, Millis, OperatorCommand};
 
 use crate::agent::SystemDisk;
 use crate::drbd::SimulatedDisk;
-use crate::excuses::ViolationSubject;
 use crate::faults::{InjectedFault, RollbackScope};
 use crate::limitations::Limitation;
-use crate::violations::ViolationKind;
+use crate::violations::{ViolationKind, ViolationSubject};
 use crate::witness::WitnessDisk;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, SimulationEvent, log_timeline};
 

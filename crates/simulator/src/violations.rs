@@ -2,7 +2,6 @@
 
 use failover_core::{DrbdLinkState, HealthProblem, Millis};
 
-use crate::excuses::{Excuse, ViolationSubject};
 use crate::limitations::Limitation;
 use crate::records::RecordSet;
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
@@ -98,6 +97,14 @@ impl Limitation {
     }
 }
 
+/// What a violation is about.
+#[derive(Clone, Copy)]
+pub enum ViolationSubject<'a> {
+    BothMasters,
+    Master(usize),
+    LostRecords(&'a RecordSet),
+}
+
 /// A violation of one invariant.
 #[derive(Clone, Debug)]
 pub struct InvariantViolation {
@@ -108,11 +115,10 @@ pub struct InvariantViolation {
     pub excuse: Option<Limitation>,
 }
 
-/// The violations of one run, and the limitations that have come into play.
+/// The violations of one run.
 #[derive(Default)]
 pub struct SimulationOutcome {
     pub violations: Vec<InvariantViolation>,
-    pub excuses: Vec<Excuse>,
 }
 
 impl SimulationOutcome {

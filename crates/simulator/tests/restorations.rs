@@ -22,7 +22,7 @@ fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulat
             simulation.add_fault(ScheduledFault { at: start + at * 1_000, fault: fault.clone(), duration: duration * 1_000 });
         }
         simulation.run();
-        let is_clean = simulation.outcome.violations.is_empty() && simulation.outcome.excuses.is_empty();
+        let is_clean = simulation.outcome.violations.is_empty() && simulation.excuses.is_empty();
         assert!(is_clean, "seed {seed}:\n{}", simulation.timeline.unwrap().join("\n"));
         simulation
     };
