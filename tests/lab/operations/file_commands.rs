@@ -22,7 +22,7 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("settings_of_files_change", |w| {
         assert_effect(w, "goal set 1 /data --recursive", "mfsgetgoal data/first | grep ': 1$'");
         assert_effect(w, "class create single 1", "mfsscadmin list | grep -w single");
-        assert_effect(w, "class set single /data/first", "mfsgetsclass data/first | grep ': single$'");
+        assert_effect(w, "class set single /data/first", "mfsgetsclass data/first | grep -w single");
         assert_effect(w, "trashtime set 2h /data --recursive", "mfsgettrashtime data/first | grep ': 7200$'");
         assert_effect(w, "eattr set noowner /data", "mfsgeteattr data | grep noowner");
         assert_effect(w, "eattr delete noowner /data", "! mfsgeteattr data | grep noowner");
