@@ -4,7 +4,8 @@
 //!
 //! - `init.yaml` is from its `inventory init`, and `reference.yaml` is its example. The secrets are placeholders. Each `NAME.json` is the
 //!   output of its `inventory show --format json`.
-//! - `backups` and `history.jsonl` were written by it in its lab group (`tests/lab/versions/released.rs`). The operator and local paths are placeholders.
+//! - `backups` and `history.jsonl` were written by it in its lab group (`tests/lab/versions/released.rs`). The operator and local
+//!   paths are placeholders.
 
 use std::fs;
 use std::path::{Path, PathBuf};
