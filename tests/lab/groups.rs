@@ -14,7 +14,7 @@ use crate::provisioning::{
     adopt, bad_environment, cluster_removal, config_trial, interrupted, inventory_changes, readme, reference, renamed_nodes,
 };
 use crate::recovery::{backup, restore, volume};
-use crate::runner::group::Group;
+use crate::runner::group::ScenarioGroup;
 use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade};
 use crate::{LabScenario, chaos};
 
@@ -31,92 +31,96 @@ const SEVEN_NODES: &str = inventory!("seven-nodes");
 
 const START: &[LabScenario] = &[("a_provisioned_cluster_starts", LabWorld::start_cluster)];
 
-pub const GROUPS: &[Group] = &[
-    Group::new("smoke", SEVEN_NODES, &[chaos::SMOKE_SCENARIOS]).timed(),
+pub const GROUPS: &[ScenarioGroup] = &[
+    ScenarioGroup::new("smoke", SEVEN_NODES, &[chaos::SMOKE_SCENARIOS]).timed(),
     // Provisioning
-    Group::new("preflight-checks", SMALL, &[bad_environment::SCENARIOS]),
-    Group::new("readme", inventory!("readme"), &[readme::SCENARIOS]).variant("bookworm"),
-    Group::new("reference-cluster", include_str!("../../inventory/lab.yaml"), &[reference::SCENARIOS]),
-    Group::new("readme-debian-13", inventory!("readme"), &[readme::SCENARIOS]).variant("trixie"),
-    Group::new("interrupted-provision", SMALL, &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS]),
-    Group::new("config-trial", SMALL, &[config_trial::SCENARIOS]),
-    Group::new("inventory-changes", inventory!("changed"), &[inventory_changes::SCENARIOS]),
-    Group::new("renamed-nodes", SMALL, &[renamed_nodes::SCENARIOS]),
-    Group::new("cluster-removal", SMALL, &[cluster_removal::SCENARIOS]).timed(),
-    Group::new("adopt", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::VARIANT_SCENARIOS, adopt::SCENARIOS]).timed(),
-    Group::new("adopt-in-mount-point", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS])
+    ScenarioGroup::new("preflight-checks", SMALL, &[bad_environment::SCENARIOS]),
+    ScenarioGroup::new("readme", inventory!("readme"), &[readme::SCENARIOS]).variant("bookworm"),
+    ScenarioGroup::new("reference-cluster", include_str!("../../inventory/lab.yaml"), &[reference::SCENARIOS]),
+    ScenarioGroup::new("readme-debian-13", inventory!("readme"), &[readme::SCENARIOS]).variant("trixie"),
+    ScenarioGroup::new("interrupted-provision", SMALL, &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS]),
+    ScenarioGroup::new("config-trial", SMALL, &[config_trial::SCENARIOS]),
+    ScenarioGroup::new("inventory-changes", inventory!("changed"), &[inventory_changes::SCENARIOS]),
+    ScenarioGroup::new("renamed-nodes", SMALL, &[renamed_nodes::SCENARIOS]),
+    ScenarioGroup::new("cluster-removal", SMALL, &[cluster_removal::SCENARIOS]).timed(),
+    ScenarioGroup::new("adopt", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::VARIANT_SCENARIOS, adopt::SCENARIOS]).timed(),
+    ScenarioGroup::new("adopt-in-mount-point", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS])
         .variant(adopt::METADATA_IN_MOUNT_POINT)
         .timed()
         .in_every_command(),
     // Failover
-    Group::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
-    Group::new("switchover", SMALL, &[START, switchover::SCENARIOS]),
-    Group::new("split-brain", SMALL, &[split_brain::SCENARIOS]).in_every_command(),
-    Group::new("drill", SMALL, &[START, drill::SCENARIOS]).in_every_command(),
-    Group::new("rollback", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::SCENARIOS),
-    Group::new("rollback-operator", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::OPERATOR_SCENARIOS),
-    Group::new("three-machines", inventory!("three-machines"), &[three_machines::SCENARIOS]),
-    Group::new("paused-failover", inventory!("alerts"), &[paused::SCENARIOS]),
-    Group::new("frozen-agent", SMALL, &[START, frozen_agent::SCENARIOS]).timed(),
-    Group::new("warm-standby", inventory!("chaos"), &[warm_standby::SCENARIOS]).timed(),
-    Group::new("group-commit", inventory!("chaos"), &[group_commit::SCENARIOS]).timed(),
-    Group::new("many-files", inventory!("chaos"), &[many_files::SCENARIOS]).timed(),
+    ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
+    ScenarioGroup::new("switchover", SMALL, &[START, switchover::SCENARIOS]),
+    ScenarioGroup::new("split-brain", SMALL, &[split_brain::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("drill", SMALL, &[START, drill::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("rollback", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::SCENARIOS),
+    ScenarioGroup::new("rollback-operator", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::OPERATOR_SCENARIOS),
+    ScenarioGroup::new("three-machines", inventory!("three-machines"), &[three_machines::SCENARIOS]),
+    ScenarioGroup::new("paused-failover", inventory!("alerts"), &[paused::SCENARIOS]),
+    ScenarioGroup::new("frozen-agent", SMALL, &[START, frozen_agent::SCENARIOS]).timed(),
+    ScenarioGroup::new("warm-standby", inventory!("chaos"), &[warm_standby::SCENARIOS]).timed(),
+    ScenarioGroup::new("group-commit", inventory!("chaos"), &[group_commit::SCENARIOS]).timed(),
+    ScenarioGroup::new("many-files", inventory!("chaos"), &[many_files::SCENARIOS]).timed(),
     // Recovery
-    Group::new("backup", SMALL, &[backup::SCENARIOS]),
-    Group::new("restore-rehearsal", SMALL, &[restore::SETUP, restore::REHEARSAL_SCENARIOS]).timed(),
-    Group::new("restore", SMALL, &[restore::SETUP]).isolated(restore::SCENARIOS),
-    Group::new("restore-from-metalogger", SMALL, &[START, restore::CORE_RESTORE_SCENARIOS]).in_every_command(),
-    Group::new("restore-sources", SMALL, &[restore::SETUP]).isolated(restore::sources::SCENARIOS),
-    Group::new("restore-damage", SMALL, &[restore::SETUP]).isolated(restore::damage::SCENARIOS),
-    Group::new("lost-disk", SMALL, &[restore::SETUP]).isolated(restore::lost_disk::SCENARIOS),
-    Group::new("lost-masters", inventory!("rollback"), &[restore::rebuilt::SCENARIOS]),
-    Group::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS]).timed(),
-    Group::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
+    ScenarioGroup::new("backup", SMALL, &[backup::SCENARIOS]),
+    ScenarioGroup::new("restore-rehearsal", SMALL, &[restore::SETUP, restore::REHEARSAL_SCENARIOS]).timed(),
+    ScenarioGroup::new("restore", SMALL, &[restore::SETUP]).isolated(restore::SCENARIOS),
+    ScenarioGroup::new("restore-from-metalogger", SMALL, &[START, restore::CORE_RESTORE_SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("restore-sources", SMALL, &[restore::SETUP]).isolated(restore::sources::SCENARIOS),
+    ScenarioGroup::new("restore-damage", SMALL, &[restore::SETUP]).isolated(restore::damage::SCENARIOS),
+    ScenarioGroup::new("lost-disk", SMALL, &[restore::SETUP]).isolated(restore::lost_disk::SCENARIOS),
+    ScenarioGroup::new("lost-masters", inventory!("rollback"), &[restore::rebuilt::SCENARIOS]),
+    ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS]).timed(),
+    ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
     // Operations
-    Group::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS]).in_every_command(),
-    Group::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),
-    Group::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]).in_every_command(),
-    Group::new("file-commands", SMALL, &[START, file_commands::SCENARIOS]).in_every_command(),
-    Group::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),
-    Group::new("stop-nodes", SEVEN_NODES, &[START, start_stop::NODE_SCENARIOS]),
-    Group::new("rolling-reboot", inventory!("three-machines"), &[START, reboot::SCENARIOS]),
-    Group::new("grow-volume", inventory!("scale"), &[grow::SCENARIOS]),
-    Group::new("add-remove-chunkservers", inventory!("scale"), &[chunkservers::SCENARIOS]),
-    Group::new("chunk-mounts", SMALL, &[START, chunk_mounts::SCENARIOS]),
-    Group::new("trash-and-labels", SMALL, &[files::SCENARIOS]),
-    Group::new("trash-and-labels-moosefs-4", inventory!("files-four"), &[files::SCENARIOS]).variant("trixie"),
-    Group::new("secret-rotation", inventory!("secrets"), &[secrets::SCENARIOS]).timed(),
-    Group::new("scheduled-jobs", inventory!("jobs"), &[scheduled_jobs::SCENARIOS]).timed(),
+    ScenarioGroup::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),
+    ScenarioGroup::new("stop-nodes", SEVEN_NODES, &[START, start_stop::NODE_SCENARIOS]),
+    ScenarioGroup::new("rolling-reboot", inventory!("three-machines"), &[START, reboot::SCENARIOS]),
+    ScenarioGroup::new("grow-volume", inventory!("scale"), &[grow::SCENARIOS]),
+    ScenarioGroup::new("add-remove-chunkservers", inventory!("scale"), &[chunkservers::SCENARIOS]),
+    ScenarioGroup::new("chunk-mounts", SMALL, &[START, chunk_mounts::SCENARIOS]),
+    ScenarioGroup::new("trash-and-labels", SMALL, &[files::SCENARIOS]),
+    ScenarioGroup::new("trash-and-labels-moosefs-4", inventory!("files-four"), &[files::SCENARIOS]).variant("trixie"),
+    ScenarioGroup::new("secret-rotation", inventory!("secrets"), &[secrets::SCENARIOS]).timed(),
+    ScenarioGroup::new("scheduled-jobs", inventory!("jobs"), &[scheduled_jobs::SCENARIOS]).timed(),
     // Monitoring
-    Group::new("alerts", inventory!("alerts"), &[alerts::SCENARIOS]),
-    Group::new("doctor", inventory!("doctor"), &[doctor::SCENARIOS]),
-    Group::new("remedies", inventory!("doctor"), &[START, remedies::SCENARIOS]),
-    Group::new("degraded-states", inventory!("seeing"), &[degraded_states::SCENARIOS]),
-    Group::new("logs-and-metrics", inventory!("seeing"), &[logs_and_metrics::SCENARIOS]),
-    Group::new("doctor-slow", inventory!("slow"), &[doctor_slow::SCENARIOS]).timed(),
+    ScenarioGroup::new("alerts", inventory!("alerts"), &[alerts::SCENARIOS]),
+    ScenarioGroup::new("doctor", inventory!("doctor"), &[doctor::SCENARIOS]),
+    ScenarioGroup::new("remedies", inventory!("doctor"), &[START, remedies::SCENARIOS]),
+    ScenarioGroup::new("degraded-states", inventory!("seeing"), &[degraded_states::SCENARIOS]),
+    ScenarioGroup::new("logs-and-metrics", inventory!("seeing"), &[logs_and_metrics::SCENARIOS]),
+    ScenarioGroup::new("doctor-slow", inventory!("slow"), &[doctor_slow::SCENARIOS]).timed(),
     // Versions
-    Group::new("rolling-upgrade", inventory!("upgrade"), &[rolling_upgrade::SCENARIOS]),
-    Group::new("upgrade-from-4ddd1b8", SMALL, &[released::SCENARIOS]).variant("4ddd1b8").timed(),
-    Group::new("upgrade-from-83ec65d4", SMALL, &[released::SCENARIOS]).variant("83ec65d4").timed(),
-    Group::new("upgrade-from-04b1f27b", SMALL, &[released::SCENARIOS]).variant("04b1f27b").timed(),
-    Group::new("upgrade-from-9266a11f", SMALL, &[released::SCENARIOS]).variant("9266a11f").timed(),
-    Group::new("moosefs-4", inventory!("four"), &[moosefs_4::PROVISION_SCENARIOS, restore::CORE_RESTORE_SCENARIOS, moosefs_4::SCENARIOS])
-        .variant("trixie"),
-    Group::new("debian-testing", inventory!("four"), &[moosefs_4::PROVISION_SCENARIOS, moosefs_4::SCENARIOS]).variant("forky"),
-    Group::new("moosefs-3-to-4", inventory!("four"), &[moosefs_4::UPGRADE_SCENARIOS]),
-    Group::new(
+    ScenarioGroup::new("rolling-upgrade", inventory!("upgrade"), &[rolling_upgrade::SCENARIOS]),
+    ScenarioGroup::new("upgrade-from-4ddd1b8", SMALL, &[released::SCENARIOS]).variant("4ddd1b8").timed(),
+    ScenarioGroup::new("upgrade-from-83ec65d4", SMALL, &[released::SCENARIOS]).variant("83ec65d4").timed(),
+    ScenarioGroup::new("upgrade-from-04b1f27b", SMALL, &[released::SCENARIOS]).variant("04b1f27b").timed(),
+    ScenarioGroup::new("upgrade-from-9266a11f", SMALL, &[released::SCENARIOS]).variant("9266a11f").timed(),
+    ScenarioGroup::new(
+        "moosefs-4",
+        inventory!("four"),
+        &[moosefs_4::PROVISION_SCENARIOS, restore::CORE_RESTORE_SCENARIOS, moosefs_4::SCENARIOS],
+    )
+    .variant("trixie"),
+    ScenarioGroup::new("debian-testing", inventory!("four"), &[moosefs_4::PROVISION_SCENARIOS, moosefs_4::SCENARIOS]).variant("forky"),
+    ScenarioGroup::new("moosefs-3-to-4", inventory!("four"), &[moosefs_4::UPGRADE_SCENARIOS]),
+    ScenarioGroup::new(
         "old-moosefs",
         inventory!("old"),
         &[old_moosefs::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, old_moosefs::UPGRADE_SCENARIOS],
     )
     .requires(old_moosefs::PACKAGES_ENV_VAR),
-    Group::new("drbd9", SEVEN_NODES, &[drbd9::SCENARIOS]).requires(KERNEL_ENV_VAR).timed(),
-    Group::new("drbd9-rollback", inventory!("rollback"), &[rollback::SETUP])
+    ScenarioGroup::new("drbd9", SEVEN_NODES, &[drbd9::SCENARIOS]).requires(KERNEL_ENV_VAR).timed(),
+    ScenarioGroup::new("drbd9-rollback", inventory!("rollback"), &[rollback::SETUP])
         .isolated(rollback::OPERATOR_SCENARIOS)
         .requires(KERNEL_ENV_VAR),
     // Platforms
-    Group::new("lived-in-servers", inventory!("lived-in"), &[lived_in::SCENARIOS]),
-    Group::new("selinux", inventory!("servers"), &[selinux::SCENARIOS]),
-    Group::new("bonds-and-updates", inventory!("servers"), &[servers::SCENARIOS]),
-    Group::new("routed-vip", inventory!("servers"), &[routed_vip::SCENARIOS]),
+    ScenarioGroup::new("lived-in-servers", inventory!("lived-in"), &[lived_in::SCENARIOS]),
+    ScenarioGroup::new("selinux", inventory!("servers"), &[selinux::SCENARIOS]),
+    ScenarioGroup::new("bonds-and-updates", inventory!("servers"), &[servers::SCENARIOS]),
+    ScenarioGroup::new("routed-vip", inventory!("servers"), &[routed_vip::SCENARIOS]),
 ];

@@ -13,9 +13,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use clap::Parser;
-use group::{EVERY_COMMAND, Group, LabTest};
+use group::{EVERY_COMMAND, LabTest, ScenarioGroup};
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
-use results::{Outcome, ResultsFile, TestResult};
+use results::{ResultsFile, TestOutcome, TestResult};
 
 use crate::harness::{COMMAND_LOG_ENV_VAR, KERNEL_ENV_VAR};
 
@@ -24,7 +24,7 @@ const DEFAULT_GROUP: &str = "smoke";
 const DEFAULT_CONCURRENT_LABS: usize = 2;
 
 #[derive(Parser)]
-struct Options {
+struct RunnerOptions {
     #[command(flatten)]
     libtest: Arguments,
     /// Further filters. Each filter is GROUP, the beginning of GROUP::SCENARIO, or every-command
@@ -52,12 +52,12 @@ struct TestRun {
 }
 
 /// Runs the tests of `groups` that the command line selects.
-pub fn run(groups: &'static [Group]) -> ExitCode {
-    let mut options = Options::parse();
+pub fn run(groups: &'static [ScenarioGroup]) -> ExitCode {
+    let mut options = RunnerOptions::parse();
     let filters: Vec<String> = options.libtest.filter.take().into_iter().chain(options.more_filters.clone()).collect();
     options.libtest.test_threads.get_or_insert(if worker::existing_lab().is_some() { 1 } else { DEFAULT_CONCURRENT_LABS });
 
-    let all_tests: Vec<LabTest> = groups.iter().flat_map(Group::tests).collect();
+    let all_tests: Vec<LabTest> = groups.iter().flat_map(ScenarioGroup::tests).collect();
     let names = all_tests.iter().map(|test| test.name.clone()).collect();
     let results = ResultsFile { checkout: env!("CARGO_MANIFEST_DIR").into(), tests: names };
     let mut tests = select_tests(all_tests, &filters, &options);
@@ -88,7 +88,7 @@ pub fn run(groups: &'static [Group]) -> ExitCode {
 }
 
 /// Returns the tests that the filters select.
-fn select_tests(mut tests: Vec<LabTest>, filters: &[String], options: &Options) -> Vec<LabTest> {
+fn select_tests(mut tests: Vec<LabTest>, filters: &[String], options: &RunnerOptions) -> Vec<LabTest> {
     if filters.is_empty() {
         tests.retain(|test| options.pending || options.libtest.list || test.name == DEFAULT_GROUP);
         return tests;
@@ -110,7 +110,7 @@ fn schedule_tests(tests: &mut Vec<LabTest>, results: &ResultsFile, only_pending:
 
     if only_pending {
         tests.retain(|test| !results.has_passed_on_current_code(&latest[&test.name]));
-        tests.sort_by_key(|test| (latest[&test.name].result == Outcome::Passed).then_some(&latest[&test.name].date));
+        tests.sort_by_key(|test| (latest[&test.name].result == TestOutcome::Passed).then_some(&latest[&test.name].date));
     }
 }
 
@@ -137,7 +137,7 @@ impl TestRun {
         if let Some(commit) = self.commit.clone().filter(|_| !test.is_partial) {
             self.results.record(TestResult {
                 test: test.name.clone(),
-                result: if status.success() { Outcome::Passed } else { Outcome::Failed },
+                result: if status.success() { TestOutcome::Passed } else { TestOutcome::Failed },
                 commit,
                 date: jiff::Timestamp::now().strftime("%F").to_string(),
                 seconds: Some(begin.elapsed().as_secs()),

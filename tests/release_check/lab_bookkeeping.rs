@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 
 use command_coverage::untested_commands;
 use lab_cache::LabCache;
-use results::{Outcome, ResultsFile, TestResult};
+use results::{ResultsFile, TestOutcome, TestResult};
 
 use super::Checkout;
 
@@ -24,7 +24,7 @@ fn empty_results(checkout: &Checkout) -> ResultsFile {
     ResultsFile { checkout: checkout.0.path().join("tree"), tests: vec!["backup".into(), "drill".into()] }
 }
 
-fn record_drill(results: &ResultsFile, result: Outcome) {
+fn record_drill(results: &ResultsFile, result: TestOutcome) {
     results.record(TestResult { test: "drill".into(), result, commit: results.current_commit(), ..TestResult::default() });
 }
 
@@ -37,13 +37,13 @@ fn a_pass_counts_until_the_code_changes_and_then_stays_on_record() {
     let checkout = Checkout::new();
     let results = empty_results(&checkout);
 
-    record_drill(&results, Outcome::Passed);
+    record_drill(&results, TestOutcome::Passed);
     checkout.commit("touch README.md");
     assert!(has_passed(&results, "drill") && !has_passed(&results, "backup"));
 
     checkout.commit("echo fix >code.rs");
     assert!(!has_passed(&results, "drill"));
-    assert_eq!(results.read().values().map(|row| row.result).collect::<Vec<_>>(), [Outcome::NotRun, Outcome::Passed]);
+    assert_eq!(results.read().values().map(|row| row.result).collect::<Vec<_>>(), [TestOutcome::NotRun, TestOutcome::Passed]);
 }
 
 #[test]
@@ -51,11 +51,11 @@ fn a_failure_or_a_pass_on_uncommitted_code_leaves_the_test_pending() {
     let checkout = Checkout::new();
     let results = empty_results(&checkout);
 
-    record_drill(&results, Outcome::Failed);
+    record_drill(&results, TestOutcome::Failed);
     assert!(!has_passed(&results, "drill"));
 
     checkout.assert_run("echo experiment >code.rs", 0, &[]);
-    record_drill(&results, Outcome::Passed);
+    record_drill(&results, TestOutcome::Passed);
     checkout.assert_run("git checkout code.rs", 0, &[]);
     assert!(!has_passed(&results, "drill"));
 }

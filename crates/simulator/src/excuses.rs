@@ -14,7 +14,7 @@ use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
 const REACTION_TIME_MS: Millis = 1_000;
 
 /// One occurrence of a limitation.
-pub struct Excuse {
+pub struct LimitationExcuse {
     pub limitation: Limitation,
     /// The master that may serve outdated data, or need an operator.
     node: usize,
@@ -71,7 +71,7 @@ impl Simulation {
     pub fn record_limitation(&mut self, limitation: Limitation, node: usize) {
         log_timeline!(self, "limit", "{limitation:?} for {}", MACHINE_NAMES[node]);
         let records = self.records_missing_from_disk(node);
-        self.excuses.push(Excuse { limitation, node, records, began_at: self.now, has_ended: false });
+        self.excuses.push(LimitationExcuse { limitation, node, records, began_at: self.now, has_ended: false });
     }
 
     /// Records that a master has lost its disk, and the limitation if another failure coincides.
@@ -143,7 +143,8 @@ impl Simulation {
     /// Returns the limitation that explains a violation at the current time, if there is one.
     pub fn find_excuse(&self, kind: ViolationKind, subject: ViolationSubject) -> Option<Limitation> {
         let mut candidates = self.excuses.iter().filter(|excuse| excuse.limitation.can_cause(kind));
-        let is_in_effect = |excuse: &Excuse| if excuse.limitation.is_momentary() { excuse.began_at == self.now } else { !excuse.has_ended };
+        let is_in_effect =
+            |excuse: &LimitationExcuse| if excuse.limitation.is_momentary() { excuse.began_at == self.now } else { !excuse.has_ended };
 
         let excuse = match subject {
             ViolationSubject::BothMasters => candidates.find(|excuse| is_in_effect(excuse)),

@@ -287,7 +287,7 @@ pub struct Simulation {
     failure_times: excuses::FailureTimes,
     pub outcome: SimulationOutcome,
     /// The limitations that have come into play.
-    pub excuses: Vec<excuses::Excuse>,
+    pub excuses: Vec<excuses::LimitationExcuse>,
     /// The lines that describe the run. Set this to `Some` before the run to collect them.
     pub timeline: Option<Vec<String>>,
     recent_lines: Vec<((String, String), Millis)>,

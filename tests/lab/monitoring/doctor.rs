@@ -207,21 +207,25 @@ pub fn assert_all_commands_report(w: &LabWorld, expected: &[&str], check_code: i
 /// Waits until `status` reports the finding `id`.
 #[track_caller]
 pub fn wait_for_finding(w: &LabWorld, id: &str, seconds: u64) {
-    let begin = Instant::now();
-    while !finding_ids(w, "status").contains(id) {
-        assert!(begin.elapsed() < Duration::from_secs(seconds), "status does not tell {id} within {seconds} s");
-        thread::sleep(Duration::from_secs(2));
-    }
+    assert!(wait_for_finding_state(w, id, true, seconds), "status does not report {id} within {seconds} s");
 }
 
 /// Waits until `status` does not report the finding `id`.
 #[track_caller]
 pub fn wait_until_finding_is_gone(w: &LabWorld, id: &str, seconds: u64) {
-    let begin = Instant::now();
-    while finding_ids(w, "status").contains(id) {
-        assert!(begin.elapsed() < Duration::from_secs(seconds), "status still reports {id} after {seconds} s");
+    assert!(wait_for_finding_state(w, id, false, seconds), "status still reports {id} after {seconds} s");
+}
+
+/// Waits until the presence of the finding `id` matches `is_reported`. Returns false after a timeout.
+fn wait_for_finding_state(w: &LabWorld, id: &str, is_reported: bool, seconds: u64) -> bool {
+    let deadline = Instant::now() + Duration::from_secs(seconds);
+    while finding_ids(w, "status").contains(id) != is_reported {
+        if Instant::now() >= deadline {
+            return false;
+        }
         thread::sleep(Duration::from_secs(2));
     }
+    true
 }
 
 /// Waits up to five minutes until `doctor` reports no findings other than `allowed`.

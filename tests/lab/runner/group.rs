@@ -1,4 +1,4 @@
-//! Describes a group of scenarios, and divides it into tests that can run independently. See [`Group`].
+//! Describes a group of scenarios, and divides it into tests that can run independently. See [`ScenarioGroup`].
 
 use crate::LabScenario;
 
@@ -6,7 +6,7 @@ use crate::LabScenario;
 pub const EVERY_COMMAND: &str = "every-command";
 
 /// Scenarios on one subject, which use the same inventory.
-pub struct Group {
+pub struct ScenarioGroup {
     pub name: &'static str,
     pub inventory: &'static str,
     /// Distinguishes groups that have the same scenarios. They read it from `LabWorld::variant`.
@@ -26,13 +26,13 @@ pub struct LabTest {
     pub name: String,
     /// The name of the lab, without the prefix `test-`.
     pub lab_name: String,
-    pub group: &'static Group,
+    pub group: &'static ScenarioGroup,
     pub scenarios: Vec<LabScenario>,
     /// Whether the selection has left out some scenarios. The result is then not recorded.
     pub is_partial: bool,
 }
 
-impl Group {
+impl ScenarioGroup {
     /// Creates a group whose scenarios share one lab. Each builds on the state that the previous ones left.
     pub const fn new(name: &'static str, inventory: &'static str, sequence: &'static [&'static [LabScenario]]) -> Self {
         Self { name, inventory, variant: "", is_timed: false, required_variable: None, is_in_every_command: false, sequence, isolated: &[] }

@@ -15,7 +15,7 @@ const CODE_PATHS: [&str; 4] = [".", ":!docs", ":(exclude,glob)*.md", ":!tests/la
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Outcome {
+pub enum TestOutcome {
     #[default]
     NotRun,
     Failed,
@@ -26,7 +26,7 @@ pub enum Outcome {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TestResult {
     pub test: String,
-    pub result: Outcome,
+    pub result: TestOutcome,
     /// The tested commit. It ends with `-dirty` if the code had uncommitted changes.
     pub commit: String,
     pub date: String,
@@ -82,7 +82,7 @@ impl ResultsFile {
     }
 
     pub fn has_passed_on_current_code(&self, result: &TestResult) -> bool {
-        result.result == Outcome::Passed && self.has_code_of(&result.commit)
+        result.result == TestOutcome::Passed && self.has_code_of(&result.commit)
     }
 
     /// Returns whether the checkout has the same code as `commit`. That is never true of a commit that git does not know.
