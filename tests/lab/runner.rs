@@ -66,7 +66,9 @@ pub fn run(groups: &'static [ScenarioGroup]) -> ExitCode {
     }
 
     schedule_tests(&mut tests, &results, options.pending);
-    let command_logs: Vec<PathBuf> = tests.iter().map(|test| log_path(test, "commands")).collect();
+    // The log of a skipped test is from an earlier run.
+    let is_skipped = |test: &LabTest| options.libtest.skip.iter().any(|pattern| test.name.contains(pattern));
+    let command_logs: Vec<PathBuf> = tests.iter().filter(|test| !is_skipped(test)).map(|test| log_path(test, "commands")).collect();
     let test_run = Arc::new(TestRun {
         commit: options.record.then(|| results.current_commit()),
         results,
