@@ -3,7 +3,7 @@ SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 MFSCTL := target/debug/mfsctl
 PREFIX ?= /usr/local
 
-.PHONY: all setup build demo demo-down test test-lab chaos simulate lint bench install dist generate release-check
+.PHONY: all setup build demo demo-down test test-lab chaos simulate lint bench install static-build dist generate release-check
 
 all: build
 
@@ -55,8 +55,12 @@ generate: build
 install:
 	@PREFIX="$(PREFIX)" DESTDIR="$(DESTDIR)" scripts/install
 
+# The static program that the packages contain.
+static-build: setup
+	@scripts/package --program-only
+
 # .deb, .rpm and a tar archive in target/dist. Each is then installed into a bare system, by root, and tried there.
 dist: setup
 	@scripts/package
-	@scripts/try-cargo-install
 	cargo $(if $(SUDO),--config 'target."cfg(unix)".runner="$(SUDO)"') test -q --test packages
+	@scripts/try-cargo-install

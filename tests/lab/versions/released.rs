@@ -122,18 +122,19 @@ fn backup_dir(w: &LabWorld) -> PathBuf {
     w.state_dir().join("shelf")
 }
 
-/// Builds the group's release from the project's git history unless it is built already, and returns the executable. The releases share
-/// their compiled dependencies.
+/// Installs the group's release from the project's git history unless it is installed already, and returns the executable. The releases
+/// share their compiled dependencies with each other and with `scripts/try-cargo-install`.
 fn build_earlier_release(w: &LabWorld) -> PathBuf {
-    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), w.variant);
-    let program = dir.join(format!("mfsctl-{release}"));
-    let make = format!(
-        "set -e; [ ! -x {1} ] || exit 0; mkdir -p {0}/{release}; git archive {release} | tar -xm -C {0}/{release}
-        cargo build -q --manifest-path {0}/{release}/Cargo.toml --target-dir {0}/build; mv {0}/build/debug/mfsctl {1}",
-        dir.display(),
-        program.display()
-    );
-    let made = Command::new("sh").args(["-c", &make]).current_dir(env!("CARGO_MANIFEST_DIR")).status().unwrap();
-    assert!(made.success(), "{release} does not build: is this a clone with its whole history?");
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = checkout.join("target/releases").join(w.variant);
+    let program = root.join("bin/mfsctl");
+    if program.exists() {
+        return program;
+    }
+
+    let mut cargo = Command::new("cargo");
+    cargo.args(["install", "-q", "--locked", "--debug", "--git", &format!("file://{}", checkout.display()), "--rev", w.variant, "mfsctl"]);
+    cargo.arg("--root").arg(&root).arg("--target-dir").arg(checkout.join("target/from-git")).env_remove("CFLAGS");
+    assert!(cargo.status().unwrap().success(), "{} does not build: is this a clone with its whole history?", w.variant);
     program
 }
