@@ -8,6 +8,7 @@ use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};
 use crate::failover::switchover::serving_master;
 use crate::harness::LabWorld;
+use crate::monitoring::doctor::wait_until_finding_is_gone;
 
 /// The commit of the first release, which wrote format version 1 of all stored data.
 const FIRST_RELEASE: &str = "4ddd1b8";
@@ -75,18 +76,17 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_provision_without_outage(w, &[]);
     }),
     ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
-        // One chunkserver cannot hold two copies, which causes a warning. The single witness and the missing `jobs` cause notices.
-        w.mfsctl(&["status"], 120).assert_exit(1).assert_output(&[
-            "(1 warning, 2 notices)",
-            "witnesses-few",
-            "jobs-unscheduled",
-            "missing 0",
-        ]);
+        // One chunkserver cannot hold two copies, which causes a warning. The single witness and the missing `jobs` cause notices. So does
+        // group commit until the switchover, if the earlier HA agent has started mfsmaster.
+        let status = w.mfsctl(&["status"], 120).assert_exit(1);
+        let summary = if status.stdout.contains("group-commit-off") { "(1 warning, 3 notices)" } else { "(1 warning, 2 notices)" };
+        status.assert_output(&[summary, "witnesses-few", "jobs-unscheduled", "missing 0"]);
         w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
         w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200).assert_exit(0);
         let serves = serving_master(w);
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         assert_ne!(serving_master(w), serves);
+        wait_until_finding_is_gone(w, "group-commit-off", 60);
     }),
     // This is the state in the middle of `provision`.
     ("the_service_moves_between_masters_of_both_versions", |w| {
