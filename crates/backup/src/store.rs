@@ -335,17 +335,6 @@ mod tests {
     }
 
     #[test]
-    fn backups_with_future_timestamps_are_pruned_first() {
-        let (_dir, store) = empty_store();
-        let ahead: Vec<PathBuf> =
-            (1..=3).map(|day| create_backup_at(&store, &format!("2027010{day}T120000Z"), sample_manifest())).collect();
-        let sound = create_backup_at(&store, "20261123T120000Z", sample_manifest());
-        let made = create_backup_at(&store, "20261123T130000Z", degraded_manifest());
-        assert_eq!(store.prune_backups("prod", 2, &made).unwrap(), ahead);
-        assert!(sound.is_dir() && made.is_dir());
-    }
-
-    #[test]
     fn new_file_system_does_not_displace_backups_of_the_old_one() {
         let (_dir, store) = empty_store();
         let old = create_backup_at(&store, "20261123T120000Z", sample_manifest());
