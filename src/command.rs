@@ -21,6 +21,7 @@ pub mod grow;
 pub mod ha;
 pub mod history;
 pub mod inventory;
+pub mod jobs;
 pub mod lab;
 pub mod logs;
 pub mod maintenance;
@@ -94,6 +95,7 @@ pub enum CliCommand {
     Disk(scale::DiskArgs),
     RemoveCluster(remove_cluster::RemoveClusterArgs),
     Notify(notify::NotifyArgs),
+    Jobs(jobs::JobsArgs),
     Ha(ha::HaArgs),
     RestoreMeta(restore::RestoreMetaArgs),
     SplitBrain(split_brain::SplitBrainArgs),
@@ -250,6 +252,7 @@ pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> 
         CliCommand::Node(args) => scale::run_node(context, &args),
         CliCommand::Disk(args) => scale::run_disk(context, &args),
         CliCommand::RemoveCluster(args) => remove_cluster::run_remove_cluster(context, &args),
+        CliCommand::Jobs(args) => jobs::run_jobs(context, &args),
         CliCommand::Notify(args) => notify::run_notify(context, &args),
         CliCommand::Ha(args) => ha::run_ha(context, &args),
         CliCommand::RestoreMeta(args) => restore::run_restore_meta(context, &args),

@@ -13,6 +13,7 @@ pub mod file_settings;
 pub mod files;
 pub mod ha_agent;
 pub mod inventory_file;
+pub mod job_states;
 pub mod maintenance;
 pub mod master;
 pub mod mounts;

@@ -28,6 +28,7 @@ fn create_backup(store: &BackupStore) -> (PathBuf, BackupManifest) {
     let manifest = BackupManifest {
         format: 1,
         scheduled: false,
+        pinned: false,
         cluster: "prod".into(),
         node: "n".into(),
         role: BackupSourceRole::Master,

@@ -14,7 +14,7 @@ const COMMAND_GROUPS: &[(&str, &str)] = &[
     ("A new cluster", "inventory provision adopt lab"),
     (
         "Planned work",
-        "ok-to-stop stop start restart reboot maintenance ha switchover failback drill upgrade node disk grow backup-meta rotate-secrets remove-cluster exec ssh",
+        "ok-to-stop stop start restart reboot maintenance ha switchover failback drill upgrade node disk grow backup-meta jobs rotate-secrets remove-cluster exec ssh",
     ),
     ("Clients and files", "client tenant goal class quota trashtime snapshot dir eattr append-chunks sustained"),
     ("Monitoring", "top exporter notify history"),

@@ -248,11 +248,14 @@ fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> R
     Ok(())
 }
 
-/// Parses the timestamp at the end of a snapshot's name in the time zone of `now`, and returns it in Unix seconds. Returns `None` if the
-/// name has no valid timestamp.
+/// Parses the timestamp at the end of a snapshot's name, and returns it in Unix seconds. It is in UTC if it ends with `Z`, and otherwise in
+/// the time zone of `now`. Returns `None` if the name has no valid timestamp.
 fn parse_snapshot_time(name: &[u8], now: &jiff::Zoned) -> Option<u32> {
+    let zone = if name.ends_with(b"Z") { jiff::tz::TimeZone::UTC } else { now.time_zone().clone() };
+    let name = name.strip_suffix(b"Z").unwrap_or(name);
+
     let stamp = name.len().checked_sub("-2026-11-24-193000".len()).and_then(|at| std::str::from_utf8(&name[at..]).ok())?;
-    let time = jiff::civil::DateTime::strptime(TIMESTAMP_SUFFIX_FORMAT, stamp).ok()?.to_zoned(now.time_zone().clone()).ok()?;
+    let time = jiff::civil::DateTime::strptime(TIMESTAMP_SUFFIX_FORMAT, stamp).ok()?.to_zoned(zone).ok()?;
     time.timestamp().as_second().try_into().ok()
 }
 

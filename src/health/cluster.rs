@@ -360,10 +360,16 @@ impl ClusterReport {
         self.nodes.iter().filter(move |n| n.has_role(role) && !n.removed)
     }
 
-    /// Returns the status of every scheduled job from the results on all reachable nodes, except those of removed nodes.
-    pub fn job_statuses(&self) -> Vec<JobStatus> {
+    /// Returns the newest records of the jobs that any reachable node has.
+    pub fn merged_jobs_state(&self) -> JobsState {
         let mut state = JobsState::default();
         self.nodes.iter().flat_map(|node| node.facts.jobs.iter().flatten()).for_each(|other| state.merge(other.clone()));
+        state
+    }
+
+    /// Returns the status of every scheduled job from the results on all reachable nodes, except those of removed nodes.
+    pub fn job_statuses(&self) -> Vec<JobStatus> {
+        let mut state = self.merged_jobs_state();
         let is_expected = |job: &Job| !job.fixed_node().and_then(|name| self.node(name)).is_some_and(|node| node.removed);
         let jobs = self.inventory.scheduled_jobs().into_iter().filter(is_expected);
         jobs.map(|job| JobStatus { record: state.records.remove(&job.key()), job }).collect()

@@ -22,6 +22,7 @@ use crate::report;
 use crate::report::backup::BackupSummary;
 use crate::step::ClusterState;
 use crate::step::config::fstab::is_mounted_at_boot;
+use crate::workflow::job_states::ClusterJobs;
 use crate::workflow::operation::Operation;
 
 /// Local disk space that a backup must leave free.
@@ -66,17 +67,37 @@ pub fn create_backup(context: &CommandContext, cluster: &Cluster, request: &Back
     operation.journal_end_as(result, &std::collections::BTreeMap::new());
     let (path, manifest) = outcome?;
     let mut problems = manifest.degraded.clone();
-    let removed =
-        request.keep.map_or(Ok(Vec::new()), |keep| store.prune_backups(&cluster.name, keep as usize, &path)).unwrap_or_else(|error| {
-            problems.push(format!("an older backup could not be removed: {error}"));
-            Vec::new()
-        });
+    let removed = request.keep.map_or(Ok(Vec::new()), |keep| prune_backups(&mut operation, &store, keep, &path)).unwrap_or_else(|error| {
+        problems.push(format!("an older backup could not be removed: {error}"));
+        Vec::new()
+    });
     if path.canonicalize().is_ok_and(|path| mounts.is_some_and(|mounts| is_on_cluster_file_system(cluster, &mounts, &path))) {
         report::print_message(
             "warning: the backup is on this MooseFS, and cannot be read when its metadata is lost: choose another disk with --to",
         );
     }
     Ok(CompletedBackup { path, manifest, seconds: operation.elapsed_seconds(), removed, problems })
+}
+
+/// Removes all but the `keep` newest backups up to `just_created`, unless expiry is paused. Returns the removed ones.
+fn prune_backups(
+    operation: &mut Operation,
+    store: &BackupStore,
+    keep: u32,
+    just_created: &Path,
+) -> std::result::Result<Vec<PathBuf>, ArchiveError> {
+    let jobs = ClusterJobs::read(operation);
+    if jobs.merged.pause.is_paused() || (jobs.answered.is_empty() && !jobs.failures.is_empty()) {
+        report::print_message("warning: --keep is ignored, because expiry is paused or its state is unknown: see `mfsctl jobs list`");
+        return Ok(Vec::new());
+    }
+
+    let cluster = &operation.cluster.name;
+    let backups = backup::list_backups(backup::parent_directory(just_created), cluster)?;
+    if let future @ 1.. = backups.iter().filter(|backup| backup.path.as_path() > just_created).count() {
+        report::print_message(&format!("warning: {future} backups are dated in the future, and are kept: check this machine's clock"));
+    }
+    store.prune_backups(cluster, keep as usize, just_created)
 }
 
 /// A backup that has been stored under its final name.

@@ -19,7 +19,8 @@ const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; 
     trash restore /a; trash purge /a; trash empty --older-than 1d; file info /a; file check /a; file repair /a; dir info /a; \
     snapshot create /a; snapshot list; snapshot remove /a; append-chunks /a /b; goal get /a; goal set 2 /a; class list; class create c A; \
     class set 2 /a; trashtime get /a; trashtime set 1h /a; eattr get /a; eattr set noowner /a; eattr delete noowner /a; quota get; \
-    quota set /a --size 1GiB; quota delete /a; sustained list; upgrade masters; support-bundle; history --from m1; node list";
+    quota set /a --size 1GiB; quota delete /a; sustained list; upgrade masters; support-bundle; history --from m1; node list; \
+    jobs list; jobs run backup; jobs pause; jobs resume";
 /// The commands that work on the control node alone. They get the signal before they start.
 const LOCAL_COMMAND_LINES: &str = "inventory check; playbook list; lab list; docs install; completions bash; man pages; version";
 /// The commands with exit codes and formats of their own.
@@ -56,6 +57,9 @@ fn accepts(line: &str) -> bool {
 }
 
 fn run(line: &str) -> String {
+    if line.contains("jobs ") {
+        return super::run_command_on(&format!("{}jobs: {{backup: hourly}}\n", super::cluster::INVENTORY), line);
+    }
     match ["notify", "tenant", "quota", "class"].iter().any(|name| line.contains(name)) {
         true => super::run_command_on(&format!("{}{FURTHER_SETTINGS}", super::cluster::INVENTORY), line),
         false => run_command(line),

@@ -6,8 +6,8 @@ use crate::failover::{
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
 use crate::operations::{
-    chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, reboot, returning_nodes, scheduled_jobs, secrets, start_stop,
-    tenants,
+    chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, job_commands, reboot, returning_nodes, scheduled_jobs,
+    secrets, start_stop, tenants,
 };
 use crate::platforms::{lived_in, routed_vip, selinux, servers};
 use crate::provisioning::{
@@ -77,6 +77,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("job-commands", SMALL, &[START, job_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),
     ScenarioGroup::new("stop-nodes", SEVEN_NODES, &[START, start_stop::NODE_SCENARIOS]),
     ScenarioGroup::new("rolling-reboot", inventory!("three-machines"), &[START, reboot::SCENARIOS]),

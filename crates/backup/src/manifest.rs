@@ -66,6 +66,9 @@ pub struct BackupManifest {
     /// Whether the scheduled job has made it. Scheduled and manual backups never prune each other.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub scheduled: bool,
+    /// Whether an operator has started the job that made it. Nothing prunes such a backup.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pinned: bool,
 }
 
 impl BackupManifest {
@@ -83,6 +86,7 @@ impl BackupManifest {
         Self {
             format: 1,
             scheduled: false,
+            pinned: false,
             cluster: cluster.to_owned(),
             node: node.to_owned(),
             role,

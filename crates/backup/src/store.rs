@@ -109,21 +109,24 @@ impl BackupStore {
         }
     }
 
-    /// Removes all but the newest `keep` backups of a cluster, with the exceptions of [`Self::retain_backups`].
+    /// Removes all but the newest `keep` backups of a cluster, with the exceptions of [`Self::find_expired_backups`]. Returns the
+    /// removed directories.
     pub fn prune_backups(&self, cluster: &str, keep: usize, just_created: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
-        self.retain_backups(cluster, just_created, |backups| (0..backups.len()).rev().take(keep).collect())
+        let expired = self.find_expired_backups(cluster, just_created, |backups| (0..backups.len()).rev().take(keep).collect())?;
+        self.remove_backups(&expired)?;
+        Ok(expired)
     }
 
-    /// Removes the backups of a cluster that `select` does not choose, and returns the removed directories. `select` gets the backups with the
+    /// Returns the backups of a cluster that `select` does not choose, with the oldest first. `select` gets the backups with the
     /// oldest first, and returns the indices of those to keep. The newest one is always kept.
     ///
     /// The newest sound backup and the newest one that passed a test restore are kept regardless of their age, because a master may save
-    /// damaged metadata for days and only a restore detects it. No backup counts as newer than `just_created`: later names come from a
-    /// clock that was ahead, and count as the oldest.
+    /// damaged metadata for days and only a restore detects it. Backups that are dated after `just_created` are kept and not
+    /// counted, because it is unknown which of the two clocks was wrong.
     ///
     /// Backups of another file system are kept. A new file system that replaces a lost one under the same name must not displace its
     /// backups.
-    pub fn retain_backups(
+    pub fn find_expired_backups(
         &self,
         cluster: &str,
         just_created: &Path,
@@ -132,10 +135,11 @@ impl BackupStore {
         let mut backups = list_backups(&self.dir, cluster)?;
         let newest = backups.iter().find(|backup| backup.path == just_created);
         let (id, scheduled) = newest.map(|backup| (backup.manifest.id.clone(), backup.manifest.scheduled)).unwrap_or_default();
-        backups.retain(|backup| backup.manifest.scheduled == scheduled);
+        backups.retain(|backup| backup.manifest.scheduled == scheduled && !backup.manifest.pinned);
         // A new file system has no id until its metadata is saved.
         backups.retain(|backup| backup.manifest.id.is_none() || backup.manifest.id == id);
-        backups.sort_by_key(|backup| backup.path.as_path() <= just_created);
+        backups.retain(|backup| backup.path.as_path() <= just_created);
+
         let protected = [
             backups.len().checked_sub(1),
             backups.iter().rposition(StoredBackup::is_sound),
@@ -144,15 +148,18 @@ impl BackupStore {
             backups.iter().rposition(|backup| RestoreProof::may_exist(&backup.path)),
         ];
         let selected = select(&backups);
-        let mut removed = Vec::new();
-        for (_, backup) in backups.iter().enumerate().filter(|(n, _)| !selected.contains(n) && !protected.contains(&Some(*n))) {
-            // Rename first, so that a half-removed directory is never mistaken for a backup.
-            let hidden = self.dir.join(format!("{PARTIAL_PREFIX}{}", file_name(&backup.path)));
-            fs::rename(&backup.path, &hidden).map_err(io_error_at(&backup.path))?;
+        let is_expired = |index: &usize| !selected.contains(index) && !protected.contains(&Some(*index));
+        Ok((0..backups.len()).filter(is_expired).map(|index| backups[index].path.clone()).collect())
+    }
+
+    /// Removes these backups. Each is renamed first, so that a half-removed directory is never mistaken for a backup.
+    pub fn remove_backups(&self, backups: &[PathBuf]) -> Result<(), ArchiveError> {
+        for backup in backups {
+            let hidden = self.dir.join(format!("{PARTIAL_PREFIX}{}", file_name(backup)));
+            fs::rename(backup, &hidden).map_err(io_error_at(backup))?;
             fs::remove_dir_all(&hidden).map_err(io_error_at(&hidden))?;
-            removed.push(backup.path.clone());
         }
-        Ok(removed)
+        Ok(())
     }
 }
 
@@ -332,6 +339,17 @@ mod tests {
         sample_proof().write(&all[1]).unwrap();
         assert_eq!(store.prune_backups("prod", 2, &all[4]).unwrap(), [all[0].clone(), all[2].clone()]);
         assert!(all[1].is_dir());
+    }
+
+    #[test]
+    fn pinned_backups_and_those_from_the_future_are_kept_and_displace_none() {
+        let (_dir, store) = empty_store();
+        let all: Vec<PathBuf> = (1..=8)
+            .map(|day| {
+                create_backup_at(&store, &format!("2026110{day}T120000Z"), BackupManifest { pinned: day % 2 == 0, ..sample_manifest() })
+            })
+            .collect();
+        assert_eq!(store.prune_backups("prod", 2, &all[4]).unwrap(), all[..1]);
     }
 
     #[test]

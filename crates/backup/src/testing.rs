@@ -20,6 +20,7 @@ pub fn sample_manifest() -> BackupManifest {
     BackupManifest {
         format: 1,
         scheduled: false,
+        pinned: false,
         cluster: "prod".to_owned(),
         node: "node1".to_owned(),
         role: BackupSourceRole::Master,

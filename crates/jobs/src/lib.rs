@@ -4,6 +4,7 @@
 
 mod alert_tracker;
 mod config;
+mod pause;
 pub mod problems;
 mod record;
 mod retention;
@@ -12,8 +13,9 @@ mod state;
 
 pub use alert_tracker::{AlertTracker, HealthNotification, HealthObservation};
 pub use config::{BackupTask, ClusterMember, Job, JobRunner, JobTask, JobsConfig};
-pub use record::{JobRecord, JobResult};
-pub use retention::Retention;
+pub use pause::ExpiryPause;
+pub use record::{CLOCK_TOLERANCE_SECONDS, JobRecord, JobResult};
+pub use retention::{CopyTime, Retention};
 pub use schedule::Schedule;
 pub use state::JobsState;
 

@@ -4,7 +4,9 @@ use moosefs::protocol::{ChunkHealthSummary, ChunkserverDisk, ChunkserverInfo, Ma
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Job, JobTask};
+use crate::pause::ExpiryPause;
 use crate::record::JobRecord;
+use crate::schedule::DAY;
 
 /// The subject of problems that concern the whole cluster instead of one node.
 pub const CLUSTER: &str = "cluster";
@@ -54,6 +56,9 @@ problem_kinds! {
     BackupOverdue "backup-overdue",
     JobFailed "job-failed",
     JobOverdue "job-overdue",
+    BackupDiskFull "backup-disk-full",
+    CopiesInFuture "copies-in-future",
+    ExpiryPaused "expiry-paused",
 }
 
 impl ProblemKind {
@@ -63,7 +68,11 @@ impl ProblemKind {
     }
 
     fn with(self, message: impl Into<String>) -> DataHealthProblem {
-        DataHealthProblem { kind: self, item: String::new(), message: message.into() }
+        self.for_item("", message)
+    }
+
+    fn for_item(self, item: &str, message: impl Into<String>) -> DataHealthProblem {
+        DataHealthProblem { kind: self, item: item.to_owned(), message: message.into() }
     }
 }
 
@@ -100,7 +109,7 @@ pub fn disks_unknown(reason: &str) -> DataHealthProblem {
 /// Reports a disk that its chunkserver cannot use.
 pub fn check_disk(disk: &ChunkserverDisk) -> Option<DataHealthProblem> {
     let message = format!("disk {} is {}", disk.path, disk.state_label());
-    (disk.invalid || disk.damaged).then(|| DataHealthProblem { kind: ProblemKind::DiskDamaged, item: disk.path.clone(), message })
+    (disk.invalid || disk.damaged).then(|| ProblemKind::DiskDamaged.for_item(&disk.path, message))
 }
 
 pub fn check_missing_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
@@ -145,11 +154,7 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
         JobTask::Backup(_) => (ProblemKind::BackupFailed, ProblemKind::BackupOverdue),
         _ => (ProblemKind::JobFailed, ProblemKind::JobOverdue),
     };
-    let problem = |kind, predicate: String| DataHealthProblem {
-        kind,
-        item: job.name.clone(),
-        message: format!("the {} {predicate}", job.description()),
-    };
+    let problem = |kind: ProblemKind, predicate: String| kind.for_item(&job.name, format!("the {} {predicate}", job.description()));
     if let Some(error) = record.error.as_ref().filter(|_| record.failures >= MIN_REPORTED_FAILURES) {
         return Some(problem(failed, format!("has failed: {error}")));
     }
@@ -157,4 +162,24 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
         (now.saturating_sub(record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time)), job.schedule.period());
     let is_late = age > period + (period / 4).max(MIN_LATENESS_SECONDS);
     is_late.then(|| problem(overdue, format!("({}) has not succeeded for {:.1} hours", job.schedule, age as f64 / 3600.0)))
+}
+
+/// Reports that a job's retention does not work as configured, because the disk is full or copies are dated in the future.
+pub fn check_retention(job: &Job, record: &JobRecord, now: i64) -> Vec<DataHealthProblem> {
+    let mut problems = Vec::new();
+    if record.made_room_at.is_some_and(|time| now.saturating_sub(time) < DAY + job.schedule.period()) {
+        problems.push(ProblemKind::BackupDiskFull.for_item(&job.name, "the backup disk is full, so the oldest backups were removed early"));
+    }
+    if record.future_copies > 0 {
+        let message = format!("the {} has {} copies that are dated in the future", job.description(), record.future_copies);
+        problems.push(ProblemKind::CopiesInFuture.for_item(&job.name, message));
+    }
+    problems
+}
+
+/// Reports a pause of expiry, so that it is not forgotten.
+pub fn check_pause(pause: &ExpiryPause) -> Option<DataHealthProblem> {
+    let since = jiff::Timestamp::from_second(pause.since?).unwrap_or_default().strftime("%F %R UTC");
+    let reason = if pause.reason.is_empty() { String::new() } else { format!(": {}", pause.reason) };
+    Some(ProblemKind::ExpiryPaused.with(format!("the expiry of backups and snapshots has been paused since {since}{reason}")))
 }

@@ -1,13 +1,15 @@
 //! The history of one job, which decides when it runs next. The main type is [`JobRecord`]. Times are in seconds since 1970.
 
+use std::path::PathBuf;
+
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::HOUR;
 
 /// The delay before the first retry. It doubles with each further attempt, up to an hour.
 const FIRST_RETRY_SECONDS: i64 = 10;
-/// A result counts as dated in the future only beyond this difference, because the masters' clocks are never exactly equal.
-const CLOCK_TOLERANCE_SECONDS: i64 = 60;
+/// A result or a copy counts as dated in the future only beyond this difference, because the masters' clocks are never exactly equal.
+pub const CLOCK_TOLERANCE_SECONDS: i64 = 60;
 
 /// The history of one job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,12 @@ pub struct JobRecord {
     pub last_success: Option<JobResult>,
     /// The offset in bytes at which an unfinished verification continues.
     pub resume_at: u64,
+    /// How many of the job's backups or snapshots were dated in the future at its last run.
+    pub future_copies: usize,
+    /// When a backup was last removed because the disk was full.
+    pub made_room_at: Option<i64>,
+    /// The newest backup at that time.
+    pub made_room_after: Option<PathBuf>,
 }
 
 /// The result of a successful run.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alert_tracker::AlertTracker;
 use crate::config::Job;
+use crate::pause::ExpiryPause;
 use crate::record::JobRecord;
 
 /// What a node knows about the jobs and the alerts of its cluster.
@@ -15,6 +16,7 @@ pub struct JobsState {
     /// The records by [`Job::key`].
     pub records: BTreeMap<String, JobRecord>,
     pub alerts: AlertTracker,
+    pub pause: ExpiryPause,
 }
 
 impl JobsState {
@@ -28,6 +30,7 @@ impl JobsState {
         if self.alerts.revision < other.alerts.revision {
             self.alerts = other.alerts;
         }
+        self.pause.merge(other.pause);
     }
 
     /// Gives each of `jobs` a record, and drops all other records. A job whose node never answers can then become overdue too.

@@ -3,6 +3,7 @@
 //! A systemd timer runs `tick` every 15 seconds. It starts each job that is due as a unit of its own, which runs `run NAME`.
 
 mod backup_disk;
+mod backup_expiry;
 mod backups;
 mod context;
 mod data_health;
@@ -17,7 +18,7 @@ use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use context::{JobContext, JobError, utc_offset};
-use jobs::{Job, JobResult, JobTask};
+use jobs::{ExpiryPause, Job, JobResult, JobTask};
 use rustix::fs::Mode;
 
 use crate::machine::unix_time;
@@ -27,7 +28,8 @@ use crate::{files, log_message};
 const USAGE: &str = "\
 usage: mfs-jobs COMMAND
   list         the jobs that this node runs in its current role
-  run NAME     run one of them now; a snapshot is made only if it is due
+  run NAME     run one of them now; its backup or snapshot removes no older one, and never expires
+  for mfsctl: run --json NAME, set-pause JSON
   for systemd: tick send-state";
 /// The exit status of a job that cannot run now, and is tried again by the timer.
 const POSTPONED_STATUS: u8 = 75;
@@ -39,7 +41,13 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
     let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["tick"] => with_context(&run_tick),
         ["send-state"] => with_context(&exchange::send_state),
-        ["run", name] => with_context(&|context| run_job(context, name)),
+        ["run", name] => with_context(&|context| run_job(context, name).map(drop)),
+        ["run", "--json", name] => with_context(&|context| {
+            let result = context.own_jobs().any(|job| job.name == name).then(|| run_job(context, name)).transpose()?;
+            crate::print_with_status((serde_json::to_string(&result)?, 0));
+            Ok(())
+        }),
+        ["set-pause", pause] => with_context(&|context| set_pause(context, &serde_json::from_str(pause)?)),
         ["list"] => with_context(&|context| {
             let lines = context.own_jobs().map(|job| format!("{:18} {}, {}\n", job.name, job.description(), job.schedule));
             crate::print_with_status((lines.collect(), 0));
@@ -56,7 +64,8 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
 
 /// Copies the state of the other nodes, starts the jobs that are due, and checks the health of the data on the active master.
 fn run_tick(context: &JobContext) -> Result<(), JobError> {
-    let (other_states, now) = (exchange::fetch_states(&context.config), unix_time());
+    let other_states = if context.config.is_master() { exchange::fetch_states(&context.config) } else { Vec::new() };
+    let now = unix_time();
     let state = context.update_state(|state| {
         other_states.into_iter().for_each(|other| state.merge(other));
         state.register_jobs(&context.config.jobs, now);
@@ -76,20 +85,36 @@ fn run_tick(context: &JobContext) -> Result<(), JobError> {
     Ok(())
 }
 
+/// Stores the operator's pause or its end. Fails if a later change contradicts it.
+fn set_pause(context: &JobContext, pause: &ExpiryPause) -> Result<(), JobError> {
+    let is_paused = context.update_state(|state| {
+        state.pause.merge(pause.clone());
+        state.pause.is_paused()
+    })?;
+    if is_paused != pause.is_paused() {
+        return Err(JobError::Failed("somebody has changed the pause meanwhile: run the command again".to_owned()));
+    }
+    Ok(())
+}
+
 /// Runs one job, and records its start and its result.
-fn run_job(context: &JobContext, name: &str) -> Result<(), JobError> {
+fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
     let job = context.own_jobs().find(|job| job.name == name);
     let job =
         job.ok_or_else(|| JobError::Failed("this node does not run such a job in its current role: see `mfs-jobs list`".to_owned()))?;
     let lock = files::acquire_lock_file(&context.run_dir.join(format!("job-{name}.lock")), Duration::ZERO);
     let _lock = lock.ok_or_else(|| JobError::Postponed("it is already running".to_owned()))?;
     context.update_record(job, |record| (record.attempts, record.last_attempt_at) = (record.attempts.saturating_add(1), unix_time()))?;
+
     let started_at = Instant::now();
-    let outcome = run_task(context, job);
+    let outcome = run_task(context, job).map(|result| {
+        let duration_ms = started_at.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
+        JobResult { time: unix_time(), node: context.config.node.clone(), duration_ms, ..result }
+    });
+
     context.update_record(job, |record| match &outcome {
         Ok(result) => {
-            let duration_ms = started_at.elapsed().as_millis().try_into().unwrap_or(u64::MAX);
-            record.last_success = Some(JobResult { time: unix_time(), node: context.config.node.clone(), duration_ms, ..result.clone() });
+            record.last_success = Some(result.clone());
             (record.attempts, record.failures, record.error, record.resume_at) = (0, 0, None, 0);
         }
         Err(JobError::Postponed(_)) => record.attempts = record.attempts.saturating_sub(1),
@@ -98,11 +123,13 @@ fn run_job(context: &JobContext, name: &str) -> Result<(), JobError> {
             (record.failures, record.last_attempt_at) = (record.failures.saturating_add(1), unix_time());
         }
     })?;
-    let path = outcome?.path.map(|path| format!(": {path}")).unwrap_or_default();
+
+    let result = outcome?;
+    let path = result.path.as_ref().map(|path| format!(": {path}")).unwrap_or_default();
     if job.task != JobTask::Heartbeat {
         log_message(&format!("the {} has succeeded{path}", job.description()));
     }
-    Ok(())
+    Ok(result)
 }
 
 fn run_task(context: &JobContext, job: &Job) -> Result<JobResult, JobError> {
@@ -111,7 +138,7 @@ fn run_task(context: &JobContext, job: &Job) -> Result<JobResult, JobError> {
         JobTask::BackupCheck(directory) => backups::check_stored_backups(context, directory),
         JobTask::TestRestore(directory) => test_restore::run_test_restore(context, directory),
         JobTask::Verify { rate, resync_rate } => verify::verify_volume(context, job, *rate, *resync_rate),
-        JobTask::Snapshot { path, keep } => snapshots::make_snapshot(context, job.schedule, Path::new(path), *keep),
+        JobTask::Snapshot { path, keep } => snapshots::make_snapshot(context, job, Path::new(path), *keep),
         JobTask::Heartbeat => {
             context.query_serving_master()?;
             crate::alerts::send_heartbeat(&context.run_dir.join("heartbeat")).map_err(JobError::Failed)?;

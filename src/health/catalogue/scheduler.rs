@@ -13,6 +13,15 @@ super::entries! {
     JOB_OVERDUE: Warning "job-overdue", "a scheduled check, snapshot or heartbeat is overdue",
         "Jobs wait while no master serves, or mfsctl changes the cluster. The test restore and the verification also need the standby.",
         "`mfsctl logs --unit jobs` shows why the job was postponed.";
+    BACKUP_DISK_FULL: Warning "backup-disk-full", "old backups were removed early, because their disk is full",
+        "The backups on that node reach back less far than the retention promises.",
+        "Free some space on the node, or change `jobs.backup.keep` or `jobs.backup.directory`. The finding ends a day after the first backup that needed no removal.";
+    COPIES_IN_FUTURE: Warning "copies-in-future", "backups or snapshots are dated in the future",
+        "A clock or a time zone has changed. These copies do not expire until their time has passed.",
+        "Check the node's clock with `timedatectl`. If it is right, wait, or delete the copies that you do not need.";
+    EXPIRY_PAUSED: Warning "expiry-paused", "the expiry of backups and snapshots is paused",
+        "They accumulate, and new ones fail when the disk or the master's memory is full.",
+        "Save the copies that you still need, and then run `mfsctl jobs resume`.";
     JOBS_STOPPED: Warning "jobs-stopped", "a node does not run its scheduled jobs, or cannot report their results",
         "The node creates no backups. If it is the active master, it sends no alerts about chunkservers, disks and chunks.",
         "Run `mfsctl provision`. If the finding persists, see `mfsctl logs NODE --unit jobs`.";

@@ -31,9 +31,14 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
         findings.add_with_fix(&scheduler::JOBS_STOPPED, &first.name, message, expected, fix);
     }
     for JobStatus { job, record } in report.job_statuses() {
-        if let Some(problem) = record.and_then(|record| problems::check_job(&job, &record, report.observed_at)) {
+        let Some(record) = record else { continue };
+        let now = report.observed_at;
+        for problem in problems::check_job(&job, &record, now).into_iter().chain(problems::check_retention(&job, &record, now)) {
             findings.add(definition_of(problem.kind), job.fixed_node().unwrap_or(CLUSTER), problem.message, expected);
         }
+    }
+    if let Some(problem) = problems::check_pause(&report.merged_jobs_state().pause) {
+        findings.add(definition_of(problem.kind), CLUSTER, problem.message, "old backups and snapshots expire");
     }
     if findings.items.is_empty() {
         findings.add_ok(CLUSTER, "no scheduled job has failed or is overdue", expected);
@@ -69,6 +74,21 @@ mod tests {
         assert_eq!(finding_ids(&report_with_backup(90, 1)), [""; 0]);
         assert_eq!(finding_ids(&report_with_backup(91, 0)), ["backup-overdue"]);
         assert_eq!(finding_ids(&report_with_backup(91, 2)), ["backup-failed"]);
+    }
+
+    #[test]
+    fn a_pause_a_full_disk_and_copies_from_the_future_are_reported() {
+        let mut report = report_with_backup(0, 0);
+        let now = report.observed_at;
+        let state = report.facts_mut("node1").jobs.as_mut().unwrap().as_mut().unwrap();
+        state.pause.since = Some(now);
+        let record = state.records.get_mut("backup@node3").unwrap();
+        record.future_copies = 7;
+        record.made_room_at = Some(now);
+
+        let mut ids = finding_ids(&report);
+        ids.sort_unstable();
+        assert_eq!(ids, ["backup-disk-full", "copies-in-future", "expiry-paused"]);
     }
 
     #[test]

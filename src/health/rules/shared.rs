@@ -24,6 +24,9 @@ pub fn definition_of(kind: ProblemKind) -> CatalogueEntry {
         ProblemKind::BackupOverdue => &scheduler::BACKUP_OVERDUE,
         ProblemKind::JobFailed => &scheduler::JOB_FAILED,
         ProblemKind::JobOverdue => &scheduler::JOB_OVERDUE,
+        ProblemKind::BackupDiskFull => &scheduler::BACKUP_DISK_FULL,
+        ProblemKind::CopiesInFuture => &scheduler::COPIES_IN_FUTURE,
+        ProblemKind::ExpiryPaused => &scheduler::EXPIRY_PAUSED,
     }
 }
 

@@ -80,7 +80,10 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
         );
     }
     if cluster.runs_jobs(node) {
-        openings.extend(addresses_with_role(NodeRole::Master).map(|source| FirewallOpening { port: Some(cluster.jobs_port()), source }));
+        // The masters read the results of all jobs, and the other nodes ask the masters whether expiry is paused.
+        let connects = |other: &&Node| other.has_role(NodeRole::Master) || (node.has_role(NodeRole::Master) && cluster.runs_jobs(other));
+        let sources = cluster.nodes.iter().filter(|other| other.name != node.name).filter(connects);
+        openings.extend(sources.map(|other| FirewallOpening { port: Some(cluster.jobs_port()), source: Some(other.address) }));
     }
     openings.into_iter().collect()
 }

@@ -1,6 +1,7 @@
 //! Keeps backups off the wrong disk ([`check_backup_location`]), and from filling the right one ([`require_free_space`]).
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::context::{JobContext, JobError, failed_at};
@@ -10,16 +11,66 @@ use crate::files;
 const MIN_RESERVE_BYTES: u64 = 256 << 20;
 const MAX_RESERVE_BYTES: u64 = 20 << 30;
 
+/// The size of a backup, in bytes.
+#[derive(Clone, Copy)]
+pub struct BackupSize {
+    pub metadata: u64,
+    pub total: u64,
+}
+
+impl BackupSize {
+    /// Allows for the changes that the master logs until the download begins.
+    pub fn with_growth(self) -> Self {
+        Self { total: self.total.saturating_add(self.total / 20), ..self }
+    }
+
+    /// Returns the space beyond the reserve that `directory` needs before this backup.
+    pub fn required_bytes(self, context: &JobContext, directory: &Path) -> Result<u64, JobError> {
+        let device_of = |path: &Path| path.metadata().map(|found| found.dev()).map_err(failed_at(path));
+        let hosts_restores = context.config.is_master() && device_of(directory)? == device_of(backup::parent_directory(&context.var_dir))?;
+        Ok(self.total.saturating_add(self.spare_bytes(hosts_restores, DiskSpace::read(directory)?.reserve)))
+    }
+
+    /// Returns the space beyond the `reserve` that stays free after this backup.
+    fn spare_bytes(self, hosts_restores: bool, reserve: u64) -> u64 {
+        // Metaloggers and warm standbys download the metadata to the system disk.
+        let for_downloads = self.metadata.saturating_mul(2);
+        if !hosts_restores {
+            return for_downloads;
+        }
+
+        // `restore-meta` copies the backup and the volume, which has a second metadata file. The build needs twice the backup.
+        let for_restore = self.total.saturating_mul(4).saturating_add(self.metadata);
+        let for_test_restore = self.total.saturating_add(for_downloads);
+        for_test_restore.max(for_restore.saturating_sub(reserve))
+    }
+}
+
+struct DiskSpace {
+    free: u64,
+    reserve: u64,
+}
+
+impl DiskSpace {
+    fn read(directory: &Path) -> Result<Self, JobError> {
+        let space = rustix::fs::statvfs(directory).map_err(failed_at(directory))?;
+        let [total, free] = [space.f_blocks, space.f_bavail].map(|blocks| blocks.saturating_mul(space.f_frsize));
+        Ok(Self { free, reserve: (total / 10).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES) })
+    }
+}
+
+/// Returns how much space the file system of `directory` lacks for `bytes` in addition to its reserve.
+pub fn missing_bytes(directory: &Path, bytes: u64) -> Result<u64, JobError> {
+    let space = DiskSpace::read(directory)?;
+    Ok(bytes.saturating_add(space.reserve).saturating_sub(space.free))
+}
+
 /// Fails unless the file system of `directory` has room for `bytes` in addition to its reserve.
 pub fn require_free_space(directory: &Path, bytes: u64) -> Result<(), JobError> {
-    let space = rustix::fs::statvfs(directory).map_err(failed_at(directory))?;
-    let [total, free] = [space.f_blocks, space.f_bavail].map(|blocks| blocks.saturating_mul(space.f_frsize));
-    let needed = bytes.saturating_add((total / 10).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES));
-    if free < needed {
-        let (free, needed) = (free >> 20, needed.div_ceil(1 << 20));
-        return Err(failed_at(directory)(format!("{free} MiB are free, and {needed} MiB are needed with the reserve")));
+    match missing_bytes(directory, bytes)?.div_ceil(1 << 20) {
+        0 => Ok(()),
+        missing => Err(failed_at(directory)(format!("{missing} MiB more are needed with the reserve"))),
     }
-    Ok(())
 }
 
 /// Fails if `directory`, which need not exist yet, is on MooseFS, on a DRBD volume, or below a mount point whose disk is missing.
@@ -58,6 +109,12 @@ fn find_mount_entry<'a>(table: &'a str, mount_point: &Path) -> Option<[&'a str; 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_master_keeps_room_for_a_restore() {
+        let size = BackupSize { metadata: 10, total: 11 };
+        assert_eq!([size.spare_bytes(false, 5), size.spare_bytes(true, 5), size.spare_bytes(true, 100)], [20, 49, 31]);
+    }
 
     #[test]
     fn cluster_storage_and_missing_disks_are_refused() {

@@ -85,6 +85,13 @@ impl JobContext {
         })
     }
 
+    /// Returns whether this process runs in a job's unit. Otherwise an operator has started it. A flag would be lost while `provision`
+    /// has replaced the program, but not yet the unit.
+    pub fn is_scheduled_run(&self) -> Result<bool, JobError> {
+        let file = self.system_path("/proc/self/cgroup");
+        Ok(fs::read_to_string(&file).map_err(failed_at(&file))?.contains("/mfs-job@"))
+    }
+
     /// Returns whether mfsctl holds the operator lock on this master. Another job that tests the lock holds it only for an instant.
     pub fn is_operator_at_work(&self) -> bool {
         let is_locked = |file| !files::try_lock_within(&file, Duration::from_millis(100));
@@ -138,6 +145,10 @@ impl JobContext {
             }
         }
         Ok(result)
+    }
+
+    pub fn read_record(&self, job: &Job) -> JobRecord {
+        self.read_state().records.remove(&job.key()).unwrap_or_default()
     }
 
     pub fn update_record(&self, job: &Job, change: impl FnOnce(&mut JobRecord)) -> Result<(), JobError> {

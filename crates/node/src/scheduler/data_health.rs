@@ -33,7 +33,8 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
     observe_space(config, &report, &mut observation);
     observe_unlisted_daemons(context, &report, &mut observation);
     for job in &config.jobs {
-        let problem = state.records.get(&job.key()).and_then(|record| problems::check_job(job, record, unix_time()));
+        let record = state.records.get(&job.key());
+        let problem = record.and_then(|record| problems::check_job(job, record, unix_time()));
         let subject = job.fixed_node().unwrap_or(CLUSTER);
         // A job that has begun to fail is no longer reported as overdue, but has not recovered.
         match problem.as_ref().map(|problem| problem.kind) {
@@ -42,7 +43,9 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
             _ => {}
         }
         observation.add(subject, problem);
+        observation.add(subject, record.into_iter().flat_map(|record| problems::check_retention(job, record, unix_time())));
     }
+    observation.add(CLUSTER, problems::check_pause(&state.pause));
     match verify::read_differing_kib(&settings) {
         Some(kib) => observation.add(CLUSTER, problems::check_volume_copies(kib)),
         None => observation.mark_unknown(CLUSTER, &[ProblemKind::VolumeCopiesDiffer]),

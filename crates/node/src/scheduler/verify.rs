@@ -31,7 +31,7 @@ pub fn verify_volume(context: &JobContext, job: &Job, rate: u64, resync_rate: u6
     let (settings, lock_file) = (context.ha_settings()?, context.run_dir.join(SLICE_LOCK));
     let slice_bytes = resync_rate.clamp(BLOCK_BYTES, MAX_SLICE_BYTES).next_multiple_of(BLOCK_BYTES);
     let slice_interval = Duration::from_secs_f64(slice_bytes as f64 / rate.max(1) as f64);
-    let mut offset = context.read_state().records.get(&job.key()).map_or(0, |record| record.resume_at);
+    let mut offset = context.read_record(job).resume_at;
     loop {
         let started_at = Instant::now();
         // The lock comes before the check for an operator, so that one of the two always sees the other.

@@ -13,6 +13,8 @@ use jobs::{ClusterMember, Job, JobRunner, JobTask, JobsConfig, JobsState, Schedu
 use crate::ha::sandbox::{MasterSandbox, lossy_text};
 use crate::node_binary::program_path;
 
+const JOB_CGROUP: &str = "0::/system.slice/system-mfs\\x2djob.slice/mfs-job@backup.service\n";
+
 /// Writes a configuration for the master `node1` with these jobs, after `edit` has changed it. The virtual IP is the loopback address.
 fn configure_jobs(node: &MasterSandbox, jobs: &[(&str, JobTask)], edit: impl FnOnce(&mut JobsConfig)) {
     let job = |(name, task): &(&str, JobTask)| Job {
@@ -44,9 +46,31 @@ fn configure_jobs(node: &MasterSandbox, jobs: &[(&str, JobTask)], edit: impl FnO
         export_password: None,
     };
     edit(&mut config);
-    ["etc", "run/lock", "alerts"].into_iter().for_each(|directory| fs::create_dir_all(node.path(directory)).unwrap());
+    ["etc", "run/lock", "alerts", "proc/self"].into_iter().for_each(|directory| fs::create_dir_all(node.path(directory)).unwrap());
     node.write("etc/mfs-jobs.json", &serde_json::to_string(&config).unwrap());
     node.write("etc/mfs-ha.conf", &node.read("conf"));
+    node.write("proc/self/cgroup", JOB_CGROUP);
+}
+
+/// Calls `run` while `mfs-jobs` seems to run in a login session instead of a job's unit.
+fn as_operator(node: &MasterSandbox, run: impl FnOnce()) {
+    node.write("proc/self/cgroup", "0::/user.slice/user-0.slice/session-1.scope\n");
+    run();
+    node.write("proc/self/cgroup", JOB_CGROUP);
+}
+
+/// Calls `run` during a pause of expiry that has survived a reboot.
+fn while_paused(node: &MasterSandbox, run: impl FnOnce()) {
+    let revision = saved_state(node).pause.revision;
+    let set_pause = |revision: i64, since: &str, status| {
+        assert_jobs_command(node, node.command("env"), &format!(r#"set-pause {{"revision":{revision},"since":{since}}}"#), status, "");
+    };
+
+    set_pause(revision + 1, "1", 0);
+    set_pause(revision, "null", 1);
+    fs::remove_dir_all(node.path("run/mfs-jobs")).unwrap();
+    run();
+    set_pause(revision + 2, "null", 0);
 }
 
 /// Runs `mfs-jobs ARGS` through `env`, which is a command for env(1). Asserts its exit status and a part of its messages.

@@ -6,7 +6,7 @@ use backup::{BackupManifest, RestoreProof};
 use jobs::{BackupTask, JobTask, Retention};
 use rustix::process::Signal;
 
-use super::{assert_jobs_command, configure_jobs, saved_state};
+use super::{as_operator, assert_jobs_command, configure_jobs, saved_state, while_paused};
 use crate::ha::real_mfsmaster::RealMfsmaster;
 use crate::ha::warm::pair::WarmPair;
 use crate::node_binary::program_path;
@@ -75,4 +75,76 @@ fn a_full_disk_and_a_failing_command_are_failures_but_an_outage_is_not() {
     run_job(&pair, "backup", 75, "the master does not answer");
     let record = &saved_state(&pair.node).records["backup"];
     assert!(record.failures == 3 && record.last_success.is_none() && !record.error.as_ref().unwrap().contains("the-secret"), "{record:?}");
+}
+
+fn configure_retention(pair: &WarmPair, keep: Retention, node: &str) {
+    let task = JobTask::Backup(BackupTask { directory: pair.node.path("backups"), keep });
+    configure_jobs(&pair.node, &[("backup", task)], |config| {
+        config.node = node.to_owned();
+        config.jobs[0].runner = jobs::JobRunner::Node(node.to_owned());
+        config.after_backup_secret = Some("echo $MFS_EXPIRE >>expire".to_owned());
+    });
+}
+
+/// Makes a copy of the only backup for January 1 of each year, with 10 MiB of padding, and removes the original.
+fn backdate_backup(pair: &WarmPair, years: &str) {
+    pair.sh(&format!(
+        r#"cd backups && mv prod-* original && for year in {years}; do
+            copy=prod-${{year}}0101T000000Z && cp -r original $copy && fallocate -l 10M $copy/padding
+            sed -i "s/\"time\": \"..../\"time\": \"$year/" $copy/manifest.json
+        done && rm -r original"#
+    ));
+}
+
+/// Returns the years of the backups that [`backdate_backup`] has made.
+fn remaining_years(pair: &WarmPair) -> String {
+    pair.sh("ls backups/*/padding | cut -c 14-17 | xargs").trim().to_owned()
+}
+
+#[test]
+fn only_a_scheduled_run_that_knows_of_no_pause_prunes() {
+    let mfsmaster = RealMfsmaster::find_all().remove(0);
+    let pair = WarmPair::new(&mfsmaster);
+    let keep = Retention { last: 1, ..Retention::default() };
+    configure_retention(&pair, keep, "node1");
+    run_job(&pair, "backup", 0, "");
+    backdate_backup(&pair, "2001 2998 2999");
+
+    as_operator(&pair.node, || run_job(&pair, "--json backup", 0, ""));
+    let manual = saved_state(&pair.node).records["backup@node1"].last_success.clone().unwrap().path.unwrap();
+    while_paused(&pair.node, || run_job(&pair, "backup", 0, ""));
+    configure_retention(&pair, keep, "node3");
+    run_job(&pair, "backup", 1, "no master says on port 9480 whether expiry is paused");
+    assert_eq!(remaining_years(&pair), "2001 2998 2999");
+
+    configure_retention(&pair, keep, "node1");
+    run_job(&pair, "backup", 0, "");
+    assert_eq!(remaining_years(&pair), "2998 2999");
+    assert_eq!(pair.sh(&format!("test -d {manual} && ls backups | wc -l && xargs <expire")), "4\nyes no no no yes\n");
+    assert_eq!(saved_state(&pair.node).records["backup@node1"].future_copies, 2);
+}
+
+#[test]
+fn a_full_disk_gives_up_only_the_oldest_backups_and_only_if_that_helps() {
+    for mfsmaster in RealMfsmaster::find_all() {
+        let pair = WarmPair::new(&mfsmaster);
+        configure_retention(&pair, Retention { last: 100, ..Retention::default() }, "node1");
+        pair.sh("mkdir backups && /bin/mount -t tmpfs -o size=400m tmpfs backups");
+        run_job(&pair, "backup", 0, "");
+        backdate_backup(&pair, "2001 2002 2003 2004 2005 2006");
+        pair.sh(r#"echo '{"time": "", "node": "", "mfsmaster": "", "version": 1}' >backups/prod-20010101T000000Z/restored.json"#);
+        // The backups take 60 MiB, and the reserve 256.
+        let make_short_of = |mib: u32| pair.sh(&format!("/bin/mount -o remount,size={}m backups", 316 - mib));
+
+        make_short_of(35);
+        run_job(&pair, "backup", 1, "needed with the reserve");
+        make_short_of(15);
+        while_paused(&pair.node, || run_job(&pair, "backup", 1, "needed with the reserve"));
+        as_operator(&pair.node, || run_job(&pair, "backup", 1, "needed with the reserve"));
+        assert_eq!(remaining_years(&pair), "2001 2002 2003 2004 2005 2006");
+
+        run_job(&pair, "backup", 0, "the backup disk is full");
+        assert_eq!(remaining_years(&pair), "2001 2004 2005 2006");
+        assert!(saved_state(&pair.node).records["backup@node1"].made_room_at.is_some());
+    }
 }

@@ -2,7 +2,7 @@
 
 use jobs::{JobTask, Retention};
 
-use super::{assert_jobs_command, configure_jobs};
+use super::{as_operator, assert_jobs_command, configure_jobs, saved_state, while_paused};
 use crate::ha::real_mfsmaster::RealMfsmaster;
 use crate::ha::warm::pair::WarmPair;
 
@@ -26,4 +26,30 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
         let expected = ["2001-01-01", "auto-2001-01-01", "auto-2001-01-05"].map(|day| format!("项 目-{day}-120000\n")).concat() + &current;
         assert_eq!(pair.sh("ls mnt/.snapshots/*/file | cut -d/ -f3"), expected);
     }
+}
+
+#[test]
+fn the_newest_snapshots_survive_another_time_zone_a_manual_run_and_a_pause() {
+    let mfsmaster = RealMfsmaster::find_all().remove(0);
+    let pair = WarmPair::new(&mfsmaster);
+    let task = JobTask::Snapshot { path: "/data".to_owned(), keep: Retention { hourly: 3, ..Retention::default() } };
+    configure_jobs(&pair.node, &[("snapshot", task)], |_| {});
+    let count_after_run = || {
+        let mut env = pair.command("env");
+        env.arg("TZ=UTC");
+        assert_jobs_command(&pair.node, env, "run snapshot", 0, "Z\n");
+        pair.sh("sleep 1; ls mnt/.snapshots").lines().count()
+    };
+    // An earlier release in Shanghai has made these, the last one long ago.
+    pair.sh(r#"mkdir mnt/data mnt/.snapshots && for hours in 1 2 3 4 5 6 7 8 9 10 100; do
+            bin/mfsmakesnapshot mnt/data mnt/.snapshots/data-auto-$(TZ=CST-8 date -d "$hours hours ago" +%F-%H%M%S)
+        done"#);
+
+    as_operator(&pair.node, || assert_eq!(count_after_run(), 12));
+    while_paused(&pair.node, || assert_eq!(count_after_run(), 13));
+    assert_eq!(saved_state(&pair.node).records["snapshot"].future_copies, 7);
+
+    let before = pair.sh("ls mnt/.snapshots");
+    assert_eq!(count_after_run(), 12);
+    assert_eq!(pair.sh("ls mnt/.snapshots"), before.split_once('\n').unwrap().1);
 }
