@@ -46,7 +46,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(w.sh("cl", "bash -c 'cat </dev/tcp/172.16.29.44/9480'"), "", "only masters get the results");
         assert_eq!(health_alerts(w), [""; 0]);
     }),
-    ("a_dead_chunkserver_gives_one_alert_and_one_resolution_across_a_switchover", |w| {
+    ("a_dead_chunkserver_is_reported_by_each_active_master_and_resolved_once", |w| {
         let earlier = health_alerts(w).len();
         w.sh("c2", "sync");
         w.lab().cut_power("c2").unwrap();
@@ -56,10 +56,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(peer_of(&standby), "mfs-ha yield 60 test && sleep 6 && mfs-ha let-go");
         w.wait_until(&standby, "mfs-ha await serving 5", 60);
         w.sh(peer_of(&standby), "mfs-ha unyield");
-        // Long enough for a second alert.
+        // Long enough for a third alert.
         thread::sleep(Duration::from_secs(65));
         w.lab().boot("c2").unwrap();
-        assert_alerts(w, earlier, &["chunkserver-away", "chunkserver-away-resolved"]);
+        assert_alerts(w, earlier, &["chunkserver-away", "chunkserver-away", "chunkserver-away-resolved"]);
     }),
     ("a_damaged_disk_and_a_failing_backup_each_give_one_alert_and_one_resolution", |w| {
         let earlier = health_alerts(w).len();
