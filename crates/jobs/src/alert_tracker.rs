@@ -1,12 +1,14 @@
-//! Turns a series of health checks into one alert and one resolution for each problem. The main type is [`AlertTracker`].
+//! Turns a series of health checks into alerts and resolutions. The main type is [`AlertTracker`].
 //!
-//! It counts checks instead of reading a clock, so neither a clock that jumps nor the time of an outage triggers an alert.
+//! It counts checks instead of reading a clock, so neither a clock that jumps nor the time of an outage triggers a first alert. A critical
+//! alert is repeated after a promotion, when it gets much worse, and daily.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{DataHealthProblem, ProblemKind};
+use crate::schedule::DAY;
 
 /// The timer starts a check every 15 seconds.
 const CHECKS_PER_MINUTE: u32 = 4;
@@ -16,10 +18,14 @@ const CONFIRMATION_CHECKS: u32 = CHECKS_PER_MINUTE;
 const RECOVERY_CHECKS: u32 = 15 * CHECKS_PER_MINUTE;
 /// A problem that returns this soon is flapping. It is reported once more, and is then resolved only after it was absent for this long.
 const FLAPPING_CHECKS: u32 = 60 * CHECKS_PER_MINUTE;
+/// A problem is much worse when its magnitude has grown by this factor.
+const ESCALATION_FACTOR: u64 = 10;
 
 /// The result of one health check. A subject is the name of a node, or `cluster`.
 #[derive(Debug, Default)]
 pub struct HealthObservation {
+    /// Identifies the master and its boot. An alert that another observer has queued may never have been delivered.
+    pub observer: String,
     /// The problems that were found, each with its subject.
     pub problems: Vec<(String, DataHealthProblem)>,
     /// The subjects and kinds for which it proves nothing that no problem was found, such as the disks of an absent chunkserver.
@@ -47,7 +53,7 @@ pub struct HealthNotification {
     pub lines: Vec<String>,
 }
 
-/// The problems that are pending, reported or recently resolved. The standby keeps a copy, so that a failover repeats no alert.
+/// The problems that are pending, reported or recently resolved. The standby keeps a copy, so that a failover repeats no warning.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlertTracker {
@@ -61,6 +67,11 @@ struct TrackedProblem {
     subject: String,
     problem: DataHealthProblem,
     is_reported: bool,
+    /// Who has queued the last alert, and when.
+    #[serde(default)]
+    reported_by: String,
+    #[serde(default)]
+    reported_at: i64,
     /// Whether it was reported and resolved before.
     was_resolved: bool,
     /// How many more checks must find it before it is reported.
@@ -71,15 +82,28 @@ struct TrackedProblem {
 
 impl TrackedProblem {
     /// Counts a check that has found the problem, and returns whether it is to be reported now.
-    fn count_presence(&mut self, problem: DataHealthProblem, is_explained: bool) -> bool {
+    fn count_presence(&mut self, problem: DataHealthProblem, is_explained: bool, observer: &str, now: i64) -> bool {
         self.clean_checks = 0;
-        if self.is_reported {
-            return false;
+        let is_due = if self.is_reported {
+            self.needs_repetition(&problem, observer, now)
+        } else {
+            self.checks_until_alert = if is_explained { RECOVERY_CHECKS } else { self.checks_until_alert.saturating_sub(1) };
+            self.checks_until_alert == 0
+        };
+
+        if is_due {
+            self.problem = problem;
+            self.is_reported = true;
+            self.reported_by = observer.to_owned();
+            self.reported_at = now;
         }
-        self.problem = problem;
-        self.checks_until_alert = if is_explained { RECOVERY_CHECKS } else { self.checks_until_alert.saturating_sub(1) };
-        self.is_reported = self.checks_until_alert == 0;
-        self.is_reported
+        is_due
+    }
+
+    fn needs_repetition(&self, current: &DataHealthProblem, observer: &str, now: i64) -> bool {
+        let is_much_worse = current.magnitude / ESCALATION_FACTOR >= self.problem.magnitude.max(1);
+        let is_a_day_old = now.abs_diff(self.reported_at) >= DAY.unsigned_abs();
+        current.kind.is_critical() && (observer != self.reported_by || is_much_worse || is_a_day_old)
     }
 
     /// Counts a check that has not found the problem, and returns whether it is resolved now.
@@ -108,6 +132,8 @@ impl AlertTracker {
                 subject,
                 problem,
                 is_reported: false,
+                reported_by: String::new(),
+                reported_at: 0,
                 was_resolved: false,
                 checks_until_alert: CONFIRMATION_CHECKS,
                 clean_checks: 0,
@@ -118,7 +144,7 @@ impl AlertTracker {
         for (key, tracked) in &mut self.problems {
             let scope = (tracked.subject.clone(), tracked.problem.kind);
             let has_changed = match found.remove(key) {
-                Some(problem) => tracked.count_presence(problem, observation.explained.contains(&scope)),
+                Some(problem) => tracked.count_presence(problem, observation.explained.contains(&scope), &observation.observer, now),
                 None => !observation.unknown.contains(&scope) && tracked.count_absence(),
             };
             if has_changed {
@@ -163,6 +189,23 @@ mod tests {
     fn only_a_lasting_problem_is_reported_and_it_is_resolved_once() {
         assert_eq!(play("xxx.xxx.xxx"), [0; 0]);
         assert_eq!(play("xxxxxx...x........"), [4, -14]);
+    }
+
+    #[test]
+    fn only_a_critical_alert_is_repeated_after_a_promotion_an_escalation_or_a_day() {
+        let checks = [("a", 1, 0), ("a", 9, 0), ("b", 9, 0), ("b", 89, 0), ("b", 90, 0), ("b", 1, DAY - 1), ("b", 1, DAY), ("b", 1, DAY)];
+        for (kind, expected) in [(ProblemKind::ChunksMissing, [1, 0, 1, 0, 1, 0, 1, 0]), (ProblemKind::SpaceLow, [1, 0, 0, 0, 0, 0, 0, 0])]
+        {
+            let mut tracker = AlertTracker::default();
+            let mut count_alerts = |(observer, magnitude, now): (&str, u64, i64)| {
+                let mut observation = HealthObservation { observer: observer.to_owned(), ..HealthObservation::default() };
+                observation.add("cluster", [DataHealthProblem { kind, magnitude, ..metalogger_away() }]);
+                tracker.update(observation, now).len()
+            };
+
+            assert_eq!([checks[0]; 3].map(&mut count_alerts), [0; 3]);
+            assert_eq!(checks.map(count_alerts), expected, "{kind:?}");
+        }
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl ProblemKind {
     }
 
     fn for_item(self, item: &str, message: impl Into<String>) -> DataHealthProblem {
-        DataHealthProblem { kind: self, item: item.to_owned(), message: message.into() }
+        DataHealthProblem { kind: self, item: item.to_owned(), message: message.into(), magnitude: 0 }
     }
 }
 
@@ -83,6 +83,9 @@ pub struct DataHealthProblem {
     /// The disk or the job, which distinguishes problems of one kind on one node. Otherwise it is empty.
     pub item: String,
     pub message: String,
+    /// A number that is proportional to the seriousness of the problem, or 0 if there is none.
+    #[serde(default)]
+    pub magnitude: u64,
 }
 
 /// Reports a chunkserver that is disconnected, although it is not in maintenance mode.
@@ -114,7 +117,8 @@ pub fn check_disk(disk: &ChunkserverDisk) -> Option<DataHealthProblem> {
 
 pub fn check_missing_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
     let count = chunks.missing;
-    (count > 0).then(|| ProblemKind::ChunksMissing.with(format!("{count} chunks are missing: the affected files cannot be read")))
+    let problem = ProblemKind::ChunksMissing.with(format!("{count} chunks are missing: the affected files cannot be read"));
+    (count > 0).then_some(DataHealthProblem { magnitude: count, ..problem })
 }
 
 pub fn check_endangered_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
@@ -132,7 +136,8 @@ pub fn used_space_percent(master: &MasterInfo) -> Option<f64> {
 pub fn check_space(used_percent: f64) -> Option<DataHealthProblem> {
     let limits = [(SPACE_CRITICAL_PERCENT, ProblemKind::SpaceFull), (SPACE_WARNING_PERCENT, ProblemKind::SpaceLow)];
     let (_, kind) = limits.into_iter().find(|(limit, _)| used_percent >= f64::from(*limit))?;
-    Some(kind.with(format!("{used_percent:.0} % of the space is used")))
+    let total_per_free_space = (100.0 / (100.0 - used_percent).max(0.01)) as u64;
+    Some(DataHealthProblem { magnitude: total_per_free_space, ..kind.with(format!("{used_percent:.0} % of the space is used")) })
 }
 
 /// Reports a full chunkserver, unless the whole cluster is full, which [`check_space`] reports.

@@ -11,9 +11,9 @@ use super::context::{JobContext, JobError, connect, failed_at};
 use super::parallel::map_in_parallel;
 use super::verify;
 use crate::alert::{self, AlertSeverity};
-use crate::log_message;
 use crate::machine::unix_time;
 use crate::settings::HaSettings;
+use crate::{files, log_message};
 
 /// The progress record of `mfsctl reboot`, which cannot hold the operator lock while a master reboots.
 const REBOOT_RECORD: &str = "/var/lib/mfsctl/pending/reboot";
@@ -28,7 +28,8 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
         return Ok(());
     }
     let report = MasterClient::query_report(&mut context.connect_to_master(config.client_port)?)?;
-    let mut observation = HealthObservation::default();
+    let boot_id = files::read_first_line(&settings.proc.join("sys/kernel/random/boot_id")).unwrap_or_default();
+    let mut observation = HealthObservation { observer: format!("{} {boot_id}", config.node), ..HealthObservation::default() };
     observe_chunkservers_and_chunks(config, &report, &mut observation);
     observe_space(config, &report, &mut observation);
     observe_unlisted_daemons(context, &report, &mut observation);

@@ -9,7 +9,7 @@ use crate::chunks::sandbox::{CHUNKS_MATRIX, LOOPBACK, chunk_counter_table, recor
 use crate::ha::sandbox::MasterSandbox;
 
 #[test]
-fn a_killed_chunkserver_is_reported_once_and_planned_work_is_not() {
+fn a_killed_chunkserver_is_reported_once_by_each_master_and_planned_work_is_not() {
     for version in ["3.0.117", "4.59.2"] {
         let endangered = [vec![0], chunk_counter_table(5, &[(2, 1)]), chunk_counter_table(5, &[(2, 1)])].concat();
         let port = start_fake_daemon(LOOPBACK, move |command, payload| {
@@ -43,5 +43,8 @@ fn a_killed_chunkserver_is_reported_once_and_planned_work_is_not() {
         fs::remove_dir_all(node.path("run/mfs-jobs")).unwrap();
         fs::remove_file(node.path("var/lib/mfsctl/pending/reboot")).unwrap();
         assert_eq!(alerts_after(8), ["critical chunkserver-away c3", "critical chunkserver-never-seen c99", "warning metalogger-away c99"]);
+
+        node.write("etc/mfs-jobs.json", &node.read("etc/mfs-jobs.json").replace("node1", "node2"));
+        assert_eq!(alerts_after(5)[3..], ["critical chunkserver-away c3", "critical chunkserver-never-seen c99"], "after a failover");
     }
 }
