@@ -202,7 +202,7 @@ pub fn healthy_master_report() -> MasterReport {
 
 /// Returns the healthy reference cluster with node1 active.
 pub fn healthy_report() -> ClusterReport {
-    let cluster = testing::reference_cluster_with_jobs("{}");
+    let cluster = testing::reference_cluster_with_jobs("{external_backups: true}");
     let nodes = cluster.nodes.iter().enumerate().map(|(index, node)| {
         let mut view = NodeView {
             uname: Some(node.name.clone()),

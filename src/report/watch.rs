@@ -41,7 +41,7 @@ mod tests {
     const NOW: f64 = 1_795_346_900.0;
 
     fn new_model() -> DashboardModel {
-        DashboardModel::new(Arc::new(reference_cluster_with_jobs("{}")), 3, NOW)
+        DashboardModel::new(Arc::new(reference_cluster_with_jobs("{external_backups: true}")), 3, NOW)
     }
 
     /// Splits a report into one observation for each node.

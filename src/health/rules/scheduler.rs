@@ -9,11 +9,11 @@ use crate::health::{CLUSTER, ClusterReport, Findings};
 use crate::inventory::layout::scheduler::UNITS;
 use crate::inventory::model::NodeRole;
 
-/// Reports jobs that fail or are overdue, nodes that do not run their jobs, and an inventory that does not mention jobs.
+/// Reports jobs that fail or are overdue, nodes that do not run their jobs, and an inventory without backups.
 pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
     let expected = "every job succeeds on schedule";
-    if report.inventory.jobs.is_none() {
-        findings.add(&scheduler::JOBS_UNSCHEDULED, CLUSTER, "the inventory schedules no metadata backups", "a `jobs` section");
+    if !report.inventory.jobs.as_ref().is_some_and(|jobs| jobs.backup.is_some() || jobs.external_backups) {
+        findings.add(&scheduler::JOBS_UNSCHEDULED, CLUSTER, "the inventory schedules no metadata backups", "a schedule in `jobs.backup`");
     }
     for node in report.nodes.iter().filter(|node| !node.removed) {
         let Some(state) = &node.facts.jobs else { continue };
@@ -89,6 +89,14 @@ mod tests {
         let mut ids = finding_ids(&report);
         ids.sort_unstable();
         assert_eq!(ids, ["backup-disk-full", "copies-in-future", "expiry-paused"]);
+    }
+
+    #[test]
+    fn other_jobs_do_not_hide_a_missing_backup_schedule() {
+        for jobs in ["{}", "{verify: monthly}"] {
+            let report = ClusterReport { inventory: reference_cluster_with_jobs(jobs), ..healthy_report() };
+            assert_eq!(finding_ids(&report), ["jobs-unscheduled"]);
+        }
     }
 
     #[test]

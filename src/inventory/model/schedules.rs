@@ -14,6 +14,8 @@ const RETENTION_EXAMPLE: &str = "write for example `keep: {hourly: 24, daily: 7,
 #[derive(Debug, Clone, Serialize)]
 pub struct JobSchedules {
     pub backup: Option<BackupSchedule>,
+    /// Whether the operator makes backups in another way.
+    pub external_backups: bool,
     pub verify: Option<VerifySchedule>,
     pub snapshots: Vec<SnapshotSchedule>,
     pub port: u16,
@@ -72,6 +74,7 @@ impl JobSchedules {
             .list(("snapshot", None), "a snapshot", |f| SnapshotSchedule::read(f, tenants));
         Self {
             backup: f.get("backup").map(|_| backup),
+            external_backups: f.key("external_backups", "you back up the metadata in another way; default false").bool().unwrap_or(false),
             verify,
             snapshots: snapshots.unwrap_or_default(),
             port: f.key("port", "port on which the masters read the results of jobs; default 9480").port().unwrap_or(DEFAULT_JOBS_PORT),
