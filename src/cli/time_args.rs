@@ -8,6 +8,7 @@ use jiff::{Span, Timestamp, Zoned};
 
 use crate::error::{Error, Result};
 use crate::inventory::unit;
+use crate::report;
 
 /// Parses a point in time in the time zone of `now`. A span such as `2h` is counted back from `now`. `flag` names the option in the error.
 pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp> {
@@ -31,6 +32,27 @@ pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp>
             .or_else(|| parse_time_ago(other, now)),
     };
     timestamp.ok_or_else(invalid)
+}
+
+/// Returns a message with both readings if `text` is a time of day without a date that is still to come today.
+pub fn describe_future_clock_time(flag: &str, text: &str, now: &Zoned) -> Option<String> {
+    let text = text.trim();
+    let has_date = text.parse::<DateTime>().is_ok() || text.parse::<Timestamp>().is_ok();
+    let is_clock_time = !has_date && text.contains(':') && text.parse::<Time>().is_ok();
+    let is_future = parse_timestamp(flag, text, now).ok()? > now.timestamp();
+
+    let today = now.date();
+    let yesterday = today.yesterday().ok()?;
+    (is_clock_time && is_future)
+        .then(|| format!("{flag} {text} is in the future: write \"{yesterday} {text}\" for yesterday, or \"{today} {text}\" for today"))
+}
+
+/// Works like [`parse_timestamp`], and warns about a time of day that is still to come.
+pub fn parse_timestamp_with_warning(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp> {
+    if let Some(message) = describe_future_clock_time(flag, text, now) {
+        report::print_message(&format!("warning: {message}, which is assumed"));
+    }
+    parse_timestamp(flag, text, now)
 }
 
 /// Parses a span such as `2h` or `2h ago` and returns the time that long before `now`.
@@ -79,6 +101,17 @@ mod tests {
         for text in ["", "soon", "25:99", "10"] {
             let error = parse_timestamp("--since", text, &now).unwrap_err();
             assert!(error.exit_code() == 2 && error.to_string().contains("hint:"), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_future_time_without_a_date_has_two_readings() {
+        let now: Zoned = "2026-11-24T01:43:00+01:00[Europe/Berlin]".parse().unwrap();
+        let message = describe_future_clock_time("--until", "23:30", &now).unwrap();
+        assert!(message.contains("2026-11-23 23:30") && message.contains("2026-11-24 23:30"), "{message}");
+
+        for text in ["01:43", "2026-11-24 23:30", "2026-11-24T23:30:00Z", "2h", "25:00"] {
+            assert_eq!(describe_future_clock_time("--until", text, &now), None, "{text}");
         }
     }
 

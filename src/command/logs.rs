@@ -92,7 +92,8 @@ impl LogSelection {
                 .hint(format!("use {}, or a unit's full name (x.service)", LOG_SOURCE_NAMES.join(", "))));
         }
         let now = jiff::Zoned::now();
-        let time = |flag, text: &Option<String>| text.as_deref().map(|t| time_args::parse_timestamp(flag, t, &now)).transpose();
+        let time =
+            |flag, text: &Option<String>| text.as_deref().map(|t| time_args::parse_timestamp_with_warning(flag, t, &now)).transpose();
         let (since, until) = (time("--since", &args.since)?, time("--until", &args.until)?);
         if let (Some(since), Some(until)) = (since, until)
             && since > until

@@ -47,7 +47,7 @@ pub struct SupportBundleArgs {
 /// Never overwrites an existing file.
 pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) -> Result<()> {
     let now = jiff::Zoned::now();
-    let since = time_args::parse_timestamp("--since", &args.since, &now)?;
+    let since = time_args::parse_timestamp_with_warning("--since", &args.since, &now)?;
     let cluster = context.load_cluster()?;
     let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
     let root = format!("mfsctl-support-{}-{}", cluster.name.chars().map(sanitize).collect::<String>(), now.strftime("%Y%m%dT%H%M%S"));

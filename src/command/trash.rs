@@ -96,6 +96,27 @@ impl DeletionWindowArgs {
         };
         Ok(DeletionTimeRange { since: at("--since", &self.since)?, until: at("--until", &self.until)? })
     }
+
+    fn given_times(&self) -> impl Iterator<Item = (&str, &str)> {
+        [("--since", &self.since), ("--until", &self.until)].into_iter().filter_map(|(flag, text)| Some((flag, text.as_deref()?)))
+    }
+
+    /// Parses the range by this machine's clock, and warns about a time of day that is still to come.
+    fn parse_local_window(&self) -> Result<DeletionTimeRange> {
+        let now = Zoned::now();
+        for (flag, text) in self.given_times() {
+            time_args::parse_timestamp_with_warning(flag, text, &now)?;
+        }
+        self.parse_window(&now)
+    }
+
+    /// Parses the range for a permanent deletion, which refuses a time of day that is still to come.
+    fn parse_unambiguous_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
+        match self.given_times().find_map(|(flag, text)| time_args::describe_future_clock_time(flag, text, now)) {
+            Some(message) => Err(Error::refused(message)),
+            None => self.parse_window(now),
+        }
+    }
 }
 
 /// Dispatches the subcommands of `mfsctl trash`.
@@ -133,7 +154,7 @@ fn is_pasted_option(arg: &str) -> bool {
     has_long_dash && !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '-')
 }
 
-/// Returns the deletion time window according to the master's clock, which timestamps deletions.
+/// Prints and returns the deletion time window according to the master's clock, which timestamps deletions.
 ///
 /// `local_window` was computed with this machine's clock, which may be ahead or behind. If it has a bound, `parse_window` computes it again
 /// from the master's current time.
@@ -143,10 +164,14 @@ fn window_by_master_clock(
     parse_window: &dyn Fn(&Zoned) -> Result<DeletionTimeRange>,
 ) -> Result<DeletionTimeRange> {
     if local_window.since.is_none() && local_window.until.is_none() {
-        Ok(local_window)
-    } else {
-        parse_window(&files::query_master_time(operation)?)
+        return Ok(local_window);
     }
+    let window = parse_window(&files::query_master_time(operation)?)?;
+
+    let describe = |(word, time): (&str, Option<i64>)| Some(format!("{word} {}", format::format_local_time(time?.max(0).unsigned_abs())));
+    let bounds: Vec<String> = [("after", window.since), ("before", window.until)].into_iter().filter_map(describe).collect();
+    operation.monitor.print_note(&format!("only files deleted {}", bounds.join(" and ")));
+    Ok(window)
 }
 
 /// Number of files whose attributes are queried at once. Output starts after the first batch.

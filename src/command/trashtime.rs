@@ -1,14 +1,16 @@
 //! `mfsctl trashtime`: shows and sets how long deleted files stay in the trash. The entry point is [`run_trashtime`].
 
-use moosefs::protocol::files::SetMode;
+use moosefs::protocol::files::{FileSystemSession, SetMode};
 
 use crate::context::CommandContext;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
+use crate::files::path::display_path;
 use crate::inventory::unit;
 use crate::report;
-use crate::report::files::format_short_duration;
 use crate::workflow::file_settings::{self, PathTargetArgs};
+use crate::workflow::files;
+use crate::workflow::operation::Operation;
 
 /// Show or set how long deleted files stay in the trash
 ///
@@ -42,7 +44,7 @@ enum TrashtimeCommand {
 ///
 /// Without --recursive it changes only the path itself; for a directory, new files
 /// in it get this trash time. MooseFS counts whole hours. 0 means that files are
-/// deleted at once.
+/// deleted at once. The old and the new values are shown.
 ///
 /// Exit status: 0 done, 1 failed, 2 wrong path or time, 3 refused and nothing
 /// changed, 4 refused for some files.
@@ -79,7 +81,7 @@ pub fn run_trashtime(context: &CommandContext, args: &TrashtimeArgs) -> Result<(
 
 /// Returns a trash time as a JSON value and as text for the table.
 fn format_trash_time(seconds: &u32) -> (serde_json::Value, String) {
-    ((*seconds).into(), if *seconds == 0 { "0 (deleted at once)".to_owned() } else { format_short_duration(u64::from(*seconds)) })
+    ((*seconds).into(), format_exact_hours(*seconds))
 }
 
 /// Runs `mfsctl trashtime set`: validates the time and sets it on the given paths, or only raises it with `--only-raise`.
@@ -95,8 +97,43 @@ fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Resul
             "warning: {time} has no unit: it is {time} seconds, and deleted files stay for an hour; for days run this again with {time}d"
         ));
     }
+    if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&args.time) {
+        report::print_message(&format!("warning: {warning}; {advice}"));
+    }
+
+    let paths = files::parse_paths(&args.targets.paths)?;
+    let cluster = context.load_cluster()?;
+    let mut operation = Operation::new(context, &cluster)?;
+    let changes =
+        files::with_operation_session(&mut operation, RequiredAccess::Write, |session| describe_changes(session, &paths, args, seconds))?;
+    changes.iter().for_each(|change| report::print_message(change));
+
     let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
-    file_settings::change_settings(context, &args.targets, RequiredAccess::Write, |files, inode, recursive| {
-        files.set_trash_time(inode, seconds, mode, recursive)
+    file_settings::apply_to_paths(&mut operation, RequiredAccess::Write, &paths, |session, entry| {
+        session.set_trash_time(entry.inode, seconds, mode, args.targets.recursive)
     })
+}
+
+/// Returns a line for each path and each trash time there that will change, with the old and the new value.
+fn describe_changes(session: &mut FileSystemSession, paths: &[Vec<u8>], args: &TrashtimeSetArgs, seconds: u32) -> Result<Vec<String>> {
+    let new = seconds.next_multiple_of(3600);
+
+    let mut lines = Vec::new();
+    for (path, entry) in paths.iter().zip(files::lookup_paths(session, paths)?) {
+        let counts =
+            session.query_trash_times(entry.inode, args.targets.recursive).map_err(|error| files::error_with_entry(path, &entry, error))?;
+        for old in counts.iter().filter(|old| old.value < new || (old.value > new && !args.only_raise)) {
+            let [from, to] = [old.value, new].map(format_exact_hours);
+            lines.push(format!("{}: {from} → {to} for {} files and {} directories", display_path(path), old.files, old.directories));
+        }
+    }
+    Ok(lines)
+}
+
+fn format_exact_hours(seconds: u32) -> String {
+    match seconds.div_ceil(3600) {
+        0 => "0 (deleted at once)".to_owned(),
+        hours if hours > 24 && hours % 24 == 0 => format!("{}d", hours / 24),
+        hours => format!("{hours}h"),
+    }
 }

@@ -51,6 +51,13 @@ pub fn is_missing_time_unit(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit()) && parse_trashtime(text).is_some_and(is_implausible)
 }
 
+/// Returns a warning and its advice for a trash time such as `6m`. MooseFS counts whole hours, so few minutes are probably meant as months.
+pub fn describe_minutes_meant_as_months(text: &str) -> Option<(String, String)> {
+    let count: u32 = text.strip_suffix('m')?.parse().ok().filter(|count| (1..60).contains(count))?;
+    let warning = format!("trash time {text} is {count} minutes, and MooseFS keeps deleted files for an hour");
+    Some((warning, format!("write {}d for {count} months, or 1h", count * 30)))
+}
+
 /// The smallest number without a unit that is accepted as bytes. A smaller one probably lacks its unit, such as `60` for `60GiB`.
 pub const MIN_UNITLESS_BYTES: u64 = 64 << 20;
 

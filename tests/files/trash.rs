@@ -298,3 +298,21 @@ fn a_killed_command_leaves_no_mount_and_no_connection() {
         "only the mount is connected"
     );
 }
+
+#[test]
+fn times_are_shown_as_understood_and_a_future_clock_time_purges_nothing() {
+    let cluster = MooseFsSandbox::start();
+    cluster.run_shell("mkdir a; echo x >a/f; rm a/f");
+    let hour_in_utc = jiff::tz::Offset::UTC.to_datetime(jiff::Timestamp::now()).hour();
+    let assert_at_one_in_the_morning = |line: &str, status, expected: &[&str]| {
+        let mut command = cluster.mfsctl_command(&line.split(' ').collect::<Vec<_>>());
+        let output = command.env("TZ", format!("LOCAL{}", hour_in_utc - 1)).output().unwrap();
+        let messages = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(status) && expected.iter().all(|text| messages.contains(text)), "{line}: {messages}");
+    };
+
+    assert_at_one_in_the_morning("trash purge /a --until 23:30 --yes", 3, &["for yesterday", "for today", "nothing was changed"]);
+    assert_at_one_in_the_morning("trash list --since 23:30", 0, &["warning: --since 23:30 is in the future"]);
+    assert_at_one_in_the_morning("trash purge /a --since 00:30 --yes", 0, &["deleted after 2", " 00:30:00 LOCAL", "1 file"]);
+    assert_at_one_in_the_morning("trashtime set 6m /a", 0, &["/a: 24h → 1h", "write 180d for 6 months"]);
+}

@@ -43,7 +43,7 @@ pub struct TrashListArgs {
 
 /// Runs `mfsctl trash list`: prints the matching deleted files. Text output is streamed in batches.
 pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<()> {
-    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_window(&jiff::Zoned::now())?);
+    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_local_window()?);
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;

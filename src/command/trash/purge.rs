@@ -73,7 +73,8 @@ pub struct TrashEmptyArgs {
 
 /// Runs `mfsctl trash purge`: permanently removes the matching files from the trash, after confirmation. Fails if nothing matches.
 pub fn run_trash_purge(context: &CommandContext, args: &TrashPurgeArgs) -> Result<()> {
-    let has_matches = confirm_and_purge(context, &parse_trash_patterns(&args.patterns)?, &|now| args.window.parse_window(now), args.yes)?;
+    let has_matches =
+        confirm_and_purge(context, &parse_trash_patterns(&args.patterns)?, &|now| args.window.parse_unambiguous_window(now), args.yes)?;
     if has_matches { Ok(()) } else { Err(no_match_error(&args.window)) }
 }
 

@@ -89,7 +89,7 @@ struct FileRestore<'a> {
 /// Runs `mfsctl trash restore`: restores the newest deleted version of each matching path, and recreates missing directories. Resumes an
 /// interrupted run of the same command.
 pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> Result<()> {
-    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_window(&Zoned::now())?);
+    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_local_window()?);
     let to = args.to.as_ref().map(files::parse_path).transpose()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;

@@ -149,6 +149,9 @@ fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Opt
         let message = format!("trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted files for an hour");
         reader.diagnostics.warn(text.at, message, format!("write {seconds}d for days, {seconds}h for hours, or 1h"));
     }
+    if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&text.value) {
+        reader.diagnostics.warn(text.at, warning, advice);
+    }
     Some(seconds.min(unit::MAX_TRASHTIME_SECS).div_ceil(3600) * 3600)
 }
 
