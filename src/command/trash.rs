@@ -1,5 +1,6 @@
 //! `mfsctl trash` and `mfsctl sustained`: list, restore and purge deleted files. The entry points are [`run_trash`] and [`run_sustained`].
 
+mod directories;
 mod list;
 mod purge;
 mod restore;

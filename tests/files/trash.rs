@@ -316,3 +316,17 @@ fn times_are_shown_as_understood_and_a_future_clock_time_purges_nothing() {
     assert_at_one_in_the_morning("trash purge /a --since 00:30 --yes", 0, &["deleted after 2", " 00:30:00 LOCAL", "1 file"]);
     assert_at_one_in_the_morning("trashtime set 6m /a", 0, &["/a: 24h → 1h", "write 180d for 6 months"]);
 }
+
+#[test]
+fn a_home_directory_is_restored_as_private_and_all_inferred_permissions_are_shown() {
+    let cluster = MooseFsSandbox::start();
+    cluster.run_shell(
+        "mkdir -p home/user/mail team/plans; for file in home/user/{notes,mail/1} team/plans/1; do echo x >$file; done
+        chown -R 1000:1001 home/user team/plans; echo x >home/user/of-root; chmod 755 home; chmod 700 home/user; chmod 770 team
+        rm -r home/user team/plans",
+    );
+
+    let (status, _, err) = cluster.run_mfsctl(&["trash", "restore", "/home/user", "/team/plans"]);
+    assert!(status == 0 && err.contains("  0700 1000:1001 /home/user\n  0770 0:0 /team/plans\n"), "{err}");
+    assert_eq!(cluster.run_shell("stat -c '%a %u' home/user home/user/mail team/plans"), "700 1000\n700 1000\n770 0\n");
+}

@@ -1,17 +1,15 @@
 //! `mfsctl trash restore`: restores deleted files and directories to their old path or to another one. Existing files are never replaced.
 //! The entry point is [`run_trash_restore`].
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::IsTerminal;
 
 use jiff::Zoned;
 use moosefs::protocol::InodeLocation;
-use moosefs::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MAX_TRASH_PATH_LENGTH, MasterStatus, ROOT_INODE, TrashFile,
-};
+use moosefs::protocol::files::{FileSystemSession, FilesError, MAX_TRASH_PATH_LENGTH, MasterStatus, TrashFile};
 use serde_json::{Value, json};
 
+use super::directories::{create_missing_directories, describe_inferred_permissions, find_needed_directories};
 use super::resume::TrashRestoreState;
 use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, window_by_master_clock};
 use crate::context::CommandContext;
@@ -37,8 +35,11 @@ const PATH_TOO_LONG_HINT: &str = "name the file or its parent directory, without
 ///
 /// Files are restored to their original path, with owner, permissions and times.
 /// MooseFS does not keep deleted directories (even empty ones) or links, so missing
-/// directories are recreated with the owner and permissions of their parent. An
-/// existing file is never replaced: the deleted file is restored beside it as
+/// directories are recreated with the owner and permissions of their parent. One
+/// that holds a single other user's files, like a home directory, becomes private
+/// to that user. The command lists the permissions that it has chosen.
+///
+/// An existing file is never replaced: the deleted file is restored beside it as
 /// NAME.restored. If a path was deleted several times, the newest file is restored;
 /// the older files stay in the trash, and `id:NUMBER` restores one of them.
 ///
@@ -112,6 +113,9 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
     };
     let mut restores = plan_file_restores(&matches, to.as_deref(), into);
     let spread_warning = if local_window.since.is_none() { deletion_spread_warning(&matches, &Zoned::now()) } else { None };
+    if to.is_some() {
+        report::print_message("note: the directories of --to may make the files readable by more users than their old ones did");
+    }
     if args.dry_run {
         print_restore_dry_run(context, &cluster.name, &restores, older.len());
         spread_warning.iter().for_each(|warning| report::print_message(&format!("note: {warning}")));
@@ -194,9 +198,10 @@ fn plan_file_restores<'a>(matches: &'a [SelectedTrashFile], to: Option<&[u8]>, i
 fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Result<Vec<Vec<u8>>> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     let restorable = restores.iter().filter(|m| m.failure.is_none());
-    let ancestors = restorable.flat_map(|m| path::parent_directories(&m.destination)).filter(|directory| *directory != b"/");
-    let directories: BTreeSet<Vec<u8>> = ancestors.map(<[u8]>::to_vec).collect();
+    let directories = find_needed_directories(restorable.map(|m| (m.destination.as_slice(), m.file.attr)));
     let created_dirs = files::with_session(cluster, fleet, RequiredAccess::Write, |files| create_missing_directories(files, &directories))?;
+    describe_inferred_permissions(&created_dirs).iter().for_each(|warning| report::print_message(warning));
+
     // Restore the files that expire soonest first, because millions of files take minutes.
     restores.sort_by_key(|item| item.file.expires_at());
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
@@ -214,70 +219,7 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
         Ok(())
     })?;
     restores.sort_by(|a, b| a.file.path.cmp(&b.file.path));
-    Ok(created_dirs)
-}
-
-/// Creates those of `directories` that are missing, level by level, each with the owner and permissions of its parent. Returns the created
-/// paths.
-///
-/// A directory that cannot be created is skipped; the files in it then fail with the reason.
-fn create_missing_directories(files: &mut FileSystemSession, directories: &BTreeSet<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
-    let root = files.lookup_path(b"/")?;
-    let mut known: BTreeMap<&[u8], (Inode, InodeAttributes)> = BTreeMap::from([(&b"/"[..], (ROOT_INODE, root.attr))]);
-    let mut levels: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
-    for directory in directories {
-        levels.entry(directory.iter().filter(|b| **b == b'/').count()).or_default().push(directory);
-    }
-    let mut created_dirs = Vec::new();
-    for level in levels.into_values() {
-        let level: Vec<_> =
-            level.into_iter().filter_map(|directory| find_known_parent(&known, directory).map(|place| (directory, place))).collect();
-        let names: Vec<(Inode, &[u8])> = level.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
-        let found = files.lookup_children(&names)?;
-        let mut missing = Vec::new();
-        for ((directory, place), entry) in level.iter().zip(found) {
-            match entry {
-                Ok(DirectoryEntry { inode, attr, .. }) if attr.is_directory() => {
-                    known.insert(directory, (inode, attr));
-                }
-                Err(MasterStatus::ENOENT) => missing.push((*directory, *place)),
-                _ => {}
-            }
-        }
-        let requests: Vec<(Inode, &[u8], InodeAttributes)> =
-            missing.iter().map(|(_, (parent, template, name))| (*parent, *name, *template)).collect();
-        let mut created_by_others = Vec::new();
-        for ((directory, place), entry) in missing.iter().zip(files.create_directories(&requests)?) {
-            match entry {
-                Ok(entry) => {
-                    known.insert(directory, (entry.inode, entry.attr));
-                    created_dirs.push(directory.to_vec());
-                }
-                // A concurrent restore created it. It must still be recorded, or the master would create the directories below it for root
-                // only.
-                Err(MasterStatus::EEXIST) => created_by_others.push((*directory, *place)),
-                Err(_) => {}
-            }
-        }
-        let names: Vec<(Inode, &[u8])> = created_by_others.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
-        for ((directory, (_, template, _)), entry) in created_by_others.iter().zip(files.lookup_children(&names)?) {
-            if let Ok(entry) = entry
-                && entry.attr.is_directory()
-            {
-                known.insert(directory, (entry.inode, *template));
-            }
-        }
-    }
-    Ok(created_dirs)
-}
-
-/// Returns the inode and attributes of the parent of `directory` and the name within it, or `None` if the parent is not in `known`.
-fn find_known_parent<'a>(
-    known: &BTreeMap<&[u8], (Inode, InodeAttributes)>,
-    directory: &'a [u8],
-) -> Option<(Inode, InodeAttributes, &'a [u8])> {
-    let (parent_path, name) = path::split_parent(directory)?;
-    known.get(parent_path).map(|(inode, attr)| (*inode, *attr, name))
+    Ok(created_dirs.into_keys().collect())
 }
 
 /// Undeletes a batch of files and records each outcome. A file whose destination exists gets an alternative name next to it. A file that
@@ -415,7 +357,7 @@ mod tests {
     use std::collections::VecDeque;
     use std::io::{self, Read, Write};
 
-    use moosefs::protocol::files::{InodeKind, SessionKind};
+    use moosefs::protocol::files::{Inode, InodeAttributes, InodeKind, SessionKind};
 
     use super::*;
 
@@ -466,8 +408,8 @@ mod tests {
             (419, answer(5, &entry(9))),
             (411, answer(6, &directory)),
         ]);
-        let directories = BTreeSet::from([b"/a".to_vec(), b"/a/b".to_vec()]);
-        assert_eq!(create_missing_directories(&mut files, &directories).unwrap(), [b"/a/b".to_vec()]);
+        let directories = find_needed_directories([(&b"/a/b/file"[..], deleted_file(b"", 0).file.attr)].into_iter());
+        assert_eq!(create_missing_directories(&mut files, &directories).unwrap().into_keys().collect::<Vec<_>>(), [b"/a/b".to_vec()]);
     }
 
     /// Returns a file in the trash that was selected by the first two bytes of its path, such as `/a`.
