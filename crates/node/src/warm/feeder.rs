@@ -130,8 +130,10 @@ impl Feeder<'_> {
         let master = self.check_requirements()?;
         let mut link = MasterLink::connect(self.settings)?;
         self.check_saved_metadata(&mut link)?;
-        let mut warm = self.load(&mut link, &master)?;
+
+        let (mut warm, started_at) = self.load(&mut link, &master)?;
         self.catch_up(&mut link, &mut warm)?;
+        self.record_load_time(started_at.elapsed(), &master)?;
         self.follow(link, &mut warm)
     }
 
@@ -177,8 +179,8 @@ impl Feeder<'_> {
         Ok(())
     }
 
-    /// Downloads the master's saved metadata, and returns a process that has loaded them.
-    fn load(&mut self, link: &mut MasterLink, master: &MasterInfo) -> Result<WarmMaster, AttemptEnd> {
+    /// Downloads the master's saved metadata, and returns a process that has loaded them, with the time of its start.
+    fn load(&mut self, link: &mut MasterLink, master: &MasterInfo) -> Result<(WarmMaster, Instant), AttemptEnd> {
         let settings = self.settings;
         let (mut download, _) = link.download(MasterFile::Metadata)?;
         let saved = MetadataSummary::read(&mut download)?;
@@ -208,19 +210,26 @@ impl Feeder<'_> {
             link.keepalive.send_if_due();
             self.check_while_loading("the metadata are being loaded")?;
         }
-        let load_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
-        self.reporter.status.load_ms = Some(load_ms);
-        if load_ms < SLOW_LOAD_MS {
-            let objects = requirements::count_objects(master);
-            self.slow_object_count = (objects * SLOW_LOAD_MS / load_ms).max(objects + objects / 10);
-            self.check_is_needed(master)?;
-        }
-        Ok(WarmMaster {
+        let warm = WarmMaster {
             process,
             history: AppliedHistory::new(version, sessions),
             file_system_id: saved.file_system_id(),
             release: master.version,
-        })
+        };
+        Ok((warm, started))
+    }
+
+    /// Records how long a cold start would take, and fails if that is fast enough. The time must include the replay of the changelogs,
+    /// because the saved metadata may have only a fraction of the objects that `master` has now.
+    fn record_load_time(&mut self, time: Duration, master: &MasterInfo) -> Result<(), ColdReason> {
+        let load_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1);
+        self.reporter.status.load_ms = Some(load_ms);
+
+        if load_ms < SLOW_LOAD_MS {
+            let objects = requirements::count_objects(master);
+            self.slow_object_count = (objects * SLOW_LOAD_MS / load_ms).max(objects + objects / 10);
+        }
+        self.check_is_needed(master)
     }
 
     /// Feeds the changes since the saved metadata from the master's last two changelogs, and subscribes to the later ones.

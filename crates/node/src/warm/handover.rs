@@ -183,15 +183,20 @@ fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverRe
     let proc_file = |pid: u32, name: &str| PathBuf::from(format!("/proc/{pid}/{name}"));
     let cgroups = fs::read_to_string(proc_file(requester, "cgroup"))?;
     let cgroup = cgroups.lines().find_map(|line| line.strip_prefix("0::/")).ok_or("mfsmaster's unit has no cgroup of version 2")?;
-    let oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
+    // mfsmaster applies this setting only at its start, when the warm process had it turned off.
+    let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER").is_none_or(|value| value == "1");
+    let unit_oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
     let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL").and_then(|level| level.parse().ok()).unwrap_or(-19);
     let is_child =
         |other: &u32| fs::read_to_string(proc_file(*other, "status")).is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")));
     let children = machine::list_pids("/proc".as_ref()).into_iter().filter(is_child);
     for member in children.chain([pid]) {
         fs::write(settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"), format!("{member}\n"))?;
-        // mfsmaster, too, runs on without these two where the system does not permit them.
-        let _ = fs::write(proc_file(member, "oom_score_adj"), &oom_score);
+        // mfsmaster, too, runs on without these where the system does not permit them.
+        let _ = fs::write(proc_file(member, "oom_score_adj"), &unit_oom_score);
+        if is_oom_exempt {
+            let _ = fs::write(proc_file(member, "oom_score_adj"), "-1000\n");
+        }
         let _ = setpriority_process(Pid::from_raw(member.cast_signed()), nice);
     }
     // mfsmaster reloads its configuration as its own user.

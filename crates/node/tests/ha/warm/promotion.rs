@@ -110,3 +110,43 @@ fn a_client_that_reconnects_late_keeps_its_lock_after_a_long_wait() {
     send_signal(client, Signal::CONT);
     assert_eq!(pair.sh("mkdir other; bin/mfsmount other -H 172.31.0.1 >/dev/null; flock -n other/first echo free || echo held"), "held\n");
 }
+
+#[test]
+fn a_promoted_master_has_the_process_attributes_of_a_cold_one() {
+    let attributes = |pair: &WarmPair, pid: u32| {
+        pair.sh(&format!(
+            "cd /proc/{pid}; cat oom_score_adj limits; readlink cwd; cut -d' ' -f19,41 stat; grep -E '^(Uid|Gid|Umask|Cpus_allowed):' status"
+        ))
+    };
+
+    for mfsmaster in RealMfsmaster::find_all() {
+        for setting in ["", "DISABLE_OOM_KILLER = 0"] {
+            let mut pair = WarmPair::new(&mfsmaster);
+            pair.stop_active(Signal::TERM);
+            let cold_pid =
+                pair.start_active_with(&format!("echo {setting} >>etc/mfsmaster.cfg; exec bin/mfsmaster -c etc/mfsmaster.cfg -f start"));
+            pair.start_feeder();
+            pair.sh("touch mnt/first");
+            pair.wait_until_caught_up();
+            let cold = attributes(&pair, cold_pid);
+
+            pair.stop_active(Signal::KILL);
+            let warm_pid = pair.promote().unwrap();
+            assert_eq!(attributes(&pair, warm_pid), cold, "MooseFS {} {setting}", mfsmaster.version);
+        }
+    }
+}
+
+#[test]
+fn the_load_time_includes_the_files_that_were_created_since_the_last_save() {
+    let mfsmaster = RealMfsmaster::find_all().remove(0);
+    let mut pair = WarmPair::new(&mfsmaster);
+    // Each round doubles the tree, to two million inodes.
+    pair.sh("mkdir mnt/tree; for n in $(seq 21); do bin/mfsmakesnapshot mnt/tree mnt/copy; mv mnt/copy mnt/tree/$n; done");
+
+    pair.start_feeder();
+    let pid = pair.wait_until_caught_up();
+    let cpu_ms: u64 = pair.sh(&format!("awk '{{ print ($14 + $15) * 10 }}' /proc/{pid}/stat")).trim().parse().unwrap();
+    let load_ms = pair.status().unwrap().load_ms.unwrap();
+    assert!(load_ms * 10 >= cpu_ms * 9, "it reports {load_ms} ms, but has computed for {cpu_ms} ms");
+}
