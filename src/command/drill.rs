@@ -31,7 +31,7 @@ use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, t
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::switchover::timings::describe_expected_pause;
-use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, execute_switchover};
+use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, execute_switchover, wait_for_warm_standby};
 
 /// Maximum time for the former active master to become a ready standby again. It allows for a reboot and a resync.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -227,9 +227,12 @@ impl DrillState {
         let return_direction = direction.reversed();
         let moved_at = Instant::now();
         // The client's timeout starts only when the former active master is back, because it may also be the client's chunkserver.
-        wait_for_switchback_ready(operation, playbook, return_direction)?;
+        let mut snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
         // If the client cannot write through the standby, the service still returns to the master through which it could.
         let standby_failure = self.confirm_client_writes(operation, &direction.to.name, moved_at)?;
+        if standby_failure.is_none() {
+            wait_for_warm_standby(operation, &mut snapshot).map_err(|error| error.after_changes("the service was not moved back"))?;
+        }
         let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
         let second = execute_switchover(operation, playbook, return_direction, &snapshot)?;
         self.record_move(second, return_direction)?;

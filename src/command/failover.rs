@@ -6,7 +6,7 @@ mod force;
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::error::Result;
-use crate::workflow::switchover::{SwitchoverRequest, run_switchover};
+use crate::workflow::switchover::{SwitchoverRequest, WarmWaitOptions, run_switchover};
 
 /// Make the standby the active master, in a planned switchover
 ///
@@ -35,6 +35,8 @@ pub struct SwitchoverArgs {
     to: Option<String>,
     #[arg(long, value_name = "CHECK", help = ACCEPT_HELP)]
     accept: Vec<String>,
+    #[command(flatten)]
+    warm_wait: WarmWaitOptions,
     #[command(flatten)]
     change: ChangeOptions,
 }
@@ -65,6 +67,8 @@ pub struct FailoverArgs {
     pub to: Option<String>,
     #[arg(long, value_name = "CHECK", help = ACCEPT_HELP, conflicts_with = "force")]
     accept: Vec<String>,
+    #[command(flatten)]
+    warm_wait: WarmWaitOptions,
     #[command(flatten)]
     change: ChangeOptions,
     /// Promote the standby although the active master is unreachable
@@ -97,6 +101,8 @@ pub struct FailbackArgs {
     #[arg(long, value_name = "CHECK", help = ACCEPT_HELP)]
     accept: Vec<String>,
     #[command(flatten)]
+    warm_wait: WarmWaitOptions,
+    #[command(flatten)]
     change: ChangeOptions,
 }
 
@@ -105,7 +111,10 @@ pub fn run_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()>
     if args.force {
         return force::run_forced_failover(context, args);
     }
-    run_switchover_command(context, &SwitchoverArgs { to: args.to.clone(), accept: args.accept.clone(), change: args.change })
+    run_switchover_command(
+        context,
+        &SwitchoverArgs { to: args.to.clone(), accept: args.accept.clone(), warm_wait: args.warm_wait, change: args.change },
+    )
 }
 
 /// Runs `mfsctl switchover`.
@@ -114,6 +123,7 @@ pub fn run_switchover_command(context: &CommandContext, args: &SwitchoverArgs) -
         command_name: "switchover",
         to: args.to.clone(),
         accept: args.accept.clone(),
+        warm_wait: args.warm_wait,
         change: args.change,
         ..SwitchoverRequest::default()
     };
@@ -132,6 +142,7 @@ pub fn run_failback(context: &CommandContext, args: &FailbackArgs) -> Result<()>
             to: Some(preferred),
             wait_for_resync: args.wait,
             accept,
+            warm_wait: args.warm_wait,
             change: args.change,
             ..SwitchoverRequest::default()
         },

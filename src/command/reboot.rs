@@ -31,6 +31,7 @@ use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot};
 use crate::workflow::open_files::mark_idle_clients;
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RERUN_HINT, RunReport, finish_run, hosts_json, hosts_table, interrupted_error};
+use crate::workflow::switchover::WarmWaitOptions;
 
 const COMMAND_NAME: &str = "reboot";
 /// The checks that `--accept` can skip. They concern only what is unavailable during one node's reboot.
@@ -60,6 +61,8 @@ pub struct RebootArgs {
     /// Nodes, roles or patterns [default: all nodes that are not just clients]
     #[arg(value_name = "NODE")]
     nodes: Vec<String>,
+    #[command(flatten)]
+    warm_wait: WarmWaitOptions,
     #[command(flatten)]
     change: ChangeOptions,
     /// Shell command to run as root on each node before its reboot

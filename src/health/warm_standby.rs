@@ -2,6 +2,7 @@
 //! [`WarmStandbyView::of_standby`].
 
 use std::fmt;
+use std::time::Duration;
 
 use agent_status::{WARM_STATUS_MAX_AGE_SECONDS, WarmStandbyState};
 use moosefs::metadata::estimate_load_ms;
@@ -10,10 +11,14 @@ use serde::{Serialize, Serializer};
 use super::{ClusterReport, NodeView};
 use crate::fact::HostFacts;
 use crate::inventory::layout::high_availability::WARM_UNIT;
-use crate::inventory::model::NodeRole;
+use crate::inventory::model::{NodeRole, WarmStandbyMode};
 
 /// The duration of a move of the service, apart from the time that depends on the size of the metadata.
 pub const BASE_PAUSE_MS: u64 = 6_000;
+/// How long a warm standby may need after a boot or a demotion until it begins to load.
+const WARM_START_DELAY: Duration = Duration::from_secs(15);
+/// A cold start that adds less than this is not worth a wait for that beginning.
+const FAST_LOAD_MS: u64 = 2_000;
 
 /// The state of a warm standby as mfsctl observes it. Only a reported [`WarmStandbyState::Warm`] counts as warm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,6 +102,20 @@ impl WarmStandbyView {
         Some(Self { node: standby.name.clone(), is_warm, state, reason, load_ms, expected_downtime_ms })
     }
 
+    /// Returns whether a planned move that has `waited` this long should wait on, because the standby is loading or is about to begin.
+    pub fn is_worth_waiting_for(&self, mode: WarmStandbyMode, waited: Duration) -> bool {
+        use ObservedWarmState::{Reported, Unknown};
+        use WarmStandbyState::{Loading, NotStandby, WaitingForMaster};
+
+        let is_load_slow = self.expected_downtime_ms >= Some(BASE_PAUSE_MS + FAST_LOAD_MS);
+        let is_wanted = mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow);
+        match self.state {
+            Reported(Loading) => true,
+            Reported(NotStandby | WaitingForMaster) | Unknown => is_wanted && waited < WARM_START_DELAY,
+            _ => false,
+        }
+    }
+
     /// Returns whether there is anything to tell the operator, which is not so before the service has first reported.
     pub fn is_worth_showing(&self) -> bool {
         !matches!(self.state, ObservedWarmState::NotInstalled | ObservedWarmState::Unknown)
@@ -124,6 +143,26 @@ mod tests {
     fn summarize(report: &ClusterReport) -> (&'static str, bool, Option<u64>) {
         let view = WarmStandbyView::of_standby(report).unwrap();
         (view.state.as_str(), view.is_warm, view.expected_downtime_ms)
+    }
+
+    #[test]
+    fn a_move_waits_for_a_load_and_briefly_for_the_beginning_of_a_slow_one() {
+        use WarmStandbyState::{Failed, Loading, NotStandby, Warm};
+        for (state, load_ms, expected) in [
+            (Loading, 100, [true, true]),
+            (NotStandby, 9000, [true, false]),
+            (NotStandby, 100, [false, false]),
+            (Failed, 9000, [false, false]),
+            (Warm, 9000, [false, false]),
+        ] {
+            let mut report = healthy_report();
+            report.set_warm_status("node2", state, Some(load_ms));
+            let standby = WarmStandbyView::of_standby(&report).unwrap();
+            assert_eq!(
+                [Duration::ZERO, WARM_START_DELAY].map(|waited| standby.is_worth_waiting_for(WarmStandbyMode::Auto, waited)),
+                expected
+            );
+        }
     }
 
     #[test]

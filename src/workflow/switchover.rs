@@ -5,6 +5,7 @@ mod execute;
 mod gap_probe;
 pub mod timings;
 pub mod verify;
+mod warm_wait;
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ pub use execute::{StopOnDrop, SwitchoverOutcome, execute_switchover, with_gap_me
 use remote::{CommandExit, CommandOutput, CommandRequest};
 use serde_json::{Value, json};
 use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
+pub use warm_wait::{WarmWaitOptions, wait_for_warm_standby};
 
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
@@ -88,6 +90,7 @@ pub struct SwitchoverRequest {
     pub to: Option<String>,
     /// Whether to wait for a running resync instead of refusing.
     pub wait_for_resync: bool,
+    pub warm_wait: WarmWaitOptions,
     /// Preflight checks that are not evaluated, because they examine the very change of which this switchover is a part.
     pub skipped_checks: &'static [PreflightCheck],
     /// The values of `--accept`: preflight checks that may fail.
@@ -105,11 +108,21 @@ pub fn perform_nested_switchover(
     command_name: &'static str,
     to: &Node,
     skipped_checks: &'static [PreflightCheck],
+    warm_wait: WarmWaitOptions,
 ) -> Result<()> {
     let (to, change) = (Some(to.name.clone()), ChangeOptions { dry_run: false, yes: true });
     run_switchover(
         context,
-        &SwitchoverRequest { command_name, to, wait_for_resync: true, skipped_checks, accept: Vec::new(), is_nested: true, change },
+        &SwitchoverRequest {
+            command_name,
+            to,
+            wait_for_resync: true,
+            warm_wait,
+            skipped_checks,
+            accept: Vec::new(),
+            is_nested: true,
+            change,
+        },
     )
 }
 
@@ -139,6 +152,11 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     if request.wait_for_resync && is_blocked_only_by_resync(&preflight, &acceptable) {
         wait_for_resync(&mut operation, direction)?;
         snapshot = take_snapshot(&mut operation);
+        preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
+    }
+    let can_move = preflight.iter().all(|check| check.passed || acceptable.contains(&check.name));
+    if can_move && !request.change.dry_run && !request.warm_wait.cold {
+        wait_for_warm_standby(&mut operation, &mut snapshot)?;
         preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
     }
     let forecast = timings::describe_expected_pause(&operation.past_switchover_timings(), Some(&snapshot.report));

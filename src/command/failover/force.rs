@@ -315,8 +315,15 @@ mod tests {
         let cluster = crate::step::testing::reference_cluster();
         let taker = |to: Option<&str>, dead: Option<&str>, answering: &[&str]| {
             let (to, dead) = (to.map(str::to_owned), dead.map(str::to_owned));
-            let args =
-                FailoverArgs { to, accept: Vec::new(), change: ChangeOptions::default(), force: true, dead, use_outdated_data: false };
+            let args = FailoverArgs {
+                warm_wait: Default::default(),
+                to,
+                accept: Vec::new(),
+                change: ChangeOptions::default(),
+                force: true,
+                dead,
+                use_outdated_data: false,
+            };
             let facts = |name: &str| if answering.contains(&name) { Ok(HostFacts::default()) } else { Err("no route".to_owned()) };
             let state: ClusterState = ["node1", "node2"].map(|name| (name.to_owned(), facts(name))).into();
             let taken = choose_target_master(&cluster, &args, target_from_flags(&cluster, &args)?, &state);

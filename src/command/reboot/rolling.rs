@@ -172,7 +172,7 @@ impl RollingReboot<'_> {
         let peer = self.operation.cluster.peer(master);
         self.print_note(master, &format!("switching over to {}", peer.name));
         self.operation.release_lock();
-        let moved = perform_nested_switchover(self.operation.context, COMMAND_NAME, peer, &[]);
+        let moved = perform_nested_switchover(self.operation.context, COMMAND_NAME, peer, &[], self.args.warm_wait);
         // The lock is needed after a failure too, to record the end of this run on the masters.
         self.snapshot = moved.and(lock_and_take_snapshot(&mut self.operation, COMMAND_NAME, false))?;
         self.record_action(master, &format!("switch over to {}", peer.name));

@@ -47,6 +47,33 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do: all 7 hosts"]);
         w.wait_until_healthy(60);
     }),
+    ("a_switchover_waits_for_a_standby_that_is_still_loading", |w| {
+        let runner = ChaosRunner::new(w);
+        let standby = ChaosRunner::peer_of(&active_master(w));
+        runner.wait_until_warm(standby).unwrap();
+        // MooseFS's own units set no OOM score, unlike Debian's.
+        let drop_ins = "/run/systemd/system/moosefs-master.service.d";
+        w.sh(
+            standby,
+            &format!("mkdir -p {drop_ins} && printf '[Service]\\nOOMScoreAdjust=0\\n' >{drop_ins}/oom.conf && systemctl daemon-reload"),
+        );
+        // With little CPU time, even small metadata take long to load.
+        let set_quota = "systemctl set-property --runtime mfs-warm CPUQuota=";
+        w.sh(
+            standby,
+            &format!(
+                "{set_quota}2% && systemctl restart mfs-warm && systemd-run --on-active=30 --timer-property=AccuracySec=1 {set_quota}"
+            ),
+        );
+        w.wait_until(standby, "grep -q loading /run/mfs-ha/warm-standby", 60);
+
+        w.mfsctl(&["switchover", "--yes"], 300).assert_exit(0).assert_output(&["is becoming warm"]);
+        w.sh(
+            standby,
+            "cd /proc/$(systemctl show -P MainPID moosefs-master) && grep -a warm-master.cfg cmdline && grep -x -e -1000 oom_score_adj",
+        );
+        w.sh(standby, &format!("rm {drop_ins}/oom.conf && systemctl daemon-reload"));
+    }),
     ("the_death_of_a_promoted_process_is_noticed", |w| assert_faults_lose_nothing(w, &["master-killed", "master-hangs"])),
     ("faults_of_the_warm_standby_lose_no_data", |w| {
         assert_faults_lose_nothing(w, &WARM_FAULTS.iter().map(|fault| fault.name).collect::<Vec<_>>());
