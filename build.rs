@@ -9,7 +9,7 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// The files and directories from which the node program is built.
-const NODE_PROGRAM_SOURCES: [&str; 15] = [
+const NODE_PROGRAM_SOURCES: [&str; 17] = [
     "crates/agent-status/src",
     "crates/agent-status/Cargo.toml",
     "crates/backup/src",
@@ -25,6 +25,8 @@ const NODE_PROGRAM_SOURCES: [&str; 15] = [
     "crates/node/Cargo.toml",
     "crates/failover-core/src",
     "crates/failover-core/Cargo.toml",
+    "crates/watchdog-timeout/src",
+    "crates/watchdog-timeout/Cargo.toml",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

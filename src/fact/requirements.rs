@@ -11,7 +11,7 @@ pub const NAME: &str = "requirements";
 const SCRIPT: &str = r#"echo '== clock'; date +%s
 echo '== missing'; for program in bash flock gzip timeout ip semodule; do command -v $program >/dev/null 2>&1 || echo $program; done
 echo '== container'; if [ "$needs_modules" = true ] && kind=$(systemd-detect-virt --container 2>/dev/null); then echo "$kind"; fi
-echo '== kernel'; for path in /proc/modules /proc/drbd /dev/fuse; do [ ! -e $path ] || echo $path; done
+echo '== kernel'; for path in /proc/modules /proc/drbd /dev/fuse /dev/watchdog; do [ ! -e $path ] || echo $path; done
 echo '== addresses'; ip -o -4 addr show 2>/dev/null
 echo '== routes'; for address; do ip -o -4 route get "$address" 2>/dev/null; done
 echo '== interference'
@@ -57,6 +57,7 @@ pub struct RequirementFacts {
     pub has_module_support: bool,
     pub has_drbd: bool,
     pub has_fuse_device: bool,
+    pub has_watchdog_device: bool,
     /// The node's addresses, and whether each has a limited lifetime, as one from DHCP does.
     pub is_dynamic_by_address: BTreeMap<Ipv4Addr, bool>,
     /// The routes by destination. An unreachable destination has none.
@@ -86,6 +87,7 @@ pub fn parse_requirements(output: &str) -> Result<RequirementFacts, FactError> {
         has_module_support: exists("/proc/modules"),
         has_drbd: exists("/proc/drbd"),
         has_fuse_device: exists("/dev/fuse"),
+        has_watchdog_device: exists("/dev/watchdog"),
         is_dynamic_by_address: lines("addresses")
             .filter_map(|line| Some((address_after(line, " inet ")?, line.contains(" dynamic "))))
             .collect(),

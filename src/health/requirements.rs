@@ -87,6 +87,10 @@ pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node
 /// Returns the requirements that `node` does not meet.
 pub fn check_node(cluster: &Cluster, node: &Node, system: &SystemFacts, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
     let mut unmet = check_machine(node, system, facts);
+    if cluster.ha.watchdog && node.has_role(NodeRole::Master) && !facts.has_watchdog_device {
+        let fix = "load its driver or `softdog`, also at boot in /etc/modules-load.d, or remove `ha.watchdog`";
+        unmet.push(UnmetRequirement::warning(CheckName::Kernel, &node.name, "`ha.watchdog` is set, but /dev/watchdog is missing", fix));
+    }
     if !facts.missing_programs.iter().any(|program| program == "ip") {
         unmet.extend(check_addresses(cluster, node, facts));
     }
@@ -216,6 +220,19 @@ mod tests {
     use crate::step::testing::reference_cluster;
 
     type Change = fn(&mut SystemFacts, &mut RequirementFacts);
+
+    #[test]
+    fn a_missing_watchdog_device_is_reported_only_where_it_is_needed() {
+        for (is_wanted, name, has_watchdog_device, expected) in
+            [(true, "node1", false, true), (false, "node1", false, false), (true, "node3", false, false), (true, "node1", true, false)]
+        {
+            let mut cluster = reference_cluster();
+            cluster.ha.watchdog = is_wanted;
+            let facts = RequirementFacts { has_watchdog_device, ..RequirementFacts::default() };
+            let unmet = check_node(&cluster, cluster.node(name).unwrap(), &SystemFacts::default(), &facts);
+            assert_eq!(unmet.iter().any(|requirement| requirement.found.contains("/dev/watchdog")), expected);
+        }
+    }
 
     #[test]
     fn each_requirement_is_checked_for_the_roles_that_need_it() {

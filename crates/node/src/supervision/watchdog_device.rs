@@ -10,10 +10,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
+use watchdog_timeout::WatchdogTimeout;
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::settings::HaSettings;
 use crate::{files, log_message};
+
+/// systemd restarts a stalled agent after 15 seconds. A timeout below this would reboot a machine whose agent is about to recover.
+const MIN_TIMEOUT_SECONDS: i32 = 30;
+const PREFERRED_TIMEOUT_SECONDS: i32 = 60;
 
 /// The watchdog device of this machine. It does nothing unless one is configured, or an earlier agent has left one armed.
 pub struct WatchdogDevice {
@@ -34,6 +39,8 @@ struct DeviceState {
     /// The device that this agent or an earlier one has armed.
     armed_path: Option<PathBuf>,
     file: Option<File>,
+    /// The timeout of a device that cannot be given a long enough one. Such a device is not armed again.
+    short_timeout: Option<i32>,
 }
 
 impl WatchdogDevice {
@@ -41,7 +48,7 @@ impl WatchdogDevice {
         let marker = settings.run_dir.join("watchdog-armed");
         let armed_path = files::read_first_line(&marker).map(PathBuf::from);
         let is_in_use = settings.watchdog_device.is_some() || armed_path.is_some();
-        let state = Arc::new(Mutex::new(DeviceState { marker, armed_path, file: None }));
+        let state = Arc::new(Mutex::new(DeviceState { marker, armed_path, file: None, short_timeout: None }));
         Self {
             handles_signals: is_in_use && disarm_on_termination(Arc::clone(&state)).is_ok(),
             state,
@@ -84,11 +91,20 @@ impl WatchdogDevice {
 impl DeviceState {
     /// Feeds the device, after opening it if necessary.
     fn feed(&mut self, path: &Path) -> io::Result<()> {
-        if self.file.is_none() {
-            self.file = Some(open_device(path)?);
+        if self.file.is_none() && self.short_timeout.is_none() {
+            let file = self.file.insert(open_device(path)?);
             self.armed_path = Some(path.to_owned());
             let _ = files::write_atomically(&self.marker, &path.to_string_lossy());
-            log_message(&format!("watchdog: {} is armed", path.display()));
+
+            let timeout = raise_timeout(file);
+            self.short_timeout = timeout.filter(|seconds| *seconds < MIN_TIMEOUT_SECONDS);
+            let timeout = timeout.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds} s"));
+            log_message(&format!("watchdog: {} is armed; its timeout is {timeout}", path.display()));
+        }
+
+        if let Some(seconds) = self.short_timeout {
+            self.disarm()?;
+            return Err(io::Error::other(format!("its timeout of {seconds} s cannot be raised to {MIN_TIMEOUT_SECONDS} s")));
         }
         self.file.as_mut().map_or(Ok(()), |file| file.write_all(b"."))
     }
@@ -102,6 +118,17 @@ impl DeviceState {
         log_message(&format!("watchdog: {} is disarmed", path.display()));
         Ok(())
     }
+}
+
+/// Raises a timeout that is too short, as far as the driver allows. Returns the timeout in effect, if the driver reports it.
+fn raise_timeout(device: &impl WatchdogTimeout) -> Option<i32> {
+    let mut timeout = device.timeout().ok();
+    for seconds in [PREFERRED_TIMEOUT_SECONDS, MIN_TIMEOUT_SECONDS] {
+        if timeout < Some(MIN_TIMEOUT_SECONDS) {
+            timeout = device.set_timeout(seconds).ok().or(timeout);
+        }
+    }
+    timeout
 }
 
 /// Opens the device, which arms it. An error names the path.
@@ -133,4 +160,42 @@ fn disarm_on_termination(state: Arc<Mutex<DeviceState>>) -> io::Result<()> {
         }
     })?;
     registered.recv().map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct FakeDriver {
+        initial: i32,
+        maximum: i32,
+    }
+
+    impl WatchdogTimeout for FakeDriver {
+        fn timeout(&self) -> io::Result<i32> {
+            Ok(self.initial)
+        }
+
+        fn set_timeout(&self, seconds: i32) -> io::Result<i32> {
+            if seconds <= self.maximum { Ok(seconds) } else { Err(io::ErrorKind::InvalidInput.into()) }
+        }
+    }
+
+    #[test]
+    fn only_a_short_timeout_is_raised() {
+        for (initial, maximum, expected) in [(10, 600, 60), (10, 40, 30), (10, 15, 10), (30, 600, 30), (120, 600, 120)] {
+            assert_eq!(raise_timeout(&FakeDriver { initial, maximum }), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_device_with_a_short_timeout_is_disarmed_and_not_armed_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("watchdog");
+        let file = File::create(&path).ok();
+        let mut state = DeviceState { marker: dir.path().join("marker"), armed_path: Some(path.clone()), file, short_timeout: Some(10) };
+
+        assert!(state.feed(&path).is_err() && state.feed(&path).is_err());
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "V");
+    }
 }
