@@ -8,6 +8,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use moosefs::metadata::sha256_hex;
+use subtle::ConstantTimeEq;
 
 /// Neither side of an exchange sends more than this.
 pub const MAX_MESSAGE_BYTES: u64 = 4096;
@@ -41,10 +42,11 @@ impl<'a> Transcript<'a> {
         format!("{fields} {}", self.append(fields))
     }
 
-    /// Returns the fields of a received line, or `None` if its seal is wrong.
+    /// Returns the fields of a received line, or `None` if its seal is wrong. The time does not reveal how much of the seal was right.
     pub fn open<'line>(&mut self, line: &'line str) -> Option<Vec<&'line str>> {
         let (fields, seal) = line.rsplit_once(' ')?;
-        (self.append(fields) == seal).then(|| fields.split(' ').collect())
+        let is_authentic: bool = self.append(fields).as_bytes().ct_eq(seal.as_bytes()).into();
+        is_authentic.then(|| fields.split(' ').collect())
     }
 }
 
@@ -100,5 +102,22 @@ impl LineChannel {
         let mut transcript = Transcript::new(secret, nonce);
         self.send(&transcript.seal(fields))?;
         Some(transcript.open(&self.receive()?)?.into_iter().map(str::to_owned).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_whole_seal_opens_a_line() {
+        let transcript = || Transcript::new("secret", "nonce");
+        let line = transcript().seal("a b");
+        assert_eq!(transcript().open(&line), Some(vec!["a", "b"]));
+
+        for index in "a b ".len()..line.len() {
+            assert_eq!(transcript().open(&line[..index]), None);
+            assert_eq!(transcript().open(&format!("{}x{}", &line[..index], &line[index + 1..])), None);
+        }
     }
 }
