@@ -220,6 +220,7 @@ mod tests {
         let fixture = DoctorFixture::new();
         assert_eq!(fixture.problem_labels(), Vec::<String>::new());
         assert_eq!(fixture.evaluate().iter().filter(|f| f.id == Some("protocol-open")).count(), 1);
+        assert!(fixture.evaluate().iter().any(|f| f.message.ends_with("node1:9419, node1:9425, node2:9419, node2:9425")));
         assert!(crate::health::is_healthy(&fixture.evaluate()));
     }
 

@@ -144,10 +144,10 @@ super::entries! {
         "The mount hangs, or belongs to another cluster.",
         "Check that the node can reach the virtual IP on the client port. If it can: `mfsctl client umount NODE`, then `mfsctl client \
          mount NODE`.";
-    PROTOCOL_OPEN: Notice "protocol-open", "the master's client port accepts commands without a password",
-        "Anyone who can reach the port can read everything, put chunkservers into maintenance, and remove them. MooseFS relies on the \
-         network alone for protection.",
-        "Allow this port only inside the cluster's network (firewall).";
+    PROTOCOL_OPEN: Notice "protocol-open", "the master's ports accept commands, or hand out metadata, without a password",
+        "Anyone who can reach the client port can read everything, put chunkservers into maintenance, and remove them. MooseFS relies on the \
+         network alone for protection. The metalogger port hands out all metadata, and the web monitor shows paths and clients.",
+        "Allow the client port only inside the cluster's network, and the others only from the nodes that need them (firewall).";
     GUI_OPEN: Notice "gui-open", "the web monitor can change the cluster without a password",
         "Anyone who can open the web monitor of MooseFS 4 can change settings.",
         "Allow its port only inside the cluster's network (firewall).";

@@ -91,7 +91,33 @@ pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening>
 /// Returns the name of the node's firewall, for messages, and the required openings that its running rules do not allow. Returns `None` if
 /// no firewall is active or the node uses plain iptables, whose rules mfsctl cannot interpret.
 pub fn find_closed_openings(cluster: &Cluster, node: &Node, firewall_facts: &FirewallFacts) -> Option<(String, Vec<FirewallOpening>)> {
-    let (required, other_nodes) = (required_openings(cluster, node), other_node_addresses(cluster, node));
+    find_closed_among(cluster, node, firewall_facts, required_openings(cluster, node))
+}
+
+/// Returns the ports of a master that hand out metadata without a password, and that are not known to be closed to all machines that do
+/// not need them.
+pub fn find_exposed_metadata_ports(cluster: &Cluster, master: &Node, firewall_facts: &FirewallFacts) -> Vec<u16> {
+    // This address is reserved for documentation, so only a rule for everybody admits it.
+    const STRANGER: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
+    let required = required_openings(cluster, master);
+    let others = cluster.nodes.iter().filter(|node| node.name != master.name).map(|node| node.address).chain([STRANGER]);
+
+    let is_exposed = |port: &u16| {
+        let openings = others.clone().map(|address| FirewallOpening { port: Some(*port), source: Some(address) });
+        let unneeded: Vec<_> = openings.filter(|opening| !required.contains(opening)).collect();
+        find_closed_among(cluster, master, firewall_facts, unneeded.clone()).is_none_or(|(_, closed)| closed.len() < unneeded.len())
+    };
+    [moosefs_layout::port_for_metaloggers(cluster), cluster.moosefs.cgi_port].into_iter().filter(is_exposed).collect()
+}
+
+/// Works like [`find_closed_openings`] for any openings.
+fn find_closed_among(
+    cluster: &Cluster,
+    node: &Node,
+    firewall_facts: &FirewallFacts,
+    required: Vec<FirewallOpening>,
+) -> Option<(String, Vec<FirewallOpening>)> {
+    let other_nodes = other_node_addresses(cluster, node);
     Some(match &firewall_facts.backend {
         FirewallBackend::Inactive | FirewallBackend::Iptables => return None,
         FirewallBackend::Firewalld(interface_zone) => {
@@ -721,5 +747,20 @@ mod tests {
         world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
         let openings = format_openings(&required_openings(&world.cluster, world.cluster.node("node1").unwrap()));
         assert!(openings.contains("9419/tcp from 172.16.0.42"), "{openings}");
+    }
+
+    #[test]
+    fn metadata_ports_are_exposed_unless_the_firewall_admits_only_their_users() {
+        let cluster = crate::step::testing::reference_cluster();
+        let [master, peer] = cluster.masters();
+        let exposed = |backend, rule: &str| {
+            let facts = FirewallFacts { backend, runtime_rules: vec![rule.to_owned()], ..FirewallFacts::default() };
+            find_exposed_metadata_ports(&cluster, master, &facts)
+        };
+
+        assert_eq!(exposed(FirewallBackend::Inactive, ""), [9419, 9425]);
+        assert_eq!(exposed(FirewallBackend::Ufw, "9419/tcp ALLOW Anywhere"), [9419]);
+        assert_eq!(exposed(FirewallBackend::Ufw, &format!("9425/tcp ALLOW {}", cluster.node("node6").unwrap().address)), [9425]);
+        assert_eq!(exposed(FirewallBackend::Ufw, &format!("9419/tcp ALLOW {}", peer.address)), [0_u16; 0]);
     }
 }
