@@ -43,11 +43,13 @@ if ! saved; then
         if [ -e "$data/metadata.mfs.back" ]; then
             how=-a
         else
-            printf 'MFSM NEW' >"$data/metadata.mfs.mfsctl"
-            chown mfs:mfs "$data/metadata.mfs.mfsctl"
-            chmod 0640 "$data/metadata.mfs.mfsctl"
+            # In $data, the user mfs could put a link in the place of the draft.
+            draft=$mount/.metadata.mfs.mfsctl
+            printf 'MFSM NEW' >"$draft"
+            chown mfs:mfs "$draft"
+            chmod 0640 "$draft"
             sync
-            mv -f "$data/metadata.mfs.mfsctl" "$data/metadata.mfs"
+            mv -fT "$draft" "$data/metadata.mfs"
             sync
         fi
     fi

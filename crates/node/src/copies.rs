@@ -8,7 +8,7 @@ use std::path::Path;
 
 use moosefs::metadata::sha256_hex_of_reader;
 
-use crate::{files, signals};
+use crate::{files, no_follow, signals};
 
 const CHECKSUM_FILE: &str = "SHA256SUMS";
 
@@ -51,7 +51,7 @@ pub fn create_private_file(path: &Path) -> io::Result<File> {
 /// Copies a file to a new one that only its owner can read, keeps the modification time, and syncs it. A pending signal aborts the copy.
 fn copy_private_file(from: &Path, to: &Path) -> io::Result<()> {
     let mut copy = create_private_file(to)?;
-    io::copy(&mut BufReader::with_capacity(1 << 20, SignalAwareFile(File::open(from)?)), &mut copy)?;
+    io::copy(&mut BufReader::with_capacity(1 << 20, SignalAwareFile(no_follow::open(from)?)), &mut copy)?;
     copy.set_modified(fs::metadata(from)?.modified()?)?;
     copy.sync_all()
 }

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -123,10 +123,10 @@ pub fn create_private_directory(dir: &Path) -> io::Result<()> {
     fs::set_permissions(dir, PermissionsExt::from_mode(0o700))
 }
 
-/// Gives `file` the owner and the group of `reference`.
+/// Gives `file` the owner and the group of `reference`. If `file` is a link, its target stays as it is.
 pub fn copy_ownership(file: &Path, reference: &Path) -> io::Result<()> {
     let owner = fs::metadata(reference)?;
-    chown(file, Some(owner.uid()), Some(owner.gid()))
+    lchown(file, Some(owner.uid()), Some(owner.gid()))
 }
 
 /// Replaces all control characters with spaces, so that `text` fits into a file or a message that is read line by line.

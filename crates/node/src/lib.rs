@@ -20,6 +20,7 @@ mod memory_protection;
 pub mod metadata;
 mod monitors;
 mod neighbours;
+mod no_follow;
 mod peer_channel;
 mod preload;
 mod readers;

@@ -22,7 +22,7 @@ use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
 use crate::preload::{self, StartKind};
 use crate::settings::{HaSettings, LAST_CORRECTION_FILE, REFUSED_CHANGES_FILE};
 use crate::witness_client::{self, WitnessRequest};
-use crate::{files, log_message, space, tick};
+use crate::{files, log_message, no_follow, space, tick};
 
 /// The timeout is short because mfsmaster, and with it its clients, waits for the chunkservers' answers.
 const CHUNK_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -180,22 +180,28 @@ pub fn check_configured_data_path(settings: &HaSettings) -> Result<(), String> {
 /// Gives everything under `data` to `user` and `group`. mfsmaster's account may have other IDs on each master, and the files must belong to
 /// the one that starts.
 fn fix_data_ownership(data: &Path, user: u32, group: u32) -> Result<(), String> {
-    let (mut changed, mut pending) = (false, vec![data.to_path_buf()]);
-    while let Some(path) = pending.pop() {
-        let Ok(meta) = fs::symlink_metadata(&path) else { continue };
-        if (meta.uid(), meta.gid()) != (user, group) {
-            lchown(&path, Some(user), Some(group))
-                .map_err(|e| format!("the owner of the files in {} cannot be changed: {e}", data.display()))?;
-            changed = true;
-        }
-        if meta.is_dir() {
-            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
-        }
-    }
+    let changed =
+        chown_tree(data, user, group).map_err(|e| format!("the owner of the files in {} cannot be changed: {e}", data.display()))?;
     if changed {
         log_message(&format!("metadata: owner changed to {user}:{group}, which is another one here than on the other master"));
     }
     Ok(())
+}
+
+/// Changes the owner of `path` and everything below it, without following links. Returns whether anything had another owner.
+fn chown_tree(path: &Path, user: u32, group: u32) -> std::io::Result<bool> {
+    let Ok(meta) = fs::symlink_metadata(path) else { return Ok(false) };
+    let mut changed = (meta.uid(), meta.gid()) != (user, group);
+    if changed {
+        lchown(path, Some(user), Some(group))?;
+    }
+
+    if let Ok(directory) = no_follow::PinnedDirectory::open(path) {
+        for entry in fs::read_dir(directory.path()).into_iter().flatten().flatten() {
+            changed |= chown_tree(&entry.path(), user, group)?;
+        }
+    }
+    Ok(changed)
 }
 
 /// Returns the current UTC time as `YYYYMMDDTHHMMSS`, a file name that sorts by time.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::QuarantineDirectory;
 use super::changes::ChangelogFile;
-use crate::files;
+use crate::{files, no_follow};
 
 /// The replacement of `length` bytes at `offset` with `text`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl ChangelogEdits {
         if let Some(tail) = self.tail.as_ref().filter(|tail| tail.length > 0) {
             quarantine.create()?;
             let (mut source, mut copy) =
-                (File::open(path)?, File::create(quarantine.path().join(format!("{}.cut-at-{}", self.log.file_name(), tail.offset)))?);
+                (no_follow::open(path)?, File::create(quarantine.path().join(format!("{}.cut-at-{}", self.log.file_name(), tail.offset)))?);
             source.seek(SeekFrom::Start(tail.offset))?;
             io::copy(&mut source, &mut copy)?;
             copy.sync_all()?;
@@ -73,9 +73,10 @@ impl ChangelogEdits {
         edits.sort_by_key(|edit| (edit.offset, edit.length));
         let draft = self.draft_path();
         write_edited_copy(path, edits.into_iter().cloned().map(Ok), &draft)?;
-        fs::set_permissions(&draft, fs::metadata(path)?.permissions())?;
+        let draft_file = no_follow::open(&draft)?;
+        draft_file.set_permissions(no_follow::permissions_of(&fs::metadata(path)?))?;
         files::copy_ownership(&draft, path)?;
-        File::open(&draft)?.sync_all()?;
+        draft_file.sync_all()?;
         quarantine.create()?;
         let backup = quarantine.path().join(&self.backup_name);
         // An attempt that failed within the same second has made this link already.
@@ -100,7 +101,7 @@ impl ChangelogEdits {
             return fs::rename(self.draft_path(), path).and_then(|()| files::sync_parent_directory(path));
         }
         let Some(tail) = self.tail.as_ref().filter(|tail| tail.length > 0) else { return Ok(()) };
-        let file = fs::OpenOptions::new().write(true).open(path)?;
+        let file = no_follow::options().write(true).open(path)?;
         if !tail.text.is_empty() {
             file.write_all_at(&tail.text, tail.offset)?;
             file.sync_all()?;
@@ -113,7 +114,7 @@ impl ChangelogEdits {
 /// Appends `text` to a file and syncs it, or truncates the file to its old size after a failure. The file is created if necessary, and gets
 /// the owner of `owner_reference`.
 pub fn append_all_or_nothing(path: &Path, owner_reference: &Path, text: &[u8]) -> io::Result<()> {
-    let mut file = fs::OpenOptions::new().append(true).create(true).open(path)?;
+    let mut file = no_follow::options().append(true).create(true).open(path)?;
     let size = file.seek(SeekFrom::End(0))?;
     let result = files::copy_ownership(path, owner_reference).and_then(|()| file.write_all(text)).and_then(|()| file.sync_all());
     if result.is_err() {
@@ -124,7 +125,7 @@ pub fn append_all_or_nothing(path: &Path, owner_reference: &Path, text: &[u8]) -
 
 /// Writes the file `from` to `to` with `edits` applied, which must be ordered by offset.
 pub fn write_edited_copy(from: &Path, edits: impl Iterator<Item = io::Result<ByteRangeEdit>>, to: &Path) -> io::Result<()> {
-    let (mut source, mut out) = (File::open(from)?, BufWriter::new(File::create(to)?));
+    let (mut source, mut out) = (no_follow::open(from)?, BufWriter::new(no_follow::create(to)?));
     let mut offset = 0;
     for edit in edits {
         let edit = edit?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use moosefs::metadata::MetadataSummary;
 
-use crate::files;
+use crate::{files, no_follow};
 
 /// The number of quarantine directories that are kept. Their hard links take no space until mfsmaster has replaced the files.
 const MAX_QUARANTINE_DIRECTORIES: usize = 3;
@@ -47,7 +47,7 @@ impl QuarantineDirectory {
         let moved = self.create().and_then(|()| {
             let to = self.dir.join(name);
             // The quarantine is on another disk if the volume has no space for a directory entry.
-            fs::rename(file, &to).or_else(|_| fs::copy(file, &to).and_then(|_| fs::remove_file(file)))
+            fs::rename(file, &to).or_else(|_| no_follow::copy(file, &to).and_then(|()| fs::remove_file(file)))
         });
         moved.map_err(|e| format!("cannot move {} away: {e}", file.display()))
     }

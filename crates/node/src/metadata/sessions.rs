@@ -22,6 +22,7 @@ use super::changes::{ChangeSequence, list_changelogs, read_last_change};
 use super::corrections::NO_OP_CHANGE;
 use super::{MetadataEnvironment, append_changes};
 use crate::log_message;
+use crate::no_follow;
 
 /// mfsmaster's own grace period for clients, in seconds.
 pub const RECONNECT_GRACE: u64 = 120;
@@ -152,7 +153,7 @@ fn has_stored_locks(path: &Path) -> io::Result<bool> {
 /// file, and each start repeats them, so they are not flushed. The file keeps its modification time, by which emergency metadata are
 /// evaluated.
 fn raise_disconnection_times(path: &Path, earliest: u32) -> io::Result<()> {
-    let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
+    let file = no_follow::options().read(true).write(true).open(path)?;
     let modified = file.metadata()?.modified()?;
     for session in read_saved_sessions(&file)?.into_iter().filter(|session| session.disconnected_at < earliest) {
         file.write_all_at(&earliest.to_be_bytes(), session.time_offset)?;

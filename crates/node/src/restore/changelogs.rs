@@ -9,10 +9,10 @@ use moosefs::metadata::{ChangelogLine, ChangelogReader, MetadataFileKind, Metada
 
 use super::RestoreResult;
 use super::disk::{self, PathErrorContext, path_with_suffix};
-use crate::files;
 use crate::metadata::changes::read_last_change;
 use crate::metadata::corrections::{self, NO_OP_CHANGE};
 use crate::metadata::edit::{self, ByteRangeEdit};
+use crate::{files, no_follow};
 
 /// The most refused changes that are left out. More than these cannot be isolated cases.
 const MAX_LEFT_OUT_CHANGES: usize = 100;
@@ -113,7 +113,7 @@ pub fn leave_out_refused_change(dir: &Path, refused: &LocatedChange, left_out_fi
 
 /// Appends `line` and a newline to `file`, which is created if necessary.
 fn append_line(file: &Path, line: &[u8]) -> RestoreResult<()> {
-    let opened = File::options().append(true).create(true).open(file);
+    let opened = no_follow::options().append(true).create(true).open(file);
     opened.and_then(|mut file| file.write_all(&[line, b"\n"].concat())).with_path(file, "cannot be written")
 }
 

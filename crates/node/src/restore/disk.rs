@@ -154,15 +154,6 @@ pub fn rename_draft_directory(dir: &Path) -> RestoreResult<()> {
     sync_path(parent_or_self(dir))
 }
 
-/// Copies a file together with its permissions and its modification time.
-pub fn copy_with_mode_and_time(from: &Path, to: &Path) -> io::Result<()> {
-    let metadata = fs::metadata(from)?;
-    let (mut source, mut copy) = (File::open(from)?, File::create(to)?);
-    io::copy(&mut source, &mut copy)?;
-    copy.set_permissions(metadata.permissions())?;
-    copy.set_modified(metadata.modified()?)
-}
-
 /// Fails unless `bytes` and a margin fit into the file system of `dir`. The error states the free and the needed space.
 pub fn check_free_space(dir: &Path, bytes: u64) -> RestoreResult<()> {
     check_free_space_after_freeing(dir, bytes, 0)

@@ -13,6 +13,7 @@ use super::RestoreResult;
 use super::disk::{self, PathErrorContext, parent_or_self, path_with_suffix};
 use super::rebuild::RebuiltMetadata;
 use super::system::{SystemTools, is_mfsmaster_running};
+use crate::no_follow;
 use crate::settings::{AGENT_DIRECTORY, RESERVE_FILE};
 
 const METADATA_FILE: &str = "metadata.mfs";
@@ -106,7 +107,7 @@ fn build_data_directory(programs: &SystemTools, built: &RebuiltMetadata, data: &
     }
     for name in list_auxiliary_files(data)? {
         // mfsmaster starts without any of them.
-        if disk::copy_with_mode_and_time(&data.join(&name), &draft.join(&name)).is_err() {
+        if no_follow::copy(&data.join(&name), &draft.join(&name)).is_err() {
             disk::remove_recursively(&draft.join(name))?;
         }
     }

@@ -1,7 +1,7 @@
 //! Makes a metalogger start over after a restore, and keeps what it had. The entry point is [`resync_metalogger`].
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use super::disk::{self, PathErrorContext, path_with_suffix};
 use super::preserve::{PreserveMode, PreserveOutcome, preserve_copy};
 use super::rebuild::MetadataIdentity;
 use super::system::SystemTools;
+use crate::no_follow::PinnedDirectory;
 
 const METALOGGER_METADATA_FILE: &str = "metadata_ml.mfs.back";
 
@@ -38,24 +39,30 @@ pub fn reset_metalogger(programs: &SystemTools, work: &Path, unit: &str, dir: &P
         let file = dir.join(&name);
         // The next downloads would remove the older metadata anyway.
         match quarantine.as_ref().filter(|_| !(is_space_short && name.starts_with("metadata_ml.mfs.back."))) {
-            Some(quarantine) => fs::rename(&file, quarantine.join(&name)).with_path(&file, "cannot be removed")?,
+            Some(quarantine) => fs::rename(&file, quarantine.path().join(&name)).with_path(&file, "cannot be removed")?,
             None => disk::remove_recursively(&file)?,
         }
     }
     // Sync first: the marker may be on another disk, and must not become durable before these changes.
-    quarantine.iter().map(PathBuf::as_path).chain(dir.is_dir().then_some(dir)).try_for_each(disk::sync_path)?;
+    let quarantine_path = quarantine.as_ref().map(PinnedDirectory::path);
+    quarantine_path.as_deref().into_iter().chain(dir.is_dir().then_some(dir)).try_for_each(disk::sync_path)?;
     disk::remove_recursively(&disk::parent_or_self(work).join("missed"))?;
     disk::write_text_durably(&marker, &disk::unix_time().to_string())
 }
 
 /// Creates and returns the subdirectory of `dir` to which this restore moves the metalogger's old files.
-fn create_quarantine_directory(work: &Path, dir: &Path) -> RestoreResult<PathBuf> {
-    let mut quarantine = dir.join(".mfsctl-restore").join(work.file_name().unwrap_or_default());
+fn create_quarantine_directory(work: &Path, dir: &Path) -> RestoreResult<PinnedDirectory> {
+    let parent_path = dir.join(".mfsctl-restore");
+    let create =
+        |path: &Path| fs::create_dir_all(path).and_then(|()| PinnedDirectory::open(path)).with_path(&parent_path, "cannot be made");
+
+    let parent = create(&parent_path)?;
+    let mut quarantine = parent.path().join(work.file_name().unwrap_or_default());
     // Never overwrite what was kept there before. An interrupted run has moved the metadata first, and so continues in the same directory.
     while quarantine.join(METALOGGER_METADATA_FILE).exists() && dir.join(METALOGGER_METADATA_FILE).exists() {
         quarantine = path_with_suffix(&quarantine, "+");
     }
-    disk::create_directory(&quarantine).map(|()| quarantine)
+    create(&quarantine)
 }
 
 /// Resets and restarts the metalogger, and waits until it has downloaded the master's metadata. Fails after `stall_timeout` seconds in

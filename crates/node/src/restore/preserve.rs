@@ -10,6 +10,7 @@ use std::str::FromStr;
 use super::RestoreResult;
 use super::copy::{self, CHECKSUM_FILE, is_copy_intact, list_files_to_copy};
 use super::disk::{self, PathErrorContext, ReadUntilError, path_with_suffix};
+use crate::no_follow;
 
 /// A copy of this size is made within minutes. It is written once and read three times, and clients wait until it is done.
 const MAX_OPTIONAL_COPY_BYTES: u64 = 20 << 30;
@@ -174,8 +175,7 @@ fn copy_files_consistently(work: &Path, from: &Path, draft: &Path, mode: Preserv
 /// Copies one file, and compares it with the original unless the source is live. Of a file with a read error it copies the readable
 /// beginning, unless the copy is optional.
 fn copy_and_compare_file(from: &Path, to: &Path, mode: PreserveMode) -> RestoreResult<()> {
-    let copied = disk::copy_with_mode_and_time(from, to)
-        .and_then(|()| if mode == PreserveMode::Live { Ok(()) } else { require_equal_content(from, to) });
+    let copied = no_follow::copy(from, to).and_then(|()| if mode == PreserveMode::Live { Ok(()) } else { require_equal_content(from, to) });
     let copied = match copied {
         // A bad block in an old changelog must not stop a restore. The changes before it are still usable.
         Err(_) if mode != PreserveMode::Optional && has_read_error(from) => {

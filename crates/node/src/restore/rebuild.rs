@@ -14,6 +14,7 @@ use super::master::{InstalledMfsmaster, ReplayDirectory};
 use super::merge::{MergeSources, MergeSummary};
 use super::system::SystemTools;
 use super::{RestoreResult, print_error};
+use crate::no_follow;
 
 /// The timeout for mfsmaster, in seconds. Loading and saving hundreds of millions of files takes an hour.
 const MAX_REBUILD_SECONDS: u64 = 7200;
@@ -159,7 +160,7 @@ impl RebuildRequest<'_> {
             let gap = merged.gap.map_or_else(String::new, |gap| format!(": changes {} to {} are missing", gap.from, gap.to));
             return Err(format!("its changes reach version {}, not {}{gap}", merged.next_id, self.target_version));
         }
-        disk::copy_with_mode_and_time(&source, &scratch.join("metadata.mfs.back")).with_path(&source, "cannot be copied")?;
+        no_follow::copy(&source, &scratch.join("metadata.mfs.back")).with_path(&source, "cannot be copied")?;
         disk::write_text_durably(&self.work.join("prepared"), &render_merge_summary(name, &head, &merged))?;
         Ok(MetadataIdentity { version: merged.next_id, file_system_id: head.file_system_id })
     }

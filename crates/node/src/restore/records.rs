@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::RestoreResult;
 use super::disk::{self, PathErrorContext};
 use crate::files::read_first_line;
+use crate::no_follow;
 
 const REHEARSAL_PREFIX: &str = "rehearsal-";
 const IN_PROGRESS_FILE: &str = "under-way";
@@ -44,7 +45,7 @@ pub fn record_restore_begin(home: &Path, run: &str, plan: &str) -> RestoreResult
         }
         // Keep the earlier record with its age, so that undoing this restore can put it back.
         let earlier = work.join("earlier");
-        disk::copy_with_mode_and_time(&in_progress_file, &earlier).with_path(&earlier, "cannot be written")?;
+        no_follow::copy(&in_progress_file, &earlier).with_path(&earlier, "cannot be written")?;
         disk::sync_path(&earlier)?;
     }
     disk::sync_path(&work)?;

@@ -1,6 +1,6 @@
 //! Allocates and frees space on the metadata volume. The entry point is [`run_volume_housekeeping`]. Everything here may wait for the disk.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -12,7 +12,7 @@ use super::capacity::{MIB, SpaceThresholds, VolumeSpace, largest_metadata_file_m
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::metadata::list_quarantine_directories;
 use crate::settings::{HaSettings, REFUSED_CHANGES_FILE, RESERVE_FILE};
-use crate::{files, log_message};
+use crate::{files, log_message, no_follow};
 
 /// Preallocates space for the changelog, maintains the reserve, checks for changes that a full volume has lost, and checks that the next
 /// save of the metadata fits.
@@ -131,7 +131,7 @@ fn preallocation_and_size(file: &File) -> Option<(u64, u64)> {
 ///
 /// The changelog is never created here, and it may be rotated at any moment while it is open.
 fn preallocate_changelog(settings: &HaSettings, space: VolumeSpace, thresholds: SpaceThresholds) {
-    let Ok(log) = OpenOptions::new().write(true).open(settings.data_path.join("changelog.0.mfs")) else { return };
+    let Ok(log) = no_follow::options().write(true).open(settings.data_path.join("changelog.0.mfs")) else { return };
     if let Some((ahead, size @ 1..)) = preallocation_and_size(&log)
         && ahead < thresholds.preallocation_mib * MIB / 2
         && space.free_mib >= thresholds.preallocation_mib
@@ -146,7 +146,7 @@ fn trim_rotated_changelogs(data: &Path) {
     for entry in fs::read_dir(data).into_iter().flatten().flatten() {
         let name = entry.file_name();
         let old = name.to_str().and_then(|name| name.strip_prefix("changelog.")).is_some_and(|rest| !rest.starts_with("0."));
-        let Some(log) = old.then(|| OpenOptions::new().write(true).open(entry.path()).ok()).flatten() else { continue };
+        let Some(log) = old.then(|| no_follow::options().write(true).open(entry.path()).ok()).flatten() else { continue };
         let closed = log
             .metadata()
             .and_then(|meta| meta.modified())

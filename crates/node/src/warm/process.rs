@@ -27,7 +27,8 @@ const WAITING_SETTINGS: &str = "DATA_PATH = .\nNICE_LEVEL = 10\nDISABLE_OOM_KILL
 const FROZEN_AFTER_MS: u64 = 10_000;
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 const MAX_KEPT_OUTPUT: usize = 8192;
-const NONBLOCK: i32 = OFlags::NONBLOCK.bits().cast_signed();
+/// The pipes are in a directory of mfsmaster's account, which could replace them with links.
+const PIPE_FLAGS: i32 = OFlags::NONBLOCK.union(OFlags::NOFOLLOW).bits().cast_signed();
 
 /// Why the warm process cannot be used any more.
 #[derive(Debug, thiserror::Error)]
@@ -122,7 +123,7 @@ impl WarmProcess {
             chown(path, Some(user), Some(group))?;
         }
 
-        let feed = File::options().read(true).write(true).custom_flags(NONBLOCK).open(directory.join("feed"))?;
+        let feed = File::options().read(true).write(true).custom_flags(PIPE_FLAGS).open(directory.join("feed"))?;
         let (output_pipe, output_writer) = io::pipe()?;
         fcntl_setfl(&output_pipe, OFlags::NONBLOCK).map_err(io::Error::from)?;
         std::env::set_current_dir(directory)?;
@@ -153,7 +154,7 @@ impl WarmProcess {
     /// Returns false after a short wait if the process is still loading. Otherwise it lets the process begin its replay, and returns true.
     pub fn poll_loaded(&mut self) -> Result<bool, ProcessError> {
         // This fails until mfsmaster has opened the barrier for reading.
-        let Ok(barrier) = File::options().write(true).custom_flags(NONBLOCK).open(&self.barrier_path) else {
+        let Ok(barrier) = File::options().write(true).custom_flags(PIPE_FLAGS).open(&self.barrier_path) else {
             std::thread::sleep(Duration::from_millis(50));
             return self.check_progress().map(|()| false);
         };

@@ -18,7 +18,7 @@ use super::{master_link, status};
 use crate::machine::{self, LocalMachine};
 use crate::settings::HaSettings;
 use crate::supervision::SystemdNotifier;
-use crate::{files, log_message, start};
+use crate::{files, log_message, no_follow, start};
 
 /// The cold start begins when neither the feeder nor the warm process has run for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -113,7 +113,7 @@ fn query_served_version(settings: &HaSettings, pid: u32) -> io::Result<u64> {
 /// warm process has its own lock in the staging directory.
 fn lock_data_directory(settings: &HaSettings) -> io::Result<File> {
     let path = settings.data_path.join(LOCK_FILE);
-    let lock = File::options().write(true).create(true).truncate(false).open(&path)?;
+    let lock = no_follow::options().write(true).create(true).truncate(false).open(&path)?;
     files::copy_ownership(&path, &settings.data_path)?;
     fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)?;
     Ok(lock)

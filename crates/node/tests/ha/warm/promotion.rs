@@ -150,3 +150,13 @@ fn the_load_time_includes_the_files_that_were_created_since_the_last_save() {
     let load_ms = pair.status().unwrap().load_ms.unwrap();
     assert!(load_ms * 10 >= cpu_ms * 9, "it reports {load_ms} ms, but has computed for {cpu_ms} ms");
 }
+
+#[test]
+fn a_link_in_the_place_of_the_lock_file_does_not_hand_its_target_over() {
+    let (mut pair, _mfsmaster) = WarmPair::warm();
+    pair.stop_active(Signal::KILL);
+    pair.sh("touch precious; /bin/chown 54321 precious; ln -sf $PWD/precious data/mfs/.mfsmaster.lock");
+
+    assert_eq!(pair.promote(), None);
+    assert_eq!(pair.sh("stat -c %u precious"), "54321\n");
+}
