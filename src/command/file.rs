@@ -3,6 +3,8 @@
 
 mod check;
 mod repair;
+mod repair_plan;
+mod replicas;
 
 use std::ffi::OsString;
 

@@ -13,7 +13,7 @@ use crate::inventory::model::{Cluster, NodeRole};
 pub fn incomplete_chunks_fix(chunks: &ChunkMatrix) -> &'static str {
     if chunks.all.missing > 0 && chunks.progress.is_settled() {
         "bring back offline chunkservers and disks (`mfsctl status`); if files are permanently lost: `mfsctl file check` lists them, and \
-         `mfsctl file repair PATH` gives up their missing chunks"
+         `mfsctl file repair PATH` recovers or gives up their missing chunks"
     } else {
         "bring missing chunkservers back and wait until every chunk is fully replicated (`mfsctl status`), then run this again"
     }

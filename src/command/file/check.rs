@@ -123,7 +123,9 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     }
     Err(Error::failed(format!("{} files have missing chunks", format::format_number(damaged.len() as u64)))
         .hint(RESTORE_CHUNKSERVERS_HINT)
-        .hint("`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` discards chunks that cannot be recovered"))
+        .hint(
+            "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers damaged chunks, and discards lost ones",
+        ))
 }
 
 /// Queries the chunk counts of the files in `batch`, adds them to `sum`, and appends the files with missing chunks to `damaged`.

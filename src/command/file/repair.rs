@@ -1,22 +1,25 @@
-//! `mfsctl file repair`: gives up the unrecoverable chunks of files, so that the rest of their data can be read. The entry point is
+//! `mfsctl file repair`: recovers the unreadable chunks of files from their remaining replicas, or gives them up. The entry point is
 //! [`run_file_repair`].
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use moosefs::protocol::MasterReport;
-use moosefs::protocol::files::{CHUNK_SIZE, ChunkCopies, FileSystemSession, RepairCounts};
+use moosefs::protocol::files::{ChunkCopies, FileSystemSession, RepairCounts};
 use serde_json::json;
 
+use super::repair_plan::RepairPlan;
+use super::replicas::{RemainingReplicas, recover_on_node};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::health::repair::{describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers};
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::report::{self, format};
+use crate::report;
 use crate::workflow::daemons;
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
@@ -31,11 +34,21 @@ enum RepairProgress {
     Partial,
 }
 
+/// Maximum wait until a restarted chunkserver offers its recovered replicas.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// A path with its unreadable chunks.
+type DamagedFile = (Vec<u8>, Vec<ChunkCopies>);
+
 /// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a repair skips it and reports it as
 /// unchanged.
 const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Make damaged files readable again, without their missing chunks
+/// Make damaged files readable again
+///
+/// A chunk whose replicas are all damaged is recovered from one of them, which
+/// restarts that chunkserver. Recovered data is unverified, so check the file.
+/// Every remaining replica is first saved in mfsctl-saved on its disk.
 ///
 /// If only an older version of a chunk remains, the file gets that version. A chunk
 /// without any replica is replaced with zeros. This cannot be undone: the rest of
@@ -65,6 +78,9 @@ pub struct FileRepairArgs {
     /// A permanently failed node or disk: node5, node5:/mnt/mfs2 (may be repeated)
     #[arg(long, value_name = "NODE[:DISK]")]
     pub without: Vec<String>,
+    /// Replace damaged chunks with zeros instead of recovering them, even if their replicas cannot be saved
+    #[arg(long)]
+    pub zeros: bool,
     /// Print what would be lost, and stop
     #[arg(long)]
     pub dry_run: bool,
@@ -73,8 +89,8 @@ pub struct FileRepairArgs {
     pub yes: bool,
 }
 
-/// Runs `mfsctl file repair`: after confirmation, replaces each unreadable chunk of the given files with an older version or with zeros.
-/// This cannot be undone.
+/// Runs `mfsctl file repair`: after confirmation, recovers each unreadable chunk of the given files, or replaces it with an older version
+/// or with zeros.
 ///
 /// Refuses while a chunkserver or disk that may still hold the chunks is unavailable.
 pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Result<()> {
@@ -99,38 +115,117 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         }
         return Ok(());
     }
+
+    let unreadable = || damaged.iter().flat_map(|(_, chunks)| chunks);
+    let replicas = RemainingReplicas::find(&mut operation, unreadable(), &args.without);
+    if operation.interrupt.is_requested() {
+        return Err(Error::interrupted_before_change());
+    }
+    let plan = RepairPlan::new(unreadable(), &replicas, args.zeros);
     for (path, chunks) in &damaged {
         report::print_message(&format!("{}:", path::display_path(path)));
-        chunks.iter().for_each(|chunk| report::print_message(&format!("  {}", describe_chunk_loss(chunk))));
+        chunks.iter().for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
     }
-    if damaged.iter().flat_map(|(_, chunks)| chunks).any(|chunk| !chunk.has_only_outdated_copies()) {
+    if unreadable().any(|chunk| plan.becomes_zeros(chunk.chunk)) {
         report::print_message(
             "run `mfsctl snapshot create PATH` before the repair, so that you can recover the data if a lost replica returns",
         );
     }
+    plan.ensure_no_replica_is_discarded()?;
     if args.dry_run {
         if context.is_json() {
             files::print_path_list_json(&cluster.name, "files", damaged.iter().map(|(path, chunks)| (path, json!({ "missing": chunks }))));
         }
         return Ok(());
     }
-    let chunks: usize = damaged.iter().map(|(_, chunks)| chunks.len()).sum();
-    files::confirm_file_change(
-        &mut operation,
-        args.yes,
-        &format!("{chunks} chunks of {} files will be discarded permanently", damaged.len()),
-    )?;
-    let result =
-        repair_until_readable(&mut operation, damaged.into_iter().map(|(path, _)| path).collect(), &unknown_servers, &args.without);
+
+    files::confirm_file_change(&mut operation, args.yes, &describe_consequences(&plan, &damaged))?;
+    let paths: Vec<Vec<u8>> = damaged.iter().map(|(path, _)| path.clone()).collect();
+    let result = save_and_recover(&mut operation, &plan, &paths, &unknown_servers, &args.without)
+        .and_then(|()| repair_until_readable(&mut operation, &plan, paths, &unknown_servers, &args.without));
     let repaired_files = files::finish_file_change(&mut operation, result)?;
-    print_repair_results(context, &cluster.name, &repaired_files);
+
+    let recovered = damaged.iter().map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());
+    print_repair_results(context, &cluster.name, repaired_files.iter().zip(recovered));
     Ok(())
+}
+
+/// Returns what the operator has to confirm.
+fn describe_consequences(plan: &RepairPlan, damaged: &[DamagedFile]) -> String {
+    let mut parts = Vec::new();
+    for (node, replicas) in plan.recoveries_by_node() {
+        parts.push(format!("{} chunks will be recovered on {node}, whose chunkserver will be restarted", replicas.len()));
+    }
+
+    let count_discarded = |(_, chunks): &DamagedFile| chunks.iter().filter(|chunk| !plan.is_recovered(chunk)).count();
+    let discarded: Vec<usize> = damaged.iter().map(count_discarded).filter(|count| *count > 0).collect();
+    if !discarded.is_empty() {
+        parts.push(format!("{} chunks of {} files will be discarded permanently", discarded.iter().sum::<usize>(), discarded.len()));
+    }
+    parts.join("; ")
+}
+
+/// Saves all remaining replicas, and then recovers the planned ones, one chunkserver at a time.
+fn save_and_recover(
+    operation: &mut Operation,
+    plan: &RepairPlan,
+    paths: &[Vec<u8>],
+    unknown_servers: &[(Ipv4Addr, u16)],
+    dead: &[String],
+) -> Result<()> {
+    let failures = plan.replicas.save_all(operation);
+    if operation.interrupt.is_requested() {
+        return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator before any file was repaired"));
+    }
+    plan.ensure_no_failures("no file was repaired, because a replica cannot be saved", &failures)?;
+
+    let cluster = operation.cluster;
+    let observe = |operation: &mut Operation| {
+        check_disks_available(operation, unknown_servers, dead, RepairProgress::Partial)?;
+        files::with_operation_session(operation, RequiredAccess::Write, |files| {
+            check_chunkservers_available(cluster, files, dead, RepairProgress::Partial)?;
+            let unreadable = find_unreadable_chunks(files, paths)?.into_iter().flat_map(|(_, chunks)| chunks);
+            Ok(unreadable.filter(|chunk| !chunk.has_only_outdated_copies()).map(|chunk| chunk.chunk).collect::<BTreeSet<u64>>())
+        })
+    };
+
+    for (node, replicas) in plan.recoveries_by_node() {
+        // A good replica that has appeared since the plan must not get an unverified twin.
+        let lost = observe(operation)?;
+        if !replicas.iter().all(|replica| lost.contains(&replica.chunk)) {
+            return Err(changed_meanwhile_error());
+        }
+
+        recover_on_node(operation, node, &replicas)?;
+        let waited = operation.wait_until(&format!("{node} offers the recovered chunks"), REGISTRATION_TIMEOUT, |operation, _| {
+            let lost = observe(operation).map_err(|_| "its chunkserver is starting")?;
+            if replicas.iter().any(|replica| lost.contains(&replica.chunk)) { Err("some are still missing".to_owned()) } else { Ok(()) }
+        });
+        let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
+        waited.map_err(|reason| Error::new(kind, reason).hint("check `mfsctl status`, and run the same command again"))?;
+    }
+    Ok(())
+}
+
+/// Fails if the master's repair of this file would zero a chunk that the operator has not given up.
+fn ensure_only_planned_zeros(files: &mut FileSystemSession, plan: &RepairPlan, path: &[u8]) -> Result<()> {
+    let mut unreadable = find_unreadable_chunks(files, &[path.to_vec()])?.into_iter().flat_map(|(_, chunks)| chunks);
+    if unreadable.all(|chunk| chunk.has_only_outdated_copies() || plan.becomes_zeros(chunk.chunk)) {
+        Ok(())
+    } else {
+        Err(changed_meanwhile_error())
+    }
+}
+
+fn changed_meanwhile_error() -> Error {
+    Error::new(ErrorKind::Incomplete, "the state of the chunks has changed during the repair").hint("run the same command again")
 }
 
 /// Asks the master to repair the files, which gives up their missing chunks, and repeats that until every chunk is readable or
 /// [`LOCKED_CHUNK_TIMEOUT`] has passed. Returns the repair counts for each path.
 fn repair_until_readable(
     operation: &mut Operation,
+    plan: &RepairPlan,
     paths: Vec<Vec<u8>>,
     unknown_servers: &[(Ipv4Addr, u16)],
     dead: &[String],
@@ -145,6 +240,7 @@ fn repair_until_readable(
         let still_damaged = files::with_operation_session(operation, RequiredAccess::Write, |files| {
             check_chunkservers_available(cluster, files, dead, progress)?;
             for (path, sum) in paths.iter().zip(&mut repaired_files) {
+                ensure_only_planned_zeros(files, plan, path)?;
                 let entry = files.lookup_path(path).map_err(|e| error_with_path(path, e))?;
                 sum.add_attempt(files.repair_file(entry.inode).map_err(|e| error_with_path(path, e))?);
             }
@@ -264,7 +360,7 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
 }
 
 /// Returns those of `paths` that have unreadable chunks, each with these chunks. Fails if a path is not a file.
-fn find_unreadable_chunks(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<(Vec<u8>, Vec<ChunkCopies>)>> {
+fn find_unreadable_chunks(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<DamagedFile>> {
     let entries = files::lookup_paths(files, paths)?;
     let mut damaged = Vec::new();
     for (path, entry) in paths.iter().zip(entries) {
@@ -282,32 +378,26 @@ fn find_unreadable_chunks(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> R
     Ok(damaged)
 }
 
-/// Describes what a repair does to an unreadable chunk: it falls back to an older version, or becomes zeros.
-fn describe_chunk_loss(chunk: &ChunkCopies) -> String {
-    let offset = u64::from(chunk.index) * CHUNK_SIZE;
-    let position = format!("chunk {} (starting at byte {})", chunk.index, format::format_number(offset));
-    if chunk.has_only_outdated_copies() {
-        format!("{position}: falls back to an older version")
-    } else {
-        format!("{position}: becomes zeros")
-    }
-}
-
-/// Prints, for each file, how many chunks were zeroed, reverted to an older version, or left unchanged.
-fn print_repair_results(context: &CommandContext, cluster_name: &str, repaired_files: &[(Vec<u8>, RepairCounts)]) {
+/// Prints, for each file, the master's counts and how many chunks were recovered before.
+fn print_repair_results<'a>(
+    context: &CommandContext,
+    cluster_name: &str,
+    results: impl Iterator<Item = (&'a (Vec<u8>, RepairCounts), usize)>,
+) {
     if context.is_json() {
-        files::print_path_list_json(
-            cluster_name,
-            "files",
-            repaired_files.iter().map(|(path, repaired)| (path, json!({ "chunks": repaired }))),
-        );
-        return;
+        let list = results.map(|((path, repaired), recovered)| (path, json!({ "chunks": repaired, "recovered": recovered })));
+        return files::print_path_list_json(cluster_name, "files", list);
     }
-    for (path, RepairCounts { unchanged, erased, older }) in repaired_files {
+
+    for ((path, RepairCounts { unchanged, erased, older }), recovered) in results {
+        let path = path::display_path(path);
+        let readable = (*unchanged as usize).saturating_sub(recovered);
         report::print_message(&format!(
-            "{}: {erased} chunks were zeroed, {older} reverted to an older version, {unchanged} were readable",
-            path::display_path(path)
+            "{path}: {erased} chunks were zeroed, {older} reverted to an older version, {readable} were readable"
         ));
+        if recovered > 0 {
+            report::print_message(&format!("{path}: {recovered} chunks were recovered; their data is unverified, so check the file"));
+        }
     }
 }
 

@@ -49,6 +49,19 @@ pub const SCENARIOS: &[LabScenario] = &[
 
         assert_effect(w, "file repair /data/damaged --yes", "mfsfileinfo data/damaged | grep -w empty && cmp -n 8 data/damaged /dev/zero");
     }),
+    ("a_chunk_with_a_stale_checksum_is_recovered", |w| {
+        w.sh("cl", "seq 30000 >/mnt/mfs/stale && sync /mnt/mfs/stale");
+        let damage = "printf xxxx | dd of=$(grep -l 29999 /mnt/mfs1/*/chunk_*) bs=1 seek=4100 conv=notrunc";
+        w.sh("cs", &format!("systemctl stop moosefs-chunkserver && {damage} && systemctl start moosefs-chunkserver"));
+        let read = "echo 3 >/proc/sys/vm/drop_caches; cat /mnt/mfs/stale >/dev/null 2>&1 </dev/null &";
+        w.sh("cl", read);
+        w.wait_until("cl", "mfsfileinfo /mnt/mfs/stale | grep INVALID", 120);
+        wait_until_finding_is_gone(w, "chunks-counting", 300);
+
+        w.mfsctl(&["file", "repair", "/stale", "--yes"], 300).assert_exit(0).assert_output(&["1 chunks were recovered"]);
+        w.sh("cl", "seq 30000 | cmp - /mnt/mfs/stale");
+        w.sh("cs", "[ $(stat -c %U /mnt/mfs1/mfsctl-saved/*) = mfs ]");
+    }),
 ];
 
 /// Asserts that an mfsctl command makes a shell condition true in the client's mount.
