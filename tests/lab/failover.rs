@@ -11,3 +11,4 @@ pub mod split_brain;
 pub mod switchover;
 pub mod three_machines;
 pub mod warm_standby;
+pub mod watchdog;

@@ -1,7 +1,7 @@
 //! The list of all lab tests, [`GROUPS`].
 
 use crate::failover::{
-    drill, frozen_agent, group_commit, many_files, paused, rollback, split_brain, switchover, three_machines, warm_standby,
+    drill, frozen_agent, group_commit, many_files, paused, rollback, split_brain, switchover, three_machines, warm_standby, watchdog,
 };
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
@@ -58,6 +58,7 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("three-machines", inventory!("three-machines"), &[three_machines::SCENARIOS]),
     ScenarioGroup::new("paused-failover", inventory!("alerts"), &[paused::SCENARIOS]),
     ScenarioGroup::new("frozen-agent", SMALL, &[START, frozen_agent::SCENARIOS]).timed(),
+    ScenarioGroup::new("watchdog", SMALL, &[START, watchdog::SCENARIOS]),
     ScenarioGroup::new("warm-standby", inventory!("chaos"), &[warm_standby::SCENARIOS]).timed(),
     ScenarioGroup::new("group-commit", inventory!("chaos"), &[group_commit::SCENARIOS]).timed(),
     ScenarioGroup::new("many-files", inventory!("chaos"), &[many_files::SCENARIOS]).timed(),
