@@ -1,1 +1,1 @@
-# Generation of these scripts: 59
+# Generation of these scripts: 60
