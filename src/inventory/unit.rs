@@ -53,7 +53,7 @@ pub fn is_missing_time_unit(text: &str) -> bool {
 
 /// Returns a warning and its advice for a trash time such as `6m`. MooseFS counts whole hours, so few minutes are probably meant as months.
 pub fn describe_minutes_meant_as_months(text: &str) -> Option<(String, String)> {
-    let count: u32 = text.strip_suffix('m')?.parse().ok().filter(|count| (1..60).contains(count))?;
+    let count: u32 = text.strip_suffix('m')?.parse().ok().filter(|count| (1..30).contains(count))?;
     let warning = format!("trash time {text} is {count} minutes, and MooseFS keeps deleted files for an hour");
     Some((warning, format!("write {}d for {count} months, or 1h", count * 30)))
 }
