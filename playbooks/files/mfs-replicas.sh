@@ -11,6 +11,9 @@ shift
 # Runs a command as the owner of the disk. That user can put links there, which root must not follow.
 as_owner() { chroot --userspec="$(stat -L -c %u:%g -- "$disk")" / "$@"; }
 
+# Flushes one file. The sync of Enterprise Linux 7 takes no arguments.
+flush() { as_owner dd if=/dev/null of="$1" conv=notrunc,fsync status=none; }
+
 if [ "$action" = find ]; then
   # The list may have millions of lines, so a failure is passed through the pipe.
   exec 3<&0
@@ -34,13 +37,13 @@ case $action in
     as_owner install -d -m 0700 -- "${copy%/*}"
     as_owner dd if="$1" of="$copy.new" bs=1M conv=fsync status=none
     as_owner mv -fT -- "$copy.new" "$copy"
-    sync -- "${copy%/*}" "$disk"
+    flush "$copy"
     echo "$copy"
     ;;
   recover)
     # A successful repair has a non-zero status too, so the second call decides.
     as_owner mfschunktool -r "$1" >/dev/null 2>&1 || :
     as_owner mfschunktool "$1" >&2
-    sync -- "$1"
+    flush "$1"
     ;;
 esac
