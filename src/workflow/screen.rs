@@ -6,6 +6,7 @@ mod prompt;
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use std::{io, panic, thread};
 
@@ -104,20 +105,24 @@ fn register_stop_signals() -> io::Result<Arc<AtomicBool>> {
 
 /// Waits up to [`REDRAW_INTERVAL`] for a terminal event, such as a key press or a resize. Fails if the terminal is gone.
 ///
-/// crossterm's own wait never returns once the terminal is gone, and uses a whole processor, so crossterm is called only while the terminal
-/// exists.
+/// If the terminal closes during a call of crossterm, that call never returns. It therefore runs on a thread that can be left behind.
 pub fn poll_terminal_event() -> io::Result<Option<Event>> {
-    let terminal = io::stdin();
-    for wait in [Duration::ZERO, REDRAW_INTERVAL] {
-        let mut fds = [PollFd::new(&terminal, PollFlags::IN)];
-        // An error means that a signal interrupted the wait, possibly that of a resize.
-        let _ = poll(&mut fds, Timespec::try_from(wait).ok().as_ref());
-        if fds.iter().any(|fd| fd.revents().intersects(PollFlags::HUP | PollFlags::ERR)) {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        if event::poll(Duration::ZERO)? {
-            return event::read().map(Some);
+    let read_event = || event::poll(REDRAW_INTERVAL)?.then(event::read).transpose();
+    let (sender, receiver) = mpsc::channel();
+    thread::Builder::new().spawn(move || drop(sender.send(read_event())))?;
+
+    while !is_terminal_closed() {
+        match receiver.recv_timeout(REDRAW_INTERVAL) {
+            Err(RecvTimeoutError::Timeout) => {}
+            result => return result.map_err(io::Error::other)?,
         }
     }
-    Ok(None)
+    Err(io::ErrorKind::UnexpectedEof.into())
+}
+
+fn is_terminal_closed() -> bool {
+    let terminal = io::stdin();
+    let mut fds = [PollFd::new(&terminal, PollFlags::IN)];
+
+    poll(&mut fds, Some(&Timespec::default())).is_ok() && fds[0].revents().intersects(PollFlags::HUP | PollFlags::ERR)
 }
