@@ -51,7 +51,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     // Failover
     ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
     ScenarioGroup::new("switchover", SMALL, &[START, switchover::SCENARIOS]),
-    ScenarioGroup::new("split-brain", SMALL, &[split_brain::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("split-brain", SMALL, &[split_brain::SCENARIOS]),
+    ScenarioGroup::new("ha-commands", SMALL, &[split_brain::COMMAND_SCENARIOS]).in_every_command(),
     ScenarioGroup::new("drill", SMALL, &[START, drill::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("rollback", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::SCENARIOS),
     ScenarioGroup::new("rollback-operator", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::OPERATOR_SCENARIOS),
@@ -76,7 +77,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     // Operations
     ScenarioGroup::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),
-    ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]),
+    ScenarioGroup::new("client-commands", SMALL, &[START, tenants::COMMAND_SCENARIOS]).in_every_command(),
     ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("job-commands", SMALL, &[START, job_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),

@@ -10,13 +10,7 @@ use crate::recovery::restore::wait_until_in_sync;
 const RESOLVE_KEEPING_M1: &[&str] = &["split-brain", "resolve", "--keep", "m1", "--discard", "m2", "--yes"];
 
 pub const SCENARIOS: &[LabScenario] = &[
-    ("the_pair_serves", |w| {
-        w.start_cluster();
-        w.sh("cl", "for i in 1 2 3; do echo both$i >/mnt/mfs/both$i; done; sync");
-        w.mfsctl(&["split-brain", "show"], 120).assert_exit(0).assert_output(&["no split brain", "same data"]);
-        w.mfsctl(RESOLVE_KEEPING_M1, 120).assert_exit(0).assert_nothing_to_do();
-        w.mfsctl(&["ha", "status"], 120).assert_exit(0).assert_output(&["automatic failover is healthy", "available: 1 of 1", "cs: free"]);
-    }),
+    ("the_pair_serves", start_and_write_common_files),
     ("hold_suspends_failover_on_both_masters", |w| {
         w.mfsctl(&["ha", "hold", "--for", "10m", "--reason", "new switch"], 180).assert_exit(0).assert_output(&[
             "m1: paused for 10 min",
@@ -47,13 +41,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().reconnect(None).unwrap();
         wait_until_in_sync(w, 120);
     }),
-    ("a_cut_cable_is_no_split_brain", |w| {
-        make_active(w, "m1");
-        w.lab().disconnect("m1", &["m2"]).unwrap();
-        w.wait_until("m1", "test -e /var/lib/mfs-ha/holding", 60);
-        w.mfsctl(&["split-brain", "show"], 180).assert_exit(1).assert_output(&["no split brain: the sides are not connected"]);
-        w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(3).assert_output(&["no split brain", "nothing was changed"]);
-    }),
+    ("a_cut_cable_is_no_split_brain", cut_replication_link),
     ("an_operators_disconnect_is_not_overridden", |w| {
         w.wait_until("m1", "drbd | grep -q cs:WFConnection", 60);
         w.sh("m1", "drbdadm disconnect mfs");
@@ -61,18 +49,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         std::thread::sleep(Duration::from_secs(60));
         w.sh("m1", "drbd | grep -q cs:StandAlone && grep -qx disconnected /run/mfs-ha/gave-up && drbdadm connect mfs");
     }),
-    ("both_masters_serve_independently", |w| {
-        w.sh("cl", "for i in $(seq 20); do echo one$i >/mnt/mfs/one$i; done; sync");
-        w.lab().disconnect("m1", &[]).unwrap();
-        w.sh("m2", "mfs-ha seize THE-PEER-IS-DEAD");
-        w.wait_until("m2", "mfs-ha status | grep -qx listening=yes", 120);
-        w.wait_until("cl", "timeout 20 sh -c 'for i in 1 2 3; do echo two$i >/mnt/mfs/two$i; done; sync'", 120);
-        w.lab().reconnect(None).unwrap();
-        w.wait_until("m1", "drbd | grep -q cs:StandAlone", 60);
-        w.wait_until("m2", "drbd | grep -q cs:StandAlone", 60);
-        // Once the masters are reconnected, the one whose votes were seized demotes itself.
-        w.wait_until("m1", "drbd | grep -q ro:Secondary && ! mountpoint -q /data/drbd", 60);
-    }),
+    ("both_masters_serve_independently", write_on_both_sides),
     ("both_masters_reconnect_and_are_refused_again", |w| {
         for node in ["m1", "m2"] {
             w.wait_until(node, "journalctl -t mfs-ha --no-pager | grep -q 'is StandAlone: trying again'", 120);
@@ -134,28 +111,7 @@ pub const SCENARIOS: &[LabScenario] = &[
         let healed = w.mfsctl(RESOLVE_KEEPING_M1, 300).assert_exit(0);
         println!("  the last run: {:.1} s", healed.elapsed.as_secs_f64());
     }),
-    ("kept_side_survives_and_the_discarded_side_is_saved_intact", |w| {
-        wait_until_in_sync(w, 120);
-        wait_until_serving(w, 180);
-        let kept = "timeout 20 sh -c 'for i in $(seq 20); do grep -qx one$i /mnt/mfs/one$i || exit 1; done; grep -qx both1 /mnt/mfs/both1'";
-        w.wait_until("cl", kept, 120);
-        assert_ne!(w.try_sh("cl", "ls /mnt/mfs/two1", 30).0, 0, "what was discarded is still there");
-        w.sh("m2", "cd /var/lib/mfs-ha/split-brain/mfs-*/ && sha256sum -c --quiet SHA256SUMS");
-        let copies: Vec<_> = list_directory(&w.state_dir().join("mfsctl/split-brain/small"));
-        assert_eq!(copies.len(), 1, "{copies:?}");
-        let sums = std::process::Command::new("sha256sum").args(["-c", "--quiet", "SHA256SUMS"]).current_dir(&copies[0]).status().unwrap();
-        assert!(sums.success());
-        let metadata = std::fs::read(copies[0].join("metadata.mfs")).unwrap();
-        assert!(metadata.starts_with(b"MFSM") && metadata.ends_with(b"[MFS EOF MARKER]"));
-        // The discarded files are in the copy, which MooseFS's own tool can read.
-        let dump =
-            "cd /var/lib/mfs-ha/split-brain/mfs-*/ && (mfsmetadump metadata.mfs || /usr/sbin/mfsmetadump metadata.mfs) | grep -c two";
-        assert!(w.sh("m2", dump).trim().parse::<u32>().unwrap() >= 3);
-        assert_eq!(w.sh("cs", "head -n 1 /var/lib/mfs-witness/mfs").trim(), "- -", "the votes are given back");
-        for node in ["m1", "m2"] {
-            w.sh(node, "mfs-ha status | grep -qx hold= && mfs-ha status | grep -qx holding=no && ! dmsetup ls | grep view");
-        }
-    }),
+    ("kept_side_survives_and_the_discarded_side_is_saved_intact", assert_m1_is_kept_and_m2_is_saved),
     ("a_second_resolve_has_nothing_to_do", |w| {
         w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["split-brain", "show"], 120).assert_exit(0);
@@ -163,6 +119,77 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_side_that_cannot_be_mounted_is_saved_as_an_image", unmountable_side_is_saved_as_an_image),
 ];
+
+/// Runs `ha pause`, `ha resume` and `split-brain resolve` once, without refusals or interruptions.
+pub const COMMAND_SCENARIOS: &[LabScenario] = &[
+    ("the_pair_serves", start_and_write_common_files),
+    ("failover_is_paused_and_resumed", |w| {
+        let are_paused = || ["m1", "m2"].map(|node| w.sh(node, "mfs-ha status | grep ^hold=").trim() != "hold=");
+
+        w.mfsctl(&["ha", "pause", "--for", "10m"], 180).assert_exit(0);
+        assert_eq!(are_paused(), [true, true]);
+
+        w.mfsctl(&["ha", "resume", "--yes"], 180).assert_exit(0);
+        assert_eq!(are_paused(), [false, false]);
+    }),
+    ("a_cut_cable_is_no_split_brain", cut_replication_link),
+    ("both_masters_serve_independently", write_on_both_sides),
+    ("split_brain_is_resolved", |w| {
+        w.mfsctl(RESOLVE_KEEPING_M1, 300).assert_exit(0);
+        assert_m1_is_kept_and_m2_is_saved(w);
+    }),
+];
+
+fn start_and_write_common_files(w: &mut LabWorld) {
+    w.start_cluster();
+    w.sh("cl", "for i in 1 2 3; do echo both$i >/mnt/mfs/both$i; done; sync");
+    w.mfsctl(&["split-brain", "show"], 120).assert_exit(0).assert_output(&["no split brain", "same data"]);
+    w.mfsctl(RESOLVE_KEEPING_M1, 120).assert_exit(0).assert_nothing_to_do();
+    w.mfsctl(&["ha", "status"], 120).assert_exit(0).assert_output(&["automatic failover is healthy", "available: 1 of 1", "cs: free"]);
+}
+
+fn cut_replication_link(w: &mut LabWorld) {
+    make_active(w, "m1");
+    w.lab().disconnect("m1", &["m2"]).unwrap();
+    w.wait_until("m1", "test -e /var/lib/mfs-ha/holding", 60);
+    w.mfsctl(&["split-brain", "show"], 180).assert_exit(1).assert_output(&["no split brain: the sides are not connected"]);
+    w.mfsctl(RESOLVE_KEEPING_M1, 180).assert_exit(3).assert_output(&["no split brain", "nothing was changed"]);
+}
+
+fn write_on_both_sides(w: &mut LabWorld) {
+    w.sh("cl", "for i in $(seq 20); do echo one$i >/mnt/mfs/one$i; done; sync");
+    w.lab().disconnect("m1", &[]).unwrap();
+    w.sh("m2", "mfs-ha seize THE-PEER-IS-DEAD");
+    w.wait_until("m2", "mfs-ha status | grep -qx listening=yes", 120);
+    w.wait_until("cl", "timeout 20 sh -c 'for i in 1 2 3; do echo two$i >/mnt/mfs/two$i; done; sync'", 120);
+    w.lab().reconnect(None).unwrap();
+    w.wait_until("m1", "drbd | grep -q cs:StandAlone", 60);
+    w.wait_until("m2", "drbd | grep -q cs:StandAlone", 60);
+    // Once the masters are reconnected, the one whose votes were seized demotes itself.
+    w.wait_until("m1", "drbd | grep -q ro:Secondary && ! mountpoint -q /data/drbd", 60);
+}
+
+fn assert_m1_is_kept_and_m2_is_saved(w: &mut LabWorld) {
+    wait_until_in_sync(w, 120);
+    wait_until_serving(w, 180);
+    let kept = "timeout 20 sh -c 'for i in $(seq 20); do grep -qx one$i /mnt/mfs/one$i || exit 1; done; grep -qx both1 /mnt/mfs/both1'";
+    w.wait_until("cl", kept, 120);
+    assert_ne!(w.try_sh("cl", "ls /mnt/mfs/two1", 30).0, 0, "what was discarded is still there");
+    w.sh("m2", "cd /var/lib/mfs-ha/split-brain/mfs-*/ && sha256sum -c --quiet SHA256SUMS");
+    let copies: Vec<_> = list_directory(&w.state_dir().join("mfsctl/split-brain/small"));
+    assert_eq!(copies.len(), 1, "{copies:?}");
+    let sums = std::process::Command::new("sha256sum").args(["-c", "--quiet", "SHA256SUMS"]).current_dir(&copies[0]).status().unwrap();
+    assert!(sums.success());
+    let metadata = std::fs::read(copies[0].join("metadata.mfs")).unwrap();
+    assert!(metadata.starts_with(b"MFSM") && metadata.ends_with(b"[MFS EOF MARKER]"));
+    // The discarded files are in the copy, which MooseFS's own tool can read.
+    let dump = "cd /var/lib/mfs-ha/split-brain/mfs-*/ && (mfsmetadump metadata.mfs || /usr/sbin/mfsmetadump metadata.mfs) | grep -c two";
+    assert!(w.sh("m2", dump).trim().parse::<u32>().unwrap() >= 3);
+    assert_eq!(w.sh("cs", "head -n 1 /var/lib/mfs-witness/mfs").trim(), "- -", "the votes are given back");
+    for node in ["m1", "m2"] {
+        w.sh(node, "mfs-ha status | grep -qx hold= && mfs-ha status | grep -qx holding=no && ! dmsetup ls | grep view");
+    }
+}
 
 /// Tests that a discarded side that cannot be mounted is saved as a block image. m1 continues alone and loses the votes, then the
 /// superblock of its file system is destroyed and m2 is kept.

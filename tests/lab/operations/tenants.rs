@@ -22,6 +22,26 @@ fn mount_states(w: &LabWorld) -> Vec<String> {
     rows.iter().map(|r| format!("{} {} {}", text(&r["node"]), text(&r["path"]), text(&r["state"]))).collect()
 }
 
+/// Runs each command for mounts and tenants once, on the cluster of `small.yaml`.
+pub const COMMAND_SCENARIOS: &[LabScenario] = &[
+    ("the_client_unmounts_and_mounts", |w| {
+        w.sh("cl", "echo kept >/mnt/mfs/kept");
+
+        w.mfsctl(&["client", "umount", "--yes"], 120).assert_exit(0);
+        w.sh("cl", "! grep ' /mnt/mfs fuse' /proc/mounts");
+
+        w.mfsctl(&["client", "mount", "--yes"], 180).assert_exit(0);
+        w.sh("cl", "grep -x kept /mnt/mfs/kept");
+    }),
+    ("a_tenant_is_added_and_removed", |w| {
+        w.mfsctl(&["tenant", "add", "t1", "--client", "cl", "--yes"], 300).assert_exit(0);
+        w.sh("cl", "echo mine >/mnt/t1/file && grep -x mine /mnt/mfs/t1/file");
+
+        w.mfsctl(&["tenant", "remove", "t1", "--yes"], 300).assert_exit(0);
+        w.sh("cl", "! grep /mnt/t1 /etc/fstab /proc/mounts && grep -x mine /mnt/mfs/t1/file");
+    }),
+];
+
 pub const SCENARIOS: &[LabScenario] = &[
     ("the_cluster_comes_up", |w| {
         w.start_cluster();
