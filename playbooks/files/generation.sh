@@ -1,1 +1,1 @@
-# Generation of these scripts: 60
+# Generation of these scripts: 61

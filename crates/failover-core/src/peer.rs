@@ -96,7 +96,7 @@ impl FailoverCore {
             if observed.is_in_sync() {
                 self.clear_peer_related_fault();
                 self.clean_up_votes();
-                if self.runtime.peer_may_hold_votes && observed.role == DrbdRole::Secondary && !self.has_pending_query() {
+                if self.runtime.peer_may_hold_votes && observed.role == DrbdRole::Secondary && self.can_check_peer_votes() {
                     self.query_witnesses(QueryPurpose::PeerVotesCheck, WitnessVerb::Get, 0, 0, 2_000);
                 }
             } else {

@@ -190,6 +190,11 @@ impl FailoverCore {
     pub(crate) fn has_pending_query(&self) -> bool {
         self.votes.queries.iter().any(|query| query.purpose != QueryPurpose::Fence)
     }
+    /// Returns whether no pending query has to precede the check of the peer's votes. A standby is unhealthy until that check, so it does
+    /// not wait for a silent witness to confirm the release of its own votes.
+    pub(crate) fn can_check_peer_votes(&self) -> bool {
+        self.votes.queries.iter().all(|query| matches!(query.purpose, QueryPurpose::Fence | QueryPurpose::Release))
+    }
 
     /// Returns true once for each pending claim for a fence request that a witness has refused. The peer may have given that vote back
     /// since, so the claim is worth repeating before a silent witness lets it end.
