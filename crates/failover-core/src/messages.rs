@@ -116,6 +116,8 @@ pub enum Notification {
     SelfFenceSkipped,
     /// The persistent state is on the system disk, with the checkpoint of this sequence.
     CheckpointSaved(u64),
+    /// The machine is shutting down, and waits for [its final checkpoint](crate::FailoverCore::has_final_checkpoint).
+    ShuttingDown,
 }
 
 /// An input of the failover core: something that has happened on or around this node.

@@ -2,9 +2,9 @@
 //! [`FailoverCore::bring_drbd_up`].
 //!
 //! A rolled-back disk looks in sync to DRBD, which resyncs only what has changed since the peer was lost. So each master saves a
-//! [`Checkpoint`] twice a minute, and reports it to its peer and to the witnesses. If one of them knows a checkpoint that the master lacks,
-//! its system disk was rolled back. If its DRBD disk is behind the latest checkpoint, that disk was rolled back. Both are checked before
-//! DRBD comes up, because a resync would hide the evidence.
+//! [`Checkpoint`] twice a minute and at a shutdown, and reports it to its peer and to the witnesses. If one of them knows a checkpoint that
+//! the master lacks, its system disk was rolled back. If its DRBD disk is behind the latest checkpoint, that disk was rolled back. Both are
+//! checked before DRBD comes up, because a resync would hide the evidence.
 
 use crate::FailoverCore;
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
@@ -25,6 +25,8 @@ const IN_SYNC_RETRY_INTERVAL_MS: Millis = 13_000;
 /// DRBD notices a lost peer within this time.
 const CANDIDATE_DELAY_MS: Millis = 4_000;
 const REPORT_TIMEOUT_MS: Millis = 3_000;
+/// How long a shutdown waits for its checkpoint at most.
+pub const FINAL_CHECKPOINT_TIMEOUT_MS: Millis = 15_000;
 /// How far the sequence is raised after a repair. A node that is unreachable may know later checkpoints than those that revealed the
 /// rollback.
 const SEQUENCE_GAP_AFTER_REPAIR: u64 = 1_000;
@@ -96,6 +98,8 @@ pub(crate) struct CheckpointTracker {
     pending_repair: Option<u64>,
     /// The highest epoch of the set of witnesses that anybody has stored for this node.
     known_witness_epoch: u64,
+    /// The sequence of the first checkpoint whose position is read after the shutdown began.
+    final_sequence: Option<u64>,
 }
 
 impl FailoverCore {
@@ -123,6 +127,20 @@ impl FailoverCore {
     /// Returns whether the first attempt to compare this node's checkpoint with those that others know is still in progress.
     pub fn is_rollback_check_pending(&self) -> bool {
         !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
+    }
+
+    /// Returns whether another node knows a checkpoint that is later than every snapshot from before the shutdown.
+    pub fn has_final_checkpoint(&self) -> bool {
+        let tracker = &self.checkpoints;
+        tracker.is_confirmed && tracker.saved.zip(tracker.final_sequence).is_some_and(|(saved, needed)| saved.sequence >= needed)
+    }
+
+    /// Makes the next checkpoint due at once. A position that was requested earlier may be older than a snapshot, and does not count.
+    pub(crate) fn begin_final_checkpoint(&mut self) {
+        let tracker = &mut self.checkpoints;
+        tracker.final_sequence = Some(self.persistent.checkpoint.sequence + 1 + u64::from(tracker.pending_read.is_some()));
+        tracker.candidate = None;
+        tracker.next_checkpoint_at = self.now;
     }
 
     /// Returns whether the disk is being read, and its position since the boot is not known yet.
@@ -335,7 +353,8 @@ impl FailoverCore {
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
         (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
-        self.checkpoints.next_checkpoint_at = now + READ_INTERVAL_MS;
+        let is_shutdown_waiting = self.checkpoints.final_sequence > Some(next.sequence);
+        self.checkpoints.next_checkpoint_at = if is_shutdown_waiting { now } else { now + READ_INTERVAL_MS };
         self.emit(CoreAction::PersistState);
     }
 

@@ -50,6 +50,17 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("standby_with_only_its_drbd_disk_restored_is_resynchronised", |w| {
         roll_back_standby_and_assert_repair(w, &MasterPair::observe(w), &[DATA_DISK]);
     }),
+    ("snapshot_from_just_before_a_shutdown_is_resynchronised", |w| {
+        let pair = MasterPair::observe(w);
+        let snapshot = snapshot_between_checkpoints(w, &pair.standby);
+        w.power_off(&[&pair.standby]);
+
+        snapshot.restore(w);
+
+        pair.wait_until_settled(w);
+        assert_recovered_to_snapshot(w, &pair);
+        assert!(agent_journal(w, &pair.standby).contains("the system disk of this node was rolled back"));
+    }),
     ("power_cut_and_reboot_of_the_standby_need_no_full_resync", |w| {
         let pair = MasterPair::observe(w);
         write_files(w, 3);
@@ -282,6 +293,20 @@ fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &
     let journal = agent_journal(w, &pair.standby);
     assert!(journal.contains("was rolled back"), "the rollback is not reported:\n{journal}");
     w.wait_until_healthy(TIMEOUT_SECS);
+}
+
+/// Takes a snapshot of a master and writes files, so that none of its periodic checkpoints is later than the snapshot.
+fn snapshot_between_checkpoints(w: &LabWorld, master: &str) -> DiskSnapshot {
+    let read_checkpoint = || w.sh(master, "cat /var/lib/mfs-ha/checkpoint");
+    write_files(w, 0);
+    w.wait_until(master, &format!("! grep -x '{}' /var/lib/mfs-ha/checkpoint", read_checkpoint().trim()), 60);
+    let checkpoint = read_checkpoint();
+
+    let snapshot = DiskSnapshot::take(w, master, &[SYSTEM_DISK, DATA_DISK]);
+    write_files(w, 2);
+
+    assert_eq!(read_checkpoint(), checkpoint, "the snapshot took too long");
+    snapshot
 }
 
 /// Lets the active master acknowledge writes while the standby is off, restores it from `snapshot`, and boots the standby. Asserts that
