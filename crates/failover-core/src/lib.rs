@@ -245,6 +245,7 @@ impl FailoverCore {
             Notification::SelfFenceSkipped => self.abandon_demotion(),
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
             Notification::ShuttingDown => self.begin_final_checkpoint(),
+            Notification::CopiesDiffer { is_peer_trusted } => self.on_copies_differ(is_peer_trusted),
         }
     }
 

@@ -32,6 +32,8 @@ pub const FINAL_CHECKPOINT_TIMEOUT_MS: Millis = 15_000;
 const SEQUENCE_GAP_AFTER_REPAIR: u64 = 1_000;
 /// The offset of a rolled-back disk that may have changes which the peer lacks. Such a disk is never overwritten automatically.
 const UNKNOWN_OFFSET: u64 = u64::MAX;
+/// The offset of a disk that differs from the peer's, if either may be the wrong one. Not even equal journals prove anything then.
+const DISPUTED_OFFSET: u64 = u64::MAX - 1;
 
 /// What a master has established about rollbacks since its boot.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -281,7 +283,7 @@ impl FailoverCore {
         let was_replicated = is_same_file_system && source.replicated_offset != 0 && offset.max(disk.offset) <= replicated_offset;
         // The checkpoints prove nothing about the last seconds before the masters lost each other, and the journal, which is a ring,
         // nothing about an old snapshot.
-        let is_provably_older = was_replicated || has_last_journal_record;
+        let is_provably_older = was_replicated || (has_last_journal_record && offset != DISPUTED_OFFSET);
         if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() && !self.checkpoint_unreadable {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }
@@ -407,10 +409,17 @@ impl FailoverCore {
             self.mark_disk_rolled_back(disk.offset);
         }
     }
+    /// Treats the disk of a standby as rolled back. It is in sync with the Primary, so it has no change that a trusted peer lacks.
+    pub(crate) fn on_copies_differ(&mut self, is_peer_trusted: bool) {
+        if self.observed.is_standby_in_sync() {
+            self.mark_disk_rolled_back(if is_peer_trusted { 0 } else { DISPUTED_OFFSET });
+        }
+    }
     /// Records and reports that the DRBD disk was rolled back to `offset`, unless that is known already.
     fn mark_disk_rolled_back(&mut self, offset: u64) {
         if self.persistent.rolled_back_offset.is_none() {
-            let offset = if self.runtime.rollback_check.was_primary_unconfirmed { UNKNOWN_OFFSET } else { offset };
+            let may_have_changed = self.runtime.rollback_check.was_primary_unconfirmed && offset != DISPUTED_OFFSET;
+            let offset = if may_have_changed { UNKNOWN_OFFSET } else { offset };
             (self.persistent.rolled_back_offset, self.persistent.held_votes, self.persistent.votes_forced) = (Some(offset), None, false);
             self.emit(CoreAction::PersistState);
             self.emit(CoreAction::Report(StatusEvent::DiskRolledBack));

@@ -17,7 +17,7 @@ use crate::monitors::transitions;
 use crate::settings::HaSettings;
 use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_agent};
 use crate::supervision::lease_guard;
-use crate::{files, log_failure, log_message, print_with_status, steps, subprocess};
+use crate::{crash_record, files, log_failure, log_message, print_with_status, steps, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
 const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
@@ -241,7 +241,7 @@ fn record_final_checkpoint(settings: &HaSettings) -> Result<(), String> {
     let request = ControlRequest::Rollback(RollbackRequest::FinalCheckpoint);
 
     match control_socket::send_request(settings, &request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX) {
-        Ok((0, _)) => Ok(()),
+        Ok((0, _)) => crash_record::record_clean_stop(settings).map_err(|error| error.to_string()),
         Ok((_, reason)) => Err(reason),
         Err(_) => Err("the HA agent does not answer".to_owned()),
     }

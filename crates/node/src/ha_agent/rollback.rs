@@ -71,6 +71,14 @@ impl HaAgent {
         (is_rolled_back || waited >= timeout).then(|| (1, reason.to_owned()))
     }
 
+    /// Continues the comparison of the volumes after a crash, and tells the core of a difference.
+    pub(super) fn advance_crash_verification(&mut self) {
+        let can_compare = self.observed.is_standby_in_sync() && self.core.has_passed_rollback_check() && !self.core.is_paused();
+
+        let notification = self.crash_verification.on_tick(&self.settings, uptime_ms(), can_compare);
+        self.queued_events.extend(notification.map(CoreEvent::Notified));
+    }
+
     /// Logs the end of a repair step, raises its alert, and keeps the response for a waiting command. Ignores any other step.
     pub(super) fn report_rollback_repair(&mut self, step: FailoverStep, result: &Result<(), StepError>) {
         let peer = &self.settings.peer;
