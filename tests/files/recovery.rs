@@ -58,3 +58,14 @@ fn a_truncated_replica_is_saved_and_gives_way_to_zeros_only_on_request() {
     assert!(status == 0 && document["files"][0]["chunks"]["erased"] == 1, "{document}");
     assert_both_replicas_were_saved(&cluster);
 }
+
+#[test]
+fn no_chunkserver_is_restarted_while_another_operator_holds_the_lock() {
+    let cluster = cluster_with_damaged_file("printf xxxx | dd of=$replica bs=1 seek=4100 conv=notrunc");
+    cluster.run_shell("mkdir -p /run/lock; exec 9>/run/lock/mfsctl-operator.lock; flock 9; sleep 300 >/dev/null 2>&1 &");
+
+    let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "/file", "--yes"]);
+
+    assert!(status == 5 && err.contains("another operator"), "{err}");
+    cluster.run_shell("! ls -d ../disk4?/mfsctl-saved");
+}

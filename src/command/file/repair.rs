@@ -63,7 +63,8 @@ const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 /// the failed disk or chunkserver returns, the snapshot becomes readable again.
 ///
 /// Exit status: 0 repaired, or nothing is missing, 1 failed, 2 wrong path, 3
-/// refused and nothing changed, 4 some chunks are still missing, 130 interrupted.
+/// refused and nothing changed, 4 some chunks are still missing, 5 locked, 130
+/// interrupted.
 ///
 /// Examples:
 ///   mfsctl file repair /business1/db/data.ibd
@@ -139,6 +140,10 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         return Ok(());
     }
 
+    // Another operator may be stopping the chunkserver with the other replicas.
+    if !plan.recoveries_by_node().is_empty() {
+        operation.lock_and_observe("file repair", false, &BTreeSet::new())?;
+    }
     files::confirm_file_change(&mut operation, args.yes, &describe_consequences(&plan, &damaged))?;
     let paths: Vec<Vec<u8>> = damaged.iter().map(|(path, _)| path.clone()).collect();
     let result = save_and_recover(&mut operation, &plan, &paths, &unknown_servers, &args.without)

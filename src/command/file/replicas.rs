@@ -7,7 +7,7 @@ use std::time::Duration;
 use moosefs::protocol::files::ChunkCopies;
 use remote::CommandRequest;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::Node;
 use crate::report::{self, format};
@@ -111,7 +111,8 @@ impl RemainingReplicas {
 pub fn recover_on_node(operation: &mut Operation, node: &str, files: &[&ReplicaFile]) -> Result<()> {
     let repairs = files.iter().map(|file| script_request(["recover", &file.path]));
     for request in repairs.chain([CommandRequest::new(["systemctl", "restart", CHUNKSERVER_UNIT])]) {
-        run_on_node(operation, node, request).map_err(|reason| Error::failed(reason).hint("run the same command again"))?;
+        run_on_node(operation, node, request)
+            .map_err(|reason| Error::new(ErrorKind::Incomplete, reason).hint("run the same command again"))?;
     }
     Ok(())
 }
