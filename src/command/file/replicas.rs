@@ -66,6 +66,9 @@ impl RemainingReplicas {
             let id = parse_chunk_id(path).ok_or_else(|| format!("{}: its disks cannot be searched completely", node.name))?;
             let chunk = id & CHUNK_ID_MASK;
             let count = run_on_node(operation, &node.name, script_request(["check", path]))?;
+            if count.trim() == "empty" {
+                continue;
+            }
             let wrong_checksums: Option<u32> = count.trim().parse().ok().filter(|_| id == chunk);
 
             *self.damage_by_node.entry(node.name.clone()).or_default() += u64::from(wrong_checksums.unwrap_or(0));
