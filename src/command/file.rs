@@ -4,7 +4,6 @@
 mod check;
 mod repair;
 mod repair_plan;
-mod repair_targets;
 mod replicas;
 
 use std::ffi::OsString;

@@ -2,5 +2,4 @@
 
 pub mod backup;
 pub mod restore;
-pub mod site_power_cut;
 pub mod volume;
