@@ -1,1 +1,1 @@
-# Generation of these scripts: 61
+# Generation of these scripts: 62

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Finds, saves and recovers the replicas of unreadable chunks on a chunkserver.
 # usage: find DISK...   prints the replicas whose names contain one of the lines on standard input
-#        check FILE     prints the number of wrong checksums, or nothing if the replica cannot be recovered
+#        check FILE     prints the number of wrong checksums, "empty" for a file without data, or nothing if it cannot be recovered
 #        save FILE      copies a replica to mfsctl-saved on its disk, and prints the path of the copy
 #        recover FILE   makes the checksums match the data
 set -eu
@@ -14,6 +14,23 @@ as_owner() { chroot --userspec="$(stat -L -c %u:%g -- "$disk")" / "$@"; }
 # Flushes one file. The sync of Enterprise Linux 7 takes no arguments.
 flush() { as_owner dd if=/dev/null of="$1" conv=notrunc,fsync status=none; }
 
+# A chunk file has a header of 4 KiB, 1024 checksums, and whole blocks. Old releases of MooseFS wrote a header of 1 KiB.
+DATA_OFFSET=8192
+OLD_DATA_OFFSET=5120
+BLOCK_SIZE=65536
+
+# has_checksums FILE FROM TO
+# Succeeds if these bytes hold a checksum other than zero or that of an empty block, or cannot be read.
+has_checksums() {
+  { as_owner od -An -v -w4 -tx1 -j "$2" -N $(($3 - $2)) -- "$1" || echo failed; } | grep -qvx -e ' 00 00 00 00' -e ' d7 97 8e eb'
+}
+
+# Succeeds if a power cut came between the write of a new block and its padding. A truncated file has checksums for its missing blocks.
+lacks_only_padding() {
+  [ "$size" -gt $DATA_OFFSET ] && [ "$size" -ne "$padded_size" ] &&
+    ! has_checksums "$1" 1024 4096 && ! has_checksums "$1" $((4096 + 4 * (blocks - 1))) $DATA_OFFSET
+}
+
 if [ "$action" = find ]; then
   # The list may have millions of lines, so a failure is passed through the pipe.
   exec 3<&0
@@ -22,8 +39,15 @@ if [ "$action" = find ]; then
 fi
 
 disk=${1%/*/*}
+size=$(as_owner stat -c %s -- "$1")
+blocks=$(((size - DATA_OFFSET + BLOCK_SIZE - 1) / BLOCK_SIZE))
+padded_size=$((DATA_OFFSET + blocks * BLOCK_SIZE))
+
 case $action in
   check)
+    if [ "$size" -le $OLD_DATA_OFFSET ]; then echo empty; exit; fi
+    if lacks_only_padding "$1"; then echo 1; exit; fi
+
     # Status bits 1 and 2 mean a wrong header and wrong checksums, and 16 a truncated or unreadable file.
     status=0
     errors=$(as_owner mfschunktool "$1" 2>&1) || status=$?
@@ -41,6 +65,8 @@ case $action in
     echo "$copy"
     ;;
   recover)
+    if lacks_only_padding "$1"; then as_owner truncate -s "$padded_size" -- "$1"; fi
+
     # A successful repair has a non-zero status too, so the second call decides.
     as_owner mfschunktool -r "$1" >/dev/null 2>&1 || :
     as_owner mfschunktool "$1" >&2

@@ -31,7 +31,9 @@ use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, t
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::switchover::timings::describe_expected_pause;
-use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, execute_switchover, wait_for_warm_standby};
+use crate::workflow::switchover::{
+    StopOnDrop, SwitchoverDirection, SwitchoverOutcome, WarmWaitOptions, execute_switchover, wait_for_warm_standby,
+};
 
 /// Maximum time for the former active master to become a ready standby again. It allows for a reboot and a resync.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -74,6 +76,8 @@ pub struct DrillArgs {
     /// Reset the active master, as in a power cut, instead of a switchover
     #[arg(long)]
     crash: bool,
+    #[command(flatten)]
+    warm_wait: WarmWaitOptions,
     /// Run on a temporary virtual twin of the inventory
     #[arg(long)]
     lab: bool,
@@ -86,6 +90,7 @@ pub struct DrillArgs {
 #[derive(Default)]
 struct DrillState {
     drill: DrillRecord,
+    warm_wait: WarmWaitOptions,
     checks: Vec<CheckResult>,
     hosts: HostResults,
     /// The batches that the client finishes. `None` if no client writes.
@@ -106,7 +111,11 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     }
     let playbook = playbook::load_embedded_playbook("failover")?;
     let connector = context.connector();
-    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "drill", args.change.dry_run)?;
+    let (mut operation, mut snapshot) = start_operation_with_snapshot(context, &cluster, "drill", args.change.dry_run)?;
+    if !args.change.dry_run && !args.warm_wait.cold {
+        wait_for_warm_standby(&mut operation, &mut snapshot)?;
+    }
+
     let direction = SwitchoverDirection::from_active(&cluster, &snapshot.state);
     let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
     let writer = writer::choose_writer_mount(&cluster, &snapshot.state, args.crash.then_some(direction.from.name.as_str()));
@@ -136,7 +145,8 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     operation.confirm(args.change.yes, &prompt)?;
     operation.journal_start()?;
     let stop = AtomicBool::new(false);
-    let mut state = DrillState { drill: DrillRecord { crash: args.crash, ..DrillRecord::default() }, ..DrillState::default() };
+    let drill = DrillRecord { crash: args.crash, ..DrillRecord::default() };
+    let mut state = DrillState { drill, warm_wait: args.warm_wait, ..DrillState::default() };
     let (outcome, client) = thread::scope(|scope| {
         let ((batch_sender, batch_receiver), stop) = (mpsc::channel(), &stop);
         state.client_batches = writer.is_some().then_some(batch_receiver);
@@ -230,7 +240,7 @@ impl DrillState {
         let mut snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
         // If the client cannot write through the standby, the service still returns to the master through which it could.
         let standby_failure = self.confirm_client_writes(operation, &direction.to.name, moved_at)?;
-        if standby_failure.is_none() {
+        if standby_failure.is_none() && !self.warm_wait.cold {
             wait_for_warm_standby(operation, &mut snapshot).map_err(|error| error.after_changes("the service was not moved back"))?;
         }
         let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;

@@ -4,6 +4,7 @@
 mod check;
 mod repair;
 mod repair_plan;
+mod repair_targets;
 mod replicas;
 
 use std::ffi::OsString;

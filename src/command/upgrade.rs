@@ -24,6 +24,7 @@ use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::workflow::change::ensure_preflight_passed;
 use crate::workflow::operation::Operation;
+use crate::workflow::switchover::WarmWaitOptions;
 
 /// Upgrade MooseFS to another release, one node at a time
 ///
@@ -88,6 +89,8 @@ pub struct UpgradeArgs {
     /// Accept that files with goal 1 cannot be read while their chunkserver restarts
     #[arg(long)]
     accept_goal_1: bool,
+    #[command(flatten)]
+    warm_wait: WarmWaitOptions,
     /// Timeout for a node to come back, and for the cluster to recover
     #[arg(long, default_value = "15m", value_name = "TIME", value_parser = parse_duration_arg)]
     wait: Duration,

@@ -102,6 +102,17 @@ pub struct ChunkDirFacts {
     pub foreign: Vec<String>,
     /// Space of the file system it lies on.
     pub space: Option<FilesystemSpace>,
+    pub sync_writes: SyncWritesState,
+}
+
+/// Which chunks of a data directory mfsctl has made synchronous.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SyncWritesState {
+    #[default]
+    Off,
+    /// A change was interrupted, or the directory was copied without its attributes.
+    Partial,
+    On,
 }
 
 /// Space of a file system, in bytes.

@@ -28,6 +28,7 @@ pub struct InventoryDocument {
     pub ha_at: SourcePosition,
     pub repositories: RepositoryConfig,
     pub firewall: bool,
+    pub sync_writes: bool,
     pub exports: Option<Vec<Located<ExportRule>>>,
     pub exports_at: SourcePosition,
     pub topology: Vec<TopologyEntry>,
@@ -84,13 +85,13 @@ impl InventoryDocument {
         let repositories = f.key("repositories", "package repositories").section("repositories", RepositoryConfig::read);
         let firewall = f
             .key("firewall", "whether ports are opened in the nodes' firewalls; default true")
-            .read_with(ValueShape::AnyOf(vec![ValueShape::Bool, ValueShape::OneOf(&["yes", "no"])]), read_firewall_flag);
+            .read_with(yes_or_no_shape(), read_yes_or_no);
         let exports = f
             .key("exports", "lines of mfsexports.cfg; default: `* / rw,alldirs,maproot=0` and `* . rw`")
             .warn_if_empty("every machine may mount everything")
             .list(("export", None), "an export", ExportRule::read);
         let topology = f.key("topology", "lines of mfstopology.cfg").list(("topology", None), "a topology line", TopologyEntry::read);
-        f.key("chunkservers", "settings shared by all chunkservers").section("chunkservers", |f| {
+        let sync_writes = f.key("chunkservers", "settings shared by all chunkservers").section("chunkservers", |f| {
             let before = f.reader.diagnostics.error_count();
             shared.disks = f.key("disks", "data directories of each chunkserver").disks();
             shared.has_invalid_disks = f.reader.diagnostics.error_count() > before;
@@ -98,6 +99,8 @@ impl InventoryDocument {
                 .key("settings", "additional settings of mfschunkserver.cfg on every chunkserver")
                 .daemon_settings(MooseFsDaemon::Chunkserver);
             shared.chunkserver.extend(settings);
+            f.key("sync_writes", "whether data is on disk before a write is acknowledged, which slows writes down; default no")
+                .read_with(yes_or_no_shape(), read_yes_or_no)
         });
         shared.mounts = f
             .key("clients", "settings shared by all clients")
@@ -121,6 +124,7 @@ impl InventoryDocument {
             ha_at: f.position_of("ha"),
             repositories,
             firewall: firewall.unwrap_or(true),
+            sync_writes: sync_writes.unwrap_or(false),
             exports,
             exports_at: f.position_of("exports"),
             topology: topology.unwrap_or_default(),
@@ -141,8 +145,12 @@ impl InventoryDocument {
     }
 }
 
-/// Reads the `firewall` key, which accepts `yes` and `no` as well as booleans.
-fn read_firewall_flag(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<bool> {
+fn yes_or_no_shape() -> ValueShape {
+    ValueShape::AnyOf(vec![ValueShape::Bool, ValueShape::OneOf(&["yes", "no"])])
+}
+
+/// Reads a boolean that may also be written as `yes` or `no`.
+fn read_yes_or_no(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<bool> {
     match &tree.kind {
         YamlValue::Scalar { text, plain: true } if text == "no" || text == "yes" => Some(text == "yes"),
         _ => reader.read_bool(tree, label),

@@ -75,6 +75,9 @@ pub struct Cluster {
     pub ha: HaConfig,
     pub repositories: RepositoryConfig,
     pub firewall: bool,
+    /// Whether the chunkservers' disks are written synchronously.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sync_writes: bool,
     /// Lines of mfsexports.cfg, tenants' lines included, in order.
     pub exports: Vec<ExportRule>,
     pub topology: Vec<TopologyEntry>,

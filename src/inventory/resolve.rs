@@ -35,6 +35,7 @@ pub fn resolve_cluster(doc: &InventoryDocument, diagnostics: &mut DiagnosticColl
         repositories: doc.repositories.clone(),
         firewall: doc.firewall,
         exports: merge::effective_exports(doc),
+        sync_writes: doc.sync_writes,
         topology: doc.topology.clone(),
         tenants: doc.tenants.iter().map(|t| t.tenant.clone()).collect(),
         notify: doc.notify.clone(),

@@ -15,6 +15,7 @@ pub mod first_metadata;
 pub mod identity;
 pub mod master;
 pub mod metalogger;
+pub mod sync_writes;
 pub mod tenant;
 pub mod unmount;
 pub mod version_limits;

@@ -58,3 +58,37 @@ fn a_truncated_replica_is_saved_and_gives_way_to_zeros_only_on_request() {
     assert!(status == 0 && document["files"][0]["chunks"]["erased"] == 1, "{document}");
     assert_both_replicas_were_saved(&cluster);
 }
+
+#[test]
+fn no_chunkserver_is_restarted_while_another_operator_holds_the_lock() {
+    let cluster = cluster_with_damaged_file("printf xxxx | dd of=$replica bs=1 seek=4100 conv=notrunc");
+    cluster.run_shell("mkdir -p /run/lock; exec 9>/run/lock/mfsctl-operator.lock; flock 9; sleep 300 >/dev/null 2>&1 &");
+
+    let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "/file", "--yes"]);
+
+    assert!(status == 5 && err.contains("another operator"), "{err}");
+    cluster.run_shell("! ls -d ../disk4?/mfsctl-saved");
+}
+
+#[test]
+fn a_block_that_a_power_cut_left_without_its_padding_is_recovered() {
+    let cluster = cluster_with_damaged_file("echo unacknowledged >>$replica");
+
+    let (status, document) = cluster.run_json(&["file", "repair", "--all", "--yes"]);
+
+    assert!(status == 0 && document["files"][0]["path"] == "/file" && document["files"][0]["recovered"] == 1, "{document}");
+    cluster.run_shell("cd ..; mkdir new; mfsmount new -H 172.31.0.47 -o mfsnice=0; seq 30000 | cmp - new/file");
+    assert_both_replicas_were_saved(&cluster);
+}
+
+#[test]
+fn all_includes_deleted_files_and_gives_up_replicas_without_data() {
+    let cluster = cluster_with_damaged_file("truncate -s 20 $replica");
+    cluster.run_shell("rm file");
+
+    let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "--all", "--yes"]);
+    assert!(status == 0 && err.contains("/file (deleted): 1 chunks were zeroed"), "{err}");
+
+    let (status, _, err) = cluster.run_mfsctl(&["file", "repair", "--all", "--yes"]);
+    assert!(status == 0 && err.contains("nothing is missing"), "{err}");
+}

@@ -9,6 +9,8 @@ PATH=$programs/usr/sbin:$programs/usr/bin:$PATH
 mount --make-rprivate /
 mount -t proc proc /proc
 mount -t tmpfs tmpfs /run
+# The masters' journal must not reach this computer's own.
+mount -t tmpfs tmpfs /var/log
 # What this computer's root has there for a login is no part of a node.
 [ ! -e /root/.bashrc ] || mount --bind /dev/null /root/.bashrc
 mkdir -p /run/sshd "$dir/mnt"
@@ -76,6 +78,9 @@ UsePAM no
 PidFile none
 PermitRootLogin yes
 MaxStartups 100
+# Each master has its own operator lock.
+Match LocalAddress 172.31.0.42
+ForceCommand exec unshare --mount sh -c 'mount -t tmpfs tmpfs /run && exec sh -c "\$SSH_ORIGINAL_COMMAND"'
 END
 daemon sshd "$(command -v sshd || echo /usr/sbin/sshd)" -D -e -f "$dir/sshd_config"
 

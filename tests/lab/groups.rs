@@ -13,7 +13,7 @@ use crate::platforms::{lived_in, routed_vip, selinux, servers};
 use crate::provisioning::{
     adopt, bad_environment, cluster_removal, config_trial, interrupted, inventory_changes, readme, reference, renamed_nodes,
 };
-use crate::recovery::{backup, restore, volume};
+use crate::recovery::{backup, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
 use crate::versions::{drbd9, moosefs_4, old_moosefs, released, rolling_upgrade};
 use crate::{LabScenario, chaos};
@@ -74,6 +74,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("lost-masters", inventory!("rollback"), &[restore::rebuilt::SCENARIOS]),
     ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS]).timed(),
     ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
+    ScenarioGroup::new("site-power-cut", inventory!("rollback"), &[site_power_cut::SCENARIOS]),
+    ScenarioGroup::new("site-power-cut-moosefs-4", inventory!("rollback"), &[site_power_cut::SCENARIOS]).variant("trixie"),
     // Operations
     ScenarioGroup::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),

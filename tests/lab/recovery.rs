@@ -2,4 +2,5 @@
 
 pub mod backup;
 pub mod restore;
+pub mod site_power_cut;
 pub mod volume;

@@ -36,7 +36,7 @@ pub use messages::{
 };
 pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause};
 pub use peer::LocalDataState;
-pub use rollback::RollbackCheck;
+pub use rollback::{FINAL_CHECKPOINT_TIMEOUT_MS, RollbackCheck};
 pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FailoverTimeouts};
 pub use witness::{VoteRequest, WitnessDecision, WitnessRecord, WitnessVerdict, decide_vote};
 pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
@@ -244,6 +244,8 @@ impl FailoverCore {
             Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
             Notification::SelfFenceSkipped => self.abandon_demotion(),
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
+            Notification::ShuttingDown => self.begin_final_checkpoint(),
+            Notification::CopiesDiffer { is_peer_trusted } => self.on_copies_differ(is_peer_trusted),
         }
     }
 

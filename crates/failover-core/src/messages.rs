@@ -116,6 +116,11 @@ pub enum Notification {
     SelfFenceSkipped,
     /// The persistent state is on the system disk, with the checkpoint of this sequence.
     CheckpointSaved(u64),
+    /// The machine is shutting down, and waits for [its final checkpoint](crate::FailoverCore::has_final_checkpoint).
+    ShuttingDown,
+    /// This standby has compared its volume with the peer's after a crash, and they differ. The peer is trusted if it has not crashed
+    /// since the copies were last known to be equal.
+    CopiesDiffer { is_peer_trusted: bool },
 }
 
 /// An input of the failover core: something that has happened on or around this node.

@@ -87,6 +87,10 @@ impl NodeObservation {
     pub fn is_in_sync(&self) -> bool {
         (self.link, self.disk, self.peer_disk) == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
     }
+    /// Returns whether this node is in sync with a peer that is Primary.
+    pub fn is_standby_in_sync(&self) -> bool {
+        self.is_in_sync() && self.peer_role == DrbdRole::Primary
+    }
     /// Returns whether DRBD is up and has its disk.
     pub fn has_attached_disk(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk != DrbdDiskState::Diskless

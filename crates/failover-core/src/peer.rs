@@ -284,7 +284,7 @@ impl FailoverCore {
             self.release_held_votes();
         }
         // DRBD outdates a standby that is taken down. If an operator brings it up beside a diskless peer, that state may never be observed.
-        let was_standby = core::mem::replace(&mut self.peer.was_standby, observed.is_in_sync() && observed.peer_role == DrbdRole::Primary);
+        let was_standby = core::mem::replace(&mut self.peer.was_standby, observed.is_standby_in_sync());
         let is_behind = peer_continues_alone
             || (was_standby && self.peer.was_drbd_down && observed.has_diskless_peer())
             || (only_peer_has_data && observed.peer_role == DrbdRole::Primary)

@@ -2,9 +2,9 @@
 //! [`FailoverCore::bring_drbd_up`].
 //!
 //! A rolled-back disk looks in sync to DRBD, which resyncs only what has changed since the peer was lost. So each master saves a
-//! [`Checkpoint`] twice a minute, and reports it to its peer and to the witnesses. If one of them knows a checkpoint that the master lacks,
-//! its system disk was rolled back. If its DRBD disk is behind the latest checkpoint, that disk was rolled back. Both are checked before
-//! DRBD comes up, because a resync would hide the evidence.
+//! [`Checkpoint`] twice a minute and at a shutdown, and reports it to its peer and to the witnesses. If one of them knows a checkpoint that
+//! the master lacks, its system disk was rolled back. If its DRBD disk is behind the latest checkpoint, that disk was rolled back. Both are
+//! checked before DRBD comes up, because a resync would hide the evidence.
 
 use crate::FailoverCore;
 use crate::checkpoint::{Checkpoint, DiskPosition, MasterReport};
@@ -25,11 +25,15 @@ const IN_SYNC_RETRY_INTERVAL_MS: Millis = 13_000;
 /// DRBD notices a lost peer within this time.
 const CANDIDATE_DELAY_MS: Millis = 4_000;
 const REPORT_TIMEOUT_MS: Millis = 3_000;
+/// How long a shutdown waits for its checkpoint at most.
+pub const FINAL_CHECKPOINT_TIMEOUT_MS: Millis = 15_000;
 /// How far the sequence is raised after a repair. A node that is unreachable may know later checkpoints than those that revealed the
 /// rollback.
 const SEQUENCE_GAP_AFTER_REPAIR: u64 = 1_000;
 /// The offset of a rolled-back disk that may have changes which the peer lacks. Such a disk is never overwritten automatically.
 const UNKNOWN_OFFSET: u64 = u64::MAX;
+/// The offset of a disk that differs from the peer's, if either may be the wrong one. Not even equal journals prove anything then.
+const DISPUTED_OFFSET: u64 = u64::MAX - 1;
 
 /// What a master has established about rollbacks since its boot.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -96,6 +100,8 @@ pub(crate) struct CheckpointTracker {
     pending_repair: Option<u64>,
     /// The highest epoch of the set of witnesses that anybody has stored for this node.
     known_witness_epoch: u64,
+    /// The sequence of the first checkpoint whose position is read after the shutdown began.
+    final_sequence: Option<u64>,
 }
 
 impl FailoverCore {
@@ -123,6 +129,20 @@ impl FailoverCore {
     /// Returns whether the first attempt to compare this node's checkpoint with those that others know is still in progress.
     pub fn is_rollback_check_pending(&self) -> bool {
         !self.runtime.rollback_check.confirmed && !self.checkpoints.has_finished_report
+    }
+
+    /// Returns whether another node knows a checkpoint that is later than every snapshot from before the shutdown.
+    pub fn has_final_checkpoint(&self) -> bool {
+        let tracker = &self.checkpoints;
+        tracker.is_confirmed && tracker.saved.zip(tracker.final_sequence).is_some_and(|(saved, needed)| saved.sequence >= needed)
+    }
+
+    /// Makes the next checkpoint due at once. A position that was requested earlier may be older than a snapshot, and does not count.
+    pub(crate) fn begin_final_checkpoint(&mut self) {
+        let tracker = &mut self.checkpoints;
+        tracker.final_sequence = Some(self.persistent.checkpoint.sequence + 1 + u64::from(tracker.pending_read.is_some()));
+        tracker.candidate = None;
+        tracker.next_checkpoint_at = self.now;
     }
 
     /// Returns whether the disk is being read, and its position since the boot is not known yet.
@@ -263,7 +283,7 @@ impl FailoverCore {
         let was_replicated = is_same_file_system && source.replicated_offset != 0 && offset.max(disk.offset) <= replicated_offset;
         // The checkpoints prove nothing about the last seconds before the masters lost each other, and the journal, which is a ring,
         // nothing about an old snapshot.
-        let is_provably_older = was_replicated || has_last_journal_record;
+        let is_provably_older = was_replicated || (has_last_journal_record && offset != DISPUTED_OFFSET);
         if is_provably_older && self.can_repair_rollback(&self.observed) && !self.is_paused() && !self.checkpoint_unreadable {
             self.start_rollback_repair(FailoverStep::FullResync, own.replicated_offset);
         }
@@ -335,7 +355,8 @@ impl FailoverCore {
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
         (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
-        self.checkpoints.next_checkpoint_at = now + READ_INTERVAL_MS;
+        let is_shutdown_waiting = self.checkpoints.final_sequence > Some(next.sequence);
+        self.checkpoints.next_checkpoint_at = if is_shutdown_waiting { now } else { now + READ_INTERVAL_MS };
         self.emit(CoreAction::PersistState);
     }
 
@@ -388,10 +409,17 @@ impl FailoverCore {
             self.mark_disk_rolled_back(disk.offset);
         }
     }
+    /// Treats the disk of a standby as rolled back. It is in sync with the Primary, so it has no change that a trusted peer lacks.
+    pub(crate) fn on_copies_differ(&mut self, is_peer_trusted: bool) {
+        if self.observed.is_standby_in_sync() {
+            self.mark_disk_rolled_back(if is_peer_trusted { 0 } else { DISPUTED_OFFSET });
+        }
+    }
     /// Records and reports that the DRBD disk was rolled back to `offset`, unless that is known already.
     fn mark_disk_rolled_back(&mut self, offset: u64) {
         if self.persistent.rolled_back_offset.is_none() {
-            let offset = if self.runtime.rollback_check.was_primary_unconfirmed { UNKNOWN_OFFSET } else { offset };
+            let may_have_changed = self.runtime.rollback_check.was_primary_unconfirmed && offset != DISPUTED_OFFSET;
+            let offset = if may_have_changed { UNKNOWN_OFFSET } else { offset };
             (self.persistent.rolled_back_offset, self.persistent.held_votes, self.persistent.votes_forced) = (Some(offset), None, false);
             self.emit(CoreAction::PersistState);
             self.emit(CoreAction::Report(StatusEvent::DiskRolledBack));

@@ -8,6 +8,7 @@ mod checkpoint_failures;
 mod checkpoints;
 mod commands;
 mod control_socket;
+mod crash_verification;
 mod observe;
 mod operator_commands;
 mod operator_request;
@@ -111,6 +112,7 @@ struct HaAgent {
     observation_state: observe::ObservationState,
     queries: witness_queries::WitnessQueries,
     checkpoint_tasks: checkpoints::CheckpointTasks,
+    crash_verification: crash_verification::CrashVerification,
     repair_outcome: rollback::RepairOutcome,
     steps: step_runner::StepRunner,
     retries: retry::RetryState,
@@ -171,6 +173,7 @@ impl HaAgent {
             self.save_standalone_cause();
             self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
             self.restart_master_if_changes_missing();
+            self.advance_crash_verification();
             // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog is needed most.
             let may_be_primary = self.observed.is_primary() || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
             // During an operator's hold nobody would take over from a node that reboots.

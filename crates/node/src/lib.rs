@@ -10,7 +10,9 @@ mod commands;
 mod connections;
 mod copies;
 mod corruption;
+mod crash_record;
 mod disk_worker;
+mod drbd_verify;
 mod files;
 mod ha_agent;
 mod journal;
@@ -21,6 +23,7 @@ pub mod metadata;
 mod monitors;
 mod neighbours;
 mod no_follow;
+mod operator_lock;
 mod peer_channel;
 mod preload;
 mod readers;
@@ -43,6 +46,7 @@ mod witness_protocol;
 mod witness_server;
 
 use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -57,6 +61,11 @@ const INSTALL_PREFIX: &str = "/usr/local/";
 fn resolve_config_path(default_path: &str, variable: &str) -> String {
     let is_outside_prefix = std::env::current_exe().is_ok_and(|program| !program.starts_with(INSTALL_PREFIX));
     std::env::var(variable).ok().filter(|_| is_outside_prefix).unwrap_or_else(|| default_path.to_owned())
+}
+
+/// Returns the path of a system file that background jobs use. Tests put these files below another root.
+fn system_path(path: &str) -> PathBuf {
+    (resolve_config_path("", "MFS_JOBS_ROOT") + path).into()
 }
 
 /// Whether messages must go through logger(1) to reach the journal. It is false for what systemd has started, whose standard error is the

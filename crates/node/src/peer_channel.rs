@@ -4,7 +4,7 @@
 //! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is
 //! `KNOWN_REPORT OWN_CHECKPOINT HAS_JOURNAL_END IS_SAFE_SOURCE HAS_NEWEST_DATA_ON_FAILED_DISK`.
 //!
-//! The response to `features RESOURCE NODE` lists what the agent supports. Older agents close the connection instead.
+//! The other requests have the form `VERB RESOURCE NODE`. An older agent that does not know the verb closes the connection.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -20,10 +20,16 @@ use crate::checkpoint_format::{
 };
 use crate::sealed_channel::{EMPTY_FIELD, LineChannel, Transcript, parse_optional_field};
 use crate::settings::HaSettings;
-use crate::{files, log_message};
+use crate::{crash_record, files, log_message};
 
 const VERB: &str = "checkpoint";
+/// Asks what the agent supports.
 const FEATURES_VERB: &str = "features";
+/// Asks whether the peer's volume [is trusted](crash_record::is_volume_trusted).
+const TRUST_VERB: &str = "volume-trusted";
+/// Tells the peer that a complete verification has found no difference.
+const EQUAL_COPIES_VERB: &str = "copies-equal";
+const VERIFICATION_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The feature of an agent that can tell a torn batch of group commit from damage to acknowledged changes.
 const TORN_BATCH_FEATURE: &str = "torn-batch";
 /// The file in the persistent state directory that holds the peer's report.
@@ -90,8 +96,31 @@ fn send_request(settings: &HaSettings, request: &str, timeout: Duration) -> Opti
 
 /// Returns whether the peer's HA agent confirms within `timeout` that it can recover a torn batch.
 pub fn peer_recovers_batches(settings: &HaSettings, timeout: Duration) -> bool {
-    let request = format!("{FEATURES_VERB} {} {}", settings.resource, settings.node);
-    send_request(settings, &request, timeout).is_some_and(|features| features.iter().any(|feature| feature == TORN_BATCH_FEATURE))
+    send_verb(settings, FEATURES_VERB, timeout).is_some_and(|features| features.iter().any(|feature| feature == TORN_BATCH_FEATURE))
+}
+
+/// Returns whether the peer confirms that it has not crashed since its volume was last verified.
+pub fn is_peer_volume_trusted(settings: &HaSettings) -> bool {
+    send_verb(settings, TRUST_VERB, VERIFICATION_REQUEST_TIMEOUT).is_some_and(|response| response == ["true"])
+}
+
+/// Spares a peer that has crashed too a verification of its own.
+pub fn report_equal_copies(settings: &HaSettings) {
+    send_verb(settings, EQUAL_COPIES_VERB, VERIFICATION_REQUEST_TIMEOUT);
+}
+
+fn send_verb(settings: &HaSettings, verb: &str, timeout: Duration) -> Option<Vec<String>> {
+    send_request(settings, &format!("{verb} {} {}", settings.resource, settings.node), timeout)
+}
+
+/// Returns the response to a request without arguments, or `None` if its verb is unknown.
+fn answer_verb(settings: &HaSettings, verb: &str) -> Option<String> {
+    match verb {
+        FEATURES_VERB => Some(TORN_BATCH_FEATURE.to_owned()),
+        TRUST_VERB => Some(crash_record::is_volume_trusted(settings).to_string()),
+        EQUAL_COPIES_VERB => Some(crash_record::mark_volume_trusted(settings).is_ok().to_string()),
+        _ => None,
+    }
 }
 
 /// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
@@ -158,8 +187,11 @@ fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, sourc
         channel.send(&nonce)?;
         let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
         let request = transcript.open(&line)?;
-        if request == [FEATURES_VERB, &settings.resource, &settings.peer] {
-            channel.send(&transcript.seal(TORN_BATCH_FEATURE));
+        if let [verb, resource, node] = request[..]
+            && resource == settings.resource
+            && node == settings.peer
+        {
+            channel.send(&transcript.seal(&answer_verb(settings, verb)?));
             return None;
         }
 

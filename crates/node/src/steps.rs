@@ -21,6 +21,7 @@ mod skip_save;
 mod stop_monitor;
 mod vip;
 mod volume;
+mod volume_owner;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,7 +2,8 @@
 //! [`Simulation::end_fault`].
 
 use failover_core::{
-    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RefusalReason, RequestedRole, StandAloneCause, WitnessSet,
+    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FINAL_CHECKPOINT_TIMEOUT_MS, Millis, Notification, OperatorCommand, RefusalReason,
+    RequestedRole, StandAloneCause, WitnessSet,
 };
 
 use crate::drbd::SimulatedDisk;
@@ -396,20 +397,35 @@ impl Simulation {
             self.stop_keepalived(node);
             self.schedule_at(
                 self.now + 100,
-                SimulationEvent::ShutdownPoll { node, boot: self.nodes[node].boot_count, deadline: self.now + 100_000 },
+                SimulationEvent::ShutdownPoll {
+                    node,
+                    boot: self.nodes[node].boot_count,
+                    deadline: self.now + 100_000,
+                    awaits_checkpoint: false,
+                },
             );
         }
     }
-    /// Stops DRBD and powers a master off once it is demoted or `deadline` has passed, and checks again later otherwise. It boots again as
-    /// soon as its fault has ended.
-    pub fn finish_clean_shutdown(&mut self, node: usize, boot: u32, deadline: Millis) {
+    /// Waits for a master's demotion and then for its final checkpoint, each until a deadline. Then stops DRBD and powers the master off.
+    /// It boots again as soon as its fault has ended.
+    pub fn finish_clean_shutdown(&mut self, node: usize, boot: u32, deadline: Millis, awaits_checkpoint: bool) {
         let machine = &self.nodes[node];
         if !machine.powered_on || machine.boot_count != boot {
             return;
         }
-        if (machine.role == DrbdRole::Primary || machine.mounted) && self.now < deadline {
-            return self.schedule_at(self.now + 100, SimulationEvent::ShutdownPoll { node, boot, deadline });
+
+        let is_waiting =
+            if awaits_checkpoint { !machine.core.has_final_checkpoint() } else { machine.role == DrbdRole::Primary || machine.mounted };
+        if is_waiting && self.now < deadline {
+            return self.schedule_at(self.now + 100, SimulationEvent::ShutdownPoll { node, boot, deadline, awaits_checkpoint });
         }
+
+        let can_record = machine.is_agent_working() && !self.is_legacy_master[node] && self.observe(node).has_attached_disk();
+        if can_record && !awaits_checkpoint {
+            self.send_to_core(node, CoreEvent::Notified(Notification::ShuttingDown));
+            return self.finish_clean_shutdown(node, boot, self.now + FINAL_CHECKPOINT_TIMEOUT_MS, true);
+        }
+
         self.stop_drbd(node);
         log_timeline!(self, MACHINE_NAMES[node], "is shut down");
         self.power_off(node);

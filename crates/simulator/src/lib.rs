@@ -170,6 +170,8 @@ pub enum SimulationEvent {
         node: usize,
         boot: u32,
         deadline: Millis,
+        /// Whether the wait for the demotion is over.
+        awaits_checkpoint: bool,
     },
     WitnessSetArrives(usize, WitnessSet),
     FinishWitnessChange,
@@ -476,7 +478,9 @@ impl Simulation {
             SimulationEvent::ForcedVotesPoll(node) => self.restore_peer_when_votes_confirmed(node),
             SimulationEvent::RollbackRecoveryPoll => self.recover_from_rollback(),
             SimulationEvent::ForcePrimary(node) => self.force_primary(node),
-            SimulationEvent::ShutdownPoll { node, boot, deadline } => self.finish_clean_shutdown(node, boot, deadline),
+            SimulationEvent::ShutdownPoll { node, boot, deadline, awaits_checkpoint } => {
+                self.finish_clean_shutdown(node, boot, deadline, awaits_checkpoint)
+            }
             SimulationEvent::FinishWitnessChange => self.finish_witness_change(),
             SimulationEvent::WitnessSetArrives(node, witness_set) => self.apply_witness_set(node, witness_set),
             SimulationEvent::ServiceDeadline { node: expected_master, set_at, fault_count, kind } => {

@@ -51,8 +51,8 @@ impl Limitation {
                  node2 is DRBD Primary. (3) The masters are connected."
             }
             Self::RecentSnapshot => {
-                "**Very recent snapshot.** You take a snapshot of node1. You roll node1 back before its next checkpoint is recorded. The \
-                 rollback is not detected."
+                "**Very recent snapshot.** You take a snapshot of node1, and roll it back before its next checkpoint, without a clean \
+                 shutdown. The rollback is not detected until node1 has verified its volume as the standby."
             }
             Self::RollbackWithoutEvidence => {
                 "**Rollback while other nodes are unreachable.** The nodes that could detect the rollback do not answer. Example: you \

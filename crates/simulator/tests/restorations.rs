@@ -46,6 +46,19 @@ fn a_snapshot_that_is_a_minute_old_is_repaired_with_any_number_of_witnesses() {
 }
 
 #[test]
+fn a_snapshot_from_just_before_a_clean_shutdown_is_repaired() {
+    for target in [0, 1].map(FaultTarget::Master) {
+        for (scope, seconds_before) in [(RollbackScope::BothDisks, 1), (RollbackScope::BothDisks, 10), (RollbackScope::DrbdDisk, 5)] {
+            let rollback = F::RolledBack(target, (30 + seconds_before) * 1_000, scope);
+
+            let runs = assert_survives(INITIAL_WITNESSES, &[(60, F::CleanShutdown(target), 35), (90, rollback, 10)]);
+
+            assert!(runs.iter().all(has_full_resync));
+        }
+    }
+}
+
+#[test]
 fn a_reboot_or_a_power_cut_of_the_whole_site_needs_no_full_resync() {
     let site_power_cut = [(60, F::PowerLoss(Active), 30), (60, F::PowerLoss(Standby), 30), (60, F::WitnessesOff(vec![0, 1, 2]), 30)];
     for faults in [&[(60, F::PowerLoss(Active), 10)], &[(60, F::CleanShutdown(Standby), 2)], &site_power_cut[..]] {

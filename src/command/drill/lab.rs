@@ -52,7 +52,7 @@ fn command_under_test(args: &DrillArgs) -> Vec<&str> {
     if !args.operation.is_empty() {
         return args.operation.iter().map(String::as_str).collect();
     }
-    ["drill", "--yes"].into_iter().chain(args.crash.then_some("--crash")).collect()
+    ["drill", "--yes"].into_iter().chain(args.crash.then_some("--crash")).chain(args.warm_wait.cold.then_some("--cold")).collect()
 }
 
 /// Runs mfsctl as a child process with the given inventory and arguments, and waits for it.

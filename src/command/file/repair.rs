@@ -12,6 +12,7 @@ use moosefs::protocol::files::{ChunkCopies, FileSystemSession, RepairCounts};
 use serde_json::json;
 
 use super::repair_plan::RepairPlan;
+use super::repair_targets::{DamagedFile, RepairTarget, find_all_damaged_files, find_named_files, find_unreadable_chunks};
 use super::replicas::{RemainingReplicas, recover_on_node};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
@@ -37,9 +38,6 @@ enum RepairProgress {
 /// Maximum wait until a restarted chunkserver offers its recovered replicas.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// A path with its unreadable chunks.
-type DamagedFile = (Vec<u8>, Vec<ChunkCopies>);
-
 /// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a repair skips it and reports it as
 /// unchanged.
 const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
@@ -63,18 +61,23 @@ const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 /// the failed disk or chunkserver returns, the snapshot becomes readable again.
 ///
 /// Exit status: 0 repaired, or nothing is missing, 1 failed, 2 wrong path, 3
-/// refused and nothing changed, 4 some chunks are still missing, 130 interrupted.
+/// refused and nothing changed, 4 some chunks are still missing, 5 locked, 130
+/// interrupted.
 ///
 /// Examples:
 ///   mfsctl file repair /business1/db/data.ibd
 ///   mfsctl file repair /business1/a /business1/b --dry-run
+///   mfsctl file repair --all
 ///   mfsctl file repair /business1/a --without node5
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub struct FileRepairArgs {
     /// Files
-    #[arg(required = true, value_name = "PATH")]
+    #[arg(required_unless_present = "all", value_name = "PATH")]
     pub paths: Vec<OsString>,
+    /// Repair every file that has a missing chunk, deleted ones too
+    #[arg(long, conflicts_with = "paths")]
+    pub all: bool,
     /// A permanently failed node or disk: node5, node5:/mnt/mfs2 (may be repeated)
     #[arg(long, value_name = "NODE[:DISK]")]
     pub without: Vec<String>,
@@ -97,16 +100,19 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     let paths = files::parse_paths(&args.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (unknown_servers, mut damaged) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+    let (unknown_servers, named) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
         let unknown_servers = check_chunkservers_available(&cluster, files, &args.without, RepairProgress::NotStarted)?;
-        Ok((unknown_servers, find_unreadable_chunks(files, &paths)?))
+        Ok((unknown_servers, find_named_files(files, &paths)?))
     })?;
+    let targets = if args.all { find_all_damaged_files(&mut operation)? } else { named };
+
+    let mut damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &targets))?;
     if !damaged.is_empty() {
         check_disks_available(&mut operation, &unknown_servers, &args.without, RepairProgress::NotStarted)?;
     }
     if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::has_only_outdated_copies) {
         wait_for_full_chunk_loop(&mut operation)?;
-        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &paths))?;
+        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &targets))?;
     }
     if damaged.is_empty() {
         report::print_message("nothing is missing: every chunk has a readable replica");
@@ -122,8 +128,8 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         return Err(Error::interrupted_before_change());
     }
     let plan = RepairPlan::new(unreadable(), &replicas, args.zeros);
-    for (path, chunks) in &damaged {
-        report::print_message(&format!("{}:", path::display_path(path)));
+    for (target, chunks) in &damaged {
+        report::print_message(&format!("{}:", path::display_path(&target.path)));
         chunks.iter().for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
     }
     if unreadable().any(|chunk| plan.becomes_zeros(chunk.chunk)) {
@@ -134,15 +140,20 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     plan.ensure_no_replica_is_discarded()?;
     if args.dry_run {
         if context.is_json() {
-            files::print_path_list_json(&cluster.name, "files", damaged.iter().map(|(path, chunks)| (path, json!({ "missing": chunks }))));
+            let list = damaged.iter().map(|(target, chunks)| (&target.path, json!({ "missing": chunks })));
+            files::print_path_list_json(&cluster.name, "files", list);
         }
         return Ok(());
     }
 
+    // Another operator may be stopping the chunkserver with the other replicas.
+    if !plan.recoveries_by_node().is_empty() {
+        operation.lock_and_observe("file repair", false, &BTreeSet::new())?;
+    }
     files::confirm_file_change(&mut operation, args.yes, &describe_consequences(&plan, &damaged))?;
-    let paths: Vec<Vec<u8>> = damaged.iter().map(|(path, _)| path.clone()).collect();
-    let result = save_and_recover(&mut operation, &plan, &paths, &unknown_servers, &args.without)
-        .and_then(|()| repair_until_readable(&mut operation, &plan, paths, &unknown_servers, &args.without));
+    let targets: Vec<RepairTarget> = damaged.iter().map(|(target, _)| target.clone()).collect();
+    let result = save_and_recover(&mut operation, &plan, &targets, &unknown_servers, &args.without)
+        .and_then(|()| repair_until_readable(&mut operation, &plan, &targets, &unknown_servers, &args.without));
     let repaired_files = files::finish_file_change(&mut operation, result)?;
 
     let recovered = damaged.iter().map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());
@@ -169,7 +180,7 @@ fn describe_consequences(plan: &RepairPlan, damaged: &[DamagedFile]) -> String {
 fn save_and_recover(
     operation: &mut Operation,
     plan: &RepairPlan,
-    paths: &[Vec<u8>],
+    targets: &[RepairTarget],
     unknown_servers: &[(Ipv4Addr, u16)],
     dead: &[String],
 ) -> Result<()> {
@@ -184,7 +195,7 @@ fn save_and_recover(
         check_disks_available(operation, unknown_servers, dead, RepairProgress::Partial)?;
         files::with_operation_session(operation, RequiredAccess::Write, |files| {
             check_chunkservers_available(cluster, files, dead, RepairProgress::Partial)?;
-            let unreadable = find_unreadable_chunks(files, paths)?.into_iter().flat_map(|(_, chunks)| chunks);
+            let unreadable = find_unreadable_chunks(files, targets)?.into_iter().flat_map(|(_, chunks)| chunks);
             Ok(unreadable.filter(|chunk| !chunk.has_only_outdated_copies()).map(|chunk| chunk.chunk).collect::<BTreeSet<u64>>())
         })
     };
@@ -207,14 +218,14 @@ fn save_and_recover(
     Ok(())
 }
 
-/// Fails if the master's repair of this file would zero a chunk that the operator has not given up.
-fn ensure_only_planned_zeros(files: &mut FileSystemSession, plan: &RepairPlan, path: &[u8]) -> Result<()> {
-    let mut unreadable = find_unreadable_chunks(files, &[path.to_vec()])?.into_iter().flat_map(|(_, chunks)| chunks);
-    if unreadable.all(|chunk| chunk.has_only_outdated_copies() || plan.becomes_zeros(chunk.chunk)) {
-        Ok(())
-    } else {
-        Err(changed_meanwhile_error())
+/// Has the master repair a file, unless that would zero a chunk that the operator has not given up.
+fn repair_as_planned(files: &mut FileSystemSession, plan: &RepairPlan, target: &RepairTarget) -> Result<RepairCounts> {
+    let mut unreadable = find_unreadable_chunks(files, std::slice::from_ref(target))?.into_iter().flat_map(|(_, chunks)| chunks);
+    if !unreadable.all(|chunk| chunk.has_only_outdated_copies() || plan.becomes_zeros(chunk.chunk)) {
+        return Err(changed_meanwhile_error());
     }
+
+    files.repair_file(target.inode).map_err(|error| error_with_path(&target.path, error))
 }
 
 fn changed_meanwhile_error() -> Error {
@@ -226,12 +237,12 @@ fn changed_meanwhile_error() -> Error {
 fn repair_until_readable(
     operation: &mut Operation,
     plan: &RepairPlan,
-    paths: Vec<Vec<u8>>,
+    targets: &[RepairTarget],
     unknown_servers: &[(Ipv4Addr, u16)],
     dead: &[String],
 ) -> Result<Vec<(Vec<u8>, RepairCounts)>> {
     let (cluster, started_at) = (operation.cluster, Instant::now());
-    let mut repaired_files = vec![RepairCounts::default(); paths.len()];
+    let mut repaired_files = vec![RepairCounts::default(); targets.len()];
     loop {
         // A chunkserver or disk may have gone away during the confirmation prompt, or between two attempts.
         let untouched = repaired_files.iter().all(|sum| *sum == RepairCounts::default());
@@ -239,16 +250,14 @@ fn repair_until_readable(
         check_disks_available(operation, unknown_servers, dead, progress)?;
         let still_damaged = files::with_operation_session(operation, RequiredAccess::Write, |files| {
             check_chunkservers_available(cluster, files, dead, progress)?;
-            for (path, sum) in paths.iter().zip(&mut repaired_files) {
-                ensure_only_planned_zeros(files, plan, path)?;
-                let entry = files.lookup_path(path).map_err(|e| error_with_path(path, e))?;
-                sum.add_attempt(files.repair_file(entry.inode).map_err(|e| error_with_path(path, e))?);
+            for (target, sum) in targets.iter().zip(&mut repaired_files) {
+                sum.add_attempt(repair_as_planned(files, plan, target)?);
             }
-            find_unreadable_chunks(files, &paths)
+            find_unreadable_chunks(files, targets)
         })?;
         let chunks: usize = still_damaged.iter().map(|(_, chunks)| chunks.len()).sum();
         if chunks == 0 {
-            return Ok(paths.into_iter().zip(repaired_files).collect());
+            return Ok(targets.iter().map(|target| target.path.clone()).zip(repaired_files).collect());
         }
         if operation.interrupt.is_requested() || started_at.elapsed() > LOCKED_CHUNK_TIMEOUT {
             let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
@@ -357,25 +366,6 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
     Err(error
         .hint("bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl maintenance off NODE`)")
         .hint("if a chunkserver or disk has failed permanently, add --without NODE, or --without NODE:DISK"))
-}
-
-/// Returns those of `paths` that have unreadable chunks, each with these chunks. Fails if a path is not a file.
-fn find_unreadable_chunks(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<DamagedFile>> {
-    let entries = files::lookup_paths(files, paths)?;
-    let mut damaged = Vec::new();
-    for (path, entry) in paths.iter().zip(entries) {
-        if !entry.attr.is_file() {
-            return Err(Error::input(format!("{}: not a file", path::display_path(path)))
-                .nothing_changed()
-                .hint("`mfsctl file check PATH` lists the damaged files in a directory"));
-        }
-        let mut chunks = files.list_chunks(entry.inode, entry.attr.length).map_err(|e| error_with_path(path, e))?;
-        chunks.retain(|chunk| !chunk.is_readable());
-        if !chunks.is_empty() {
-            damaged.push((path.clone(), chunks));
-        }
-    }
-    Ok(damaged)
 }
 
 /// Prints, for each file, the master's counts and how many chunks were recovered before.

@@ -74,7 +74,9 @@ impl<'a> RepairPlan<'a> {
 
         let count = self.remedies.keys().filter(|chunk| self.becomes_zeros(**chunk) && self.replicas.has_replica_of(**chunk)).count();
         if count > 0 && !self.wants_zeros {
-            return Err(Error::refused(format!("{count} chunks have only replicas that are incomplete or unreadable")).hint(ZEROS_HINT));
+            return Err(Error::refused(format!("{count} chunks have only replicas that are incomplete or unreadable"))
+                .hint(ZEROS_HINT)
+                .hint("name only the files with those chunks then, so that the others can still be recovered"));
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use moosefs::protocol::files::ChunkCopies;
 use remote::CommandRequest;
 
-use crate::error::{Error, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::Node;
 use crate::report::{self, format};
@@ -66,6 +66,9 @@ impl RemainingReplicas {
             let id = parse_chunk_id(path).ok_or_else(|| format!("{}: its disks cannot be searched completely", node.name))?;
             let chunk = id & CHUNK_ID_MASK;
             let count = run_on_node(operation, &node.name, script_request(["check", path]))?;
+            if count.trim() == "empty" {
+                continue;
+            }
             let wrong_checksums: Option<u32> = count.trim().parse().ok().filter(|_| id == chunk);
 
             *self.damage_by_node.entry(node.name.clone()).or_default() += u64::from(wrong_checksums.unwrap_or(0));
@@ -111,7 +114,8 @@ impl RemainingReplicas {
 pub fn recover_on_node(operation: &mut Operation, node: &str, files: &[&ReplicaFile]) -> Result<()> {
     let repairs = files.iter().map(|file| script_request(["recover", &file.path]));
     for request in repairs.chain([CommandRequest::new(["systemctl", "restart", CHUNKSERVER_UNIT])]) {
-        run_on_node(operation, node, request).map_err(|reason| Error::failed(reason).hint("run the same command again"))?;
+        run_on_node(operation, node, request)
+            .map_err(|reason| Error::new(ErrorKind::Incomplete, reason).hint("run the same command again"))?;
     }
     Ok(())
 }

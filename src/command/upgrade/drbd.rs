@@ -81,7 +81,7 @@ fn run_drbd_upgrade_rounds(context: &CommandContext, args: &UpgradeArgs, changed
         let Some(job) = job else {
             // The switchover takes the operator lock for itself.
             drop(operation);
-            switchover::perform_nested_switchover(context, "upgrade drbd", direction.to, &[], switchover::WarmWaitOptions::default())?;
+            switchover::perform_nested_switchover(context, "upgrade drbd", direction.to, &[], args.warm_wait)?;
             continue;
         };
         operation.journal_start()?;

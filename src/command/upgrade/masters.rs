@@ -121,13 +121,8 @@ fn run_master_upgrade_rounds(job: UpgradeJob, changed: &mut bool, outdated_stand
             operation.monitor.print_note(&format!("{} takes over with the new version", standby.name));
             // The switchover takes the operator lock for itself.
             drop(operation);
-            let switchover_result = switchover::perform_nested_switchover(
-                context,
-                "upgrade masters",
-                standby,
-                SKIPPED_SWITCHOVER_CHECKS,
-                switchover::WarmWaitOptions::default(),
-            );
+            let switchover_result =
+                switchover::perform_nested_switchover(context, "upgrade masters", standby, SKIPPED_SWITCHOVER_CHECKS, args.warm_wait);
             // `Incomplete` means that the standby has taken over, but with problems.
             if old_cannot_take_over && matches!(&switchover_result, Ok(()) | Err(Error { kind: ErrorKind::Incomplete, .. })) {
                 *outdated_standby = Some((active.name.clone(), role_upgrade.version.clone()));

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use super::{DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, TenantDir, parse_error, stray};
+use super::{
+    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, SyncWritesState, TenantDir, parse_error, stray,
+};
 use crate::fact::{FactError, split_sections};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
@@ -61,6 +63,10 @@ pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Resu
     for line in lines("contents") {
         match line.splitn(3, '|').collect::<Vec<_>>()[..] {
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
+            ["sync", path, state] => {
+                let state = if state == "on" { SyncWritesState::On } else { SyncWritesState::Partial };
+                facts.disks.entry(path.to_owned()).or_default().sync_writes = state;
+            }
             ["resolved", path, real] => facts.resolved.extend([(path.to_owned(), real.to_owned())]),
             ["foreign", path, name] => facts.disks.entry(path.to_owned()).or_default().foreign.push(name.to_owned()),
             _ => return Err(parse_error("the contents of a directory", line)),

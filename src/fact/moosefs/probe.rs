@@ -116,13 +116,15 @@ fn unreadable_paths_script(cluster: &Cluster, node: &Node) -> String {
     if probes.is_empty() { probes } else { format!("{IS_LISTED_FUNCTION}{PROBE_UNREADABLE}section unreadable\n{probes}") }
 }
 
-/// Returns the shell that reports, for each chunk directory, its space, its real path, and whether it is used or holds foreign entries.
+/// Returns the shell that reports, for each chunk directory, its space, its real path, whether it is synchronous, and whether it is used
+/// or holds foreign entries.
 fn chunk_dirs_script(disks: &[&str]) -> String {
     let list = shell::shell_join(disks);
     format!(
         "section space; stat -f -c '%S|%b|%a|%n' -- {list} 2>/dev/null\n\
          section contents; for d in {list}; do\n\
          (cd -P \"$d\" 2>/dev/null && [ \"$PWD\" != \"$d\" ] && echo \"resolved|$d|$PWD\")\n\
+         m=$d/.sync-writes; [ ! -e \"$m\" ] || echo \"sync|$d|$([ -s \"$m\" ] && lsattr \"$m\" | grep -q '^[^ ]*S' && echo on)\"\n\
          if [ -e \"$d/.metaid\" ] || [ -e \"$d/.lock\" ]; then echo \"used|$d\"; continue; fi\n\
          n=0; for e in \"$d\"/*; do case ${{e##*/}} in '*'|lost+found|[0-9A-F][0-9A-F]) ;; *)\n\
          printf 'foreign|%s|%s\\0' \"$d\" \"${{e##*/}}\" | tr '\\n\\0' '?\\n'; n=$((n+1)); [ $n -lt 3 ] || break ;; esac; done\n\

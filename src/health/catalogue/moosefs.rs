@@ -113,7 +113,7 @@ super::entries! {
         "Files with missing chunks cannot be read.",
         "Bring the missing chunkservers back. Do not repair or delete any file until all chunkservers are connected. If they are, an \
          interrupted write may just have left the chunks with an unexpected version. mfsmaster repairs that during its periodic check of \
-         all chunks (CHUNKS_LOOP_MIN_TIME, 300 s).";
+         all chunks (CHUNKS_LOOP_MIN_TIME, 300 s). `mfsctl file repair --all` waits for that check, and recovers damaged replicas.";
     CHUNKS_ENDANGERED: Warning "chunks-endangered", "some chunks have only one replica left",
         "One more disk failure can destroy these chunks.",
         "Bring missing chunkservers back, and do not stop any others. New replicas are created automatically.";

@@ -431,9 +431,8 @@ pub fn check_chunks(report: &ClusterReport, findings: &mut Findings) {
             "all chunkservers are connected, but not all of their chunks are counted yet: check again in a minute; do not repair or \
              delete files until then"
         } else {
-            "all chunkservers are connected: the replicas may just have an unexpected version; mfsmaster repairs that during its check \
-             of all chunks (CHUNKS_LOOP_MIN_TIME, 300 s); check again after that, and inspect the disks; do not repair or delete files \
-             until then"
+            "all chunkservers are connected: `mfsctl file repair --all` lists the damaged files, and asks before it recovers or discards \
+             their chunks"
         };
         findings.add_with_fix(definition_of(problem.kind), CLUSTER, message, "0 missing", fix);
     }

@@ -14,7 +14,7 @@ use crate::inventory::model::{ChunkDisk, Node};
 use crate::step::config::fstab::{self, is_mounted_at_boot, is_same_mount_point};
 pub use crate::step::moosefs::chunk_mounts::parse_hdd_line_path;
 use crate::step::moosefs::daemon::{START_STOP_TIMEOUT, script_command};
-use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, departure, identity};
+use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, departure, identity, sync_writes};
 use crate::step::storage::filesystem;
 use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
@@ -124,6 +124,7 @@ fn disk_setup_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let mut actions = filesystem::prepare_chunk_disks(view)?;
     actions.extend(identity::reset_cloned_server_id_action(view));
     actions.extend(view.node.disks.iter().filter_map(|disk| set_owner_action(view, disk)));
+    actions.extend(sync_writes::plan_sync_writes(view)?);
     actions.extend(reload_for_mounted_disks(view));
     Ok(actions)
 }
@@ -322,7 +323,7 @@ mod tests {
 
     fn set_data_directory(world: &mut StepFixture, owner: &str, used: bool, foreign: &[&str]) {
         let foreign = foreign.iter().map(|n| (*n).to_owned()).collect();
-        let dir = ChunkDirFacts { mode: 0o750, owner: owner.into(), used, foreign, space: None };
+        let dir = ChunkDirFacts { mode: 0o750, owner: owner.into(), used, foreign, ..ChunkDirFacts::default() };
         world.facts_mut("node3").moosefs.disks.insert(PATH.into(), dir);
     }
 

@@ -28,7 +28,7 @@ pub fn wait_for_warm_standby(operation: &mut Operation, snapshot: &mut ClusterSn
     let Some(standby) = find_warming(snapshot) else { return Ok(()) };
 
     let node = &standby.node;
-    operation.monitor.print_note(&format!("{node} is becoming warm; to move at once, press Ctrl-C and run `mfsctl switchover --cold`"));
+    operation.monitor.print_note(&format!("{node} is becoming warm; to move at once, press Ctrl-C and run the command with --cold"));
     let waited = operation.wait_until(&format!("{node} is warm"), LOAD_TIMEOUT, |operation, _| {
         *snapshot = take_snapshot(operation);
         find_warming(snapshot).map_or(Ok(()), |standby| Err(standby.reason))

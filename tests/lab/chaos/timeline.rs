@@ -39,7 +39,8 @@ impl MasterSample {
     /// Returns whether the node is a connected, up-to-date Secondary that runs no part of the service.
     pub fn is_healthy_standby(&self) -> bool {
         let idle = !self.vip && !self.listens && !self.mounted;
-        self.role == "Secondary" && self.connection == "Connected" && self.disks == "UpToDate/UpToDate" && idle
+        let is_connected = matches!(self.connection.as_str(), "Connected" | "VerifyS");
+        self.role == "Secondary" && is_connected && self.disks == "UpToDate/UpToDate" && idle
     }
 
     /// Parses a console line of `recorder watch`. Returns `None` for other lines and for torn ones.

@@ -50,6 +50,31 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("standby_with_only_its_drbd_disk_restored_is_resynchronised", |w| {
         roll_back_standby_and_assert_repair(w, &MasterPair::observe(w), &[DATA_DISK]);
     }),
+    ("snapshot_from_just_before_a_shutdown_is_resynchronised", |w| {
+        let pair = MasterPair::observe(w);
+        let snapshot = snapshot_between_checkpoints(w, &pair.standby);
+        w.power_off(&[&pair.standby]);
+
+        snapshot.restore(w);
+
+        pair.wait_until_settled(w);
+        assert_recovered_to_snapshot(w, &pair);
+        assert!(agent_journal(w, &pair.standby).contains("the system disk of this node was rolled back"));
+    }),
+    ("difference_that_no_checkpoint_reveals_is_repaired_after_a_crash", |w| {
+        let pair = MasterPair::observe(w);
+        write_files(w, 0);
+        // A revert would leave it to chance whether the peer's checkpoint reveals it first.
+        w.sh(&pair.standby, "dd if=/dev/urandom of=$(drbdadm sh-ll-dev mfs) bs=4096 seek=25000 count=1 oflag=direct conv=fsync");
+
+        w.lab().cut_power(&pair.standby).unwrap();
+        w.lab().boot(&pair.standby).unwrap();
+
+        w.wait_until(&pair.standby, "journalctl -b -t mfs-ha | grep 'the rolled-back disk was discarded'", TIMEOUT_SECS);
+        pair.wait_until_settled(w);
+        assert_recovered_to_snapshot(w, &pair);
+        assert!(agent_journal(w, &pair.standby).contains("at least 4 KiB differ"));
+    }),
     ("power_cut_and_reboot_of_the_standby_need_no_full_resync", |w| {
         let pair = MasterPair::observe(w);
         write_files(w, 3);
@@ -284,6 +309,20 @@ fn roll_back_standby_and_assert_repair(w: &LabWorld, pair: &MasterPair, disks: &
     w.wait_until_healthy(TIMEOUT_SECS);
 }
 
+/// Takes a snapshot of a master and writes files, so that none of its periodic checkpoints is later than the snapshot.
+fn snapshot_between_checkpoints(w: &LabWorld, master: &str) -> DiskSnapshot {
+    let read_checkpoint = || w.sh(master, "cat /var/lib/mfs-ha/checkpoint");
+    write_files(w, 0);
+    w.wait_until(master, &format!("! grep -x '{}' /var/lib/mfs-ha/checkpoint", read_checkpoint().trim()), 60);
+    let checkpoint = read_checkpoint();
+
+    let snapshot = DiskSnapshot::take(w, master, &[SYSTEM_DISK, DATA_DISK]);
+    write_files(w, 2);
+
+    assert_eq!(read_checkpoint(), checkpoint, "the snapshot took too long");
+    snapshot
+}
+
 /// Lets the active master acknowledge writes while the standby is off, restores it from `snapshot`, and boots the standby. Asserts that
 /// neither master serves, because both lack those writes.
 fn roll_back_lone_active_master(w: &LabWorld, pair: &MasterPair, snapshot: DiskSnapshot) {
@@ -318,6 +357,8 @@ fn assert_recovered_to_snapshot(w: &LabWorld, pair: &MasterPair) {
 /// Compares the masters' backing disks with DRBD's online verification, and asserts that no block differs.
 #[track_caller]
 fn assert_copies_are_equal(w: &LabWorld, pair: &MasterPair) {
+    // The end of one of the standby's own slices would be taken for the end of this verification.
+    w.wait_until(&pair.standby, "! test -e /var/lib/mfs-ha/unverified", TIMEOUT_SECS);
     w.sh(&pair.active, "dmesg -C && drbdadm verify mfs");
     w.wait_until(&pair.active, &format!("dmesg | grep -q 'Online verify *done' && {DRBD_CONNECTED_AND_IN_SYNC}"), TIMEOUT_SECS);
     assert_eq!(drbd_counter_kib(w, &pair.active, "oos"), 0, "the copies of the metadata volume differ by this many KiB");

@@ -81,7 +81,8 @@ impl LabWorld {
         let nodes = self.lab().spec().nodes.iter().map(|node| node.name.as_str());
         let others: Vec<&str> = nodes.filter(|node| !["m1", "m2"].contains(node)).collect();
         self.wait_until("m1", "drbd | grep 'ro:Primary/Secondary ds:UpToDate/UpToDate'", 180);
-        self.sh("m2", "systemctl mask keepalived");
+        // After a reload, the unit would lack the command that records the final checkpoint.
+        self.sh("m2", "systemctl mask --no-reload keepalived");
 
         // A mount that outlived the master would leave its session in the metadata.
         for node in &others {
@@ -93,7 +94,7 @@ impl LabWorld {
     }
 
     /// Shuts these machines down, and waits until they are off.
-    fn power_off(&self, nodes: &[&str]) {
+    pub fn power_off(&self, nodes: &[&str]) {
         for node in nodes {
             // The connection may close before the command returns.
             self.try_sh(node, "systemctl start --no-block poweroff.target", 20);

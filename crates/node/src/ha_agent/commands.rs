@@ -17,7 +17,7 @@ use crate::monitors::transitions;
 use crate::settings::HaSettings;
 use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_agent};
 use crate::supervision::lease_guard;
-use crate::{files, log_failure, log_message, print_with_status, steps, subprocess};
+use crate::{crash_record, files, log_failure, log_message, print_with_status, steps, subprocess};
 
 /// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
 const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
@@ -218,13 +218,41 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
     Err(refusal)
 }
 
-/// Runs `mfs-ha stop-all`, which follows the end of keepalived: demotes this node and returns once it is passive, however long saving the
-/// metadata takes. Does nothing while failover is paused.
+/// Runs `mfs-ha stop-all`, which follows the end of keepalived. At a shutdown, DRBD and the network are still up then.
 fn run_stop_all(settings: &HaSettings) -> ExitCode {
+    demote_unless_paused(settings);
+
+    if is_shutting_down() {
+        match record_final_checkpoint(settings) {
+            Ok(()) => log_message("stop-all: the final checkpoint is recorded"),
+            Err(reason) => log_message(&format!("stop-all: the final checkpoint is not recorded: {reason}")),
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+fn is_shutting_down() -> bool {
+    let (Ok(state) | Err(state)) = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("systemctl").arg("is-system-running"));
+    state == "stopping"
+}
+
+/// Has the HA agent record the checkpoint that reveals a rollback to any earlier snapshot.
+fn record_final_checkpoint(settings: &HaSettings) -> Result<(), String> {
+    let request = ControlRequest::Rollback(RollbackRequest::FinalCheckpoint);
+
+    match control_socket::send_request(settings, &request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX) {
+        Ok((0, _)) => crash_record::record_clean_stop(settings).map_err(|error| error.to_string()),
+        Ok((_, reason)) => Err(reason),
+        Err(_) => Err("the HA agent does not answer".to_owned()),
+    }
+}
+
+/// Demotes this node and returns once it is passive, however long saving the metadata takes. Does nothing while failover is paused.
+fn demote_unless_paused(settings: &HaSettings) {
     let files = StateFiles::new(settings);
     if let Some((_, reason)) = files.active_pause(uptime_ms() / 1000) {
         log_message(&format!("stop-all: automatic failover is paused ({reason}): nothing is stopped"));
-        return ExitCode::SUCCESS;
+        return;
     }
     let lock = files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
     files.write_value("wish", "stop");
@@ -236,7 +264,6 @@ fn run_stop_all(settings: &HaSettings) -> ExitCode {
     if settings.alert_inbox.is_dir() {
         let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new(&settings.program).args(["alert", "save"]));
     }
-    ExitCode::SUCCESS
 }
 
 /// Runs `mfs-ha master-exited`: records how mfsmaster exited, and notifies the HA agent unless the exit was requested. systemd runs this
@@ -249,9 +276,7 @@ fn run_master_exited(settings: &HaSettings) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     // At a shutdown, the end of keepalived demotes this node.
-    let (Ok(system_state) | Err(system_state)) =
-        subprocess::run_with_timeout(Duration::from_secs(5), Command::new("systemctl").arg("is-system-running"));
-    if system_state == "stopping" {
+    if is_shutting_down() {
         files.write_value("stopping", &format!("{} shutdown", now + settings.stop_timeout + 30));
     }
     let _ = control_socket::send_request(settings, &ControlRequest::MasterExited(exit_description), 5, 5);

@@ -32,6 +32,8 @@ pub enum RollbackRequest {
     Check,
     /// Waits until the disk has been compared with the latest checkpoint, and succeeds unless it is rolled back.
     CompareDisk,
+    /// Makes the checkpoint of a shutdown, and succeeds once another node knows it.
+    FinalCheckpoint,
     /// Gives up the data on the rolled-back disk.
     Discard,
     /// Gives up the changes that the rolled-back disk lacks.
@@ -72,7 +74,7 @@ pub enum ControlRequest {
 }
 
 /// The keyword of each request that has no argument.
-const REQUEST_KEYWORDS: [(&str, ControlRequest); 14] = [
+const REQUEST_KEYWORDS: [(&str, ControlRequest); 15] = [
     ("fence", ControlRequest::Fence),
     ("seize", ControlRequest::SeizeVotes),
     ("alone", ControlRequest::ForceWithoutWitnesses),
@@ -85,6 +87,7 @@ const REQUEST_KEYWORDS: [(&str, ControlRequest); 14] = [
     ("stop-all", ControlRequest::StopAll),
     ("rollback-check", ControlRequest::Rollback(RollbackRequest::Check)),
     ("rollback-compare", ControlRequest::Rollback(RollbackRequest::CompareDisk)),
+    ("final-checkpoint", ControlRequest::Rollback(RollbackRequest::FinalCheckpoint)),
     ("rollback-discard", ControlRequest::Rollback(RollbackRequest::Discard)),
     ("rollback-keep", ControlRequest::Rollback(RollbackRequest::Keep)),
 ];

@@ -1,7 +1,7 @@
 //! Handles the requests for the rollback check and for the repair of a rolled-back disk, and reports both. The entry points are
 //! [`HaAgent::start_rollback_request`] and [`HaAgent::rollback_response`].
 
-use failover_core::{CoreEvent, FailoverStep, Millis, OperatorCommand, StatusEvent};
+use failover_core::{CoreEvent, FINAL_CHECKPOINT_TIMEOUT_MS, FailoverStep, Millis, Notification, OperatorCommand, StatusEvent};
 
 use super::control_socket::{ControlResponse, RollbackRequest};
 use super::{AgentMode, HaAgent};
@@ -27,6 +27,11 @@ impl HaAgent {
     pub(super) fn start_rollback_request(&mut self, request: RollbackRequest) -> Result<(), &'static str> {
         let command = match request {
             RollbackRequest::Check | RollbackRequest::CompareDisk => return Ok(()),
+            RollbackRequest::FinalCheckpoint if !self.observed.has_attached_disk() => return Err("DRBD has no disk"),
+            RollbackRequest::FinalCheckpoint => {
+                self.dispatch_event(CoreEvent::Notified(Notification::ShuttingDown));
+                return Ok(());
+            }
             _ if self.core.persistent.rolled_back_offset.is_none() => return Err("rollback: refused: the disk is not rolled back"),
             // A repair ends with a new checkpoint.
             _ if self.mode != AgentMode::Daemon => return Err("rollback: refused: mfs-ha.service does not run"),
@@ -45,6 +50,13 @@ impl HaAgent {
             let (ended_at, response) = self.repair_outcome.as_ref()?;
             return (self.files.is_persistent_state_saved() || uptime_ms() >= ended_at + SAVE_TIMEOUT_MS).then(|| response.clone());
         }
+        if request == RollbackRequest::FinalCheckpoint {
+            if self.core.has_final_checkpoint() {
+                return Some((0, String::new()));
+            }
+            return (waited >= FINAL_CHECKPOINT_TIMEOUT_MS).then(|| (1, "no other node has confirmed it in time".to_owned()));
+        }
+
         if self.core.has_passed_rollback_check() {
             return Some((0, String::new()));
         }
@@ -57,6 +69,14 @@ impl HaAgent {
         };
         let timeout = if request == RollbackRequest::Check { CHECK_TIMEOUT_MS } else { COMPARISON_TIMEOUT_MS };
         (is_rolled_back || waited >= timeout).then(|| (1, reason.to_owned()))
+    }
+
+    /// Continues the comparison of the volumes after a crash, and tells the core of a difference.
+    pub(super) fn advance_crash_verification(&mut self) {
+        let can_compare = self.observed.is_standby_in_sync() && self.core.has_passed_rollback_check() && !self.core.is_paused();
+
+        let notification = self.crash_verification.on_tick(&self.settings, uptime_ms(), can_compare);
+        self.queued_events.extend(notification.map(CoreEvent::Notified));
     }
 
     /// Logs the end of a repair step, raises its alert, and keeps the response for a waiting command. Ignores any other step.

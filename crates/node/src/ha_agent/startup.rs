@@ -148,6 +148,7 @@ impl HaAgent {
             observation_state: Default::default(),
             queries: witness_queries::WitnessQueries::new(addresses),
             checkpoint_tasks: Default::default(),
+            crash_verification: Default::default(),
             repair_outcome: None,
             steps: Default::default(),
             retries: Default::default(),

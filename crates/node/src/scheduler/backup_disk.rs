@@ -6,6 +6,7 @@ use std::path::Path;
 
 use super::context::{JobContext, JobError, failed_at};
 use crate::files;
+use crate::system_path;
 
 /// A tenth of a file system stays free, within these bounds.
 const MIN_RESERVE_BYTES: u64 = 256 << 20;
@@ -74,10 +75,10 @@ pub fn require_free_space(directory: &Path, bytes: u64) -> Result<(), JobError> 
 }
 
 /// Fails if `directory`, which need not exist yet, is on MooseFS, on a DRBD volume, or below a mount point whose disk is missing.
-pub fn check_backup_location(context: &JobContext, directory: &Path) -> Result<(), JobError> {
+pub fn check_backup_location(directory: &Path) -> Result<(), JobError> {
     let resolve = |ancestor: &Path| Some(ancestor.canonicalize().ok()?.join(directory.strip_prefix(ancestor).ok()?));
     let resolved = directory.ancestors().find_map(resolve).unwrap_or_else(|| directory.to_owned());
-    let fstab_path = context.system_path("/etc/fstab");
+    let fstab_path = system_path("/etc/fstab");
     let fstab = files::read_optional(&fstab_path).map_err(failed_at(&fstab_path))?.unwrap_or_default();
     let mounts = fs::read("/proc/mounts")?;
     find_location_problem(&resolved, &String::from_utf8_lossy(&mounts), &fstab).map_or(Ok(()), |problem| Err(failed_at(directory)(problem)))

@@ -33,7 +33,7 @@ const AFTER_COMMAND_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Makes a backup, and runs the operator's command. A scheduled run also prunes the older backups, unless expiry is paused.
 pub fn make_backup(context: &JobContext, job: &Job, task: &BackupTask) -> Result<JobResult, JobError> {
     context.query_serving_master()?;
-    let store = open_store(context, &task.directory)?;
+    let store = open_store(&task.directory)?;
     let is_scheduled = context.is_scheduled_run()?;
     let (path, manifest) =
         if is_scheduled { make_scheduled_backup(context, job, task, &store)? } else { download_backup(context, &store)? };
@@ -110,8 +110,8 @@ fn is_from_earlier_attempt(context: &JobContext, job: &Job, backup: &StoredBacku
 }
 
 /// Locks the backup directory. The job is postponed while another job uses it.
-pub fn open_store(context: &JobContext, directory: &Path) -> Result<BackupStore, JobError> {
-    check_backup_location(context, directory)?;
+pub fn open_store(directory: &Path) -> Result<BackupStore, JobError> {
+    check_backup_location(directory)?;
     BackupStore::open(directory).map_err(|error| match error {
         ArchiveError::Busy(_) => JobError::Postponed(format!("{} is in use", directory.display())),
         error => error.into(),

@@ -1,6 +1,6 @@
 //! What all jobs need: the configuration, the node's role, the stored state and access to the master. The main type is [`JobContext`].
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,14 @@ use jobs::{Job, JobRecord, JobRunner, JobsConfig, JobsState, STATE_FILE};
 use moosefs::protocol::{MasterClient, MasterInfo};
 
 use crate::machine::unix_time;
+use crate::operator_lock::is_operator_at_work;
 use crate::settings::HaSettings;
-use crate::{files, log_message, neighbours, resolve_config_path};
+use crate::system_path;
+use crate::{files, log_message, neighbours};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A busy master still sends a keep-alive message every second.
 const MASTER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The lock that mfsctl holds on the masters while it changes the cluster.
-const OPERATOR_LOCK: &str = "/run/lock/mfsctl-operator.lock";
 
 /// The reason why a job has not succeeded.
 #[derive(Debug)]
@@ -44,30 +44,22 @@ pub struct JobContext {
     pub config: JobsConfig,
     pub run_dir: PathBuf,
     pub var_dir: PathBuf,
-    /// The root of the file system, which tests replace.
-    root: String,
 }
 
 impl JobContext {
     /// Reads the configuration, and creates the run directory.
     pub fn load() -> Result<Self, JobError> {
-        let root = resolve_config_path("", "MFS_JOBS_ROOT");
-        let [file, run_dir, var_dir] = [jobs::CONFIG_FILE, jobs::RUN_DIR, jobs::VAR_DIR].map(|path| PathBuf::from(root.clone() + path));
+        let [file, run_dir, var_dir] = [jobs::CONFIG_FILE, jobs::RUN_DIR, jobs::VAR_DIR].map(system_path);
         // The parser's own message could quote a secret.
         let config = serde_json::from_slice(&fs::read(&file).map_err(failed_at(&file))?)
             .map_err(|error| failed_at(&file)(format!("line {} is invalid: run `mfsctl provision`", error.line())))?;
         fs::create_dir_all(&run_dir).map_err(failed_at(&run_dir))?;
-        Ok(Self { config, run_dir, var_dir, root })
-    }
-
-    /// Returns the path of a system file, which is below another root in tests.
-    pub fn system_path(&self, path: &str) -> PathBuf {
-        (self.root.clone() + path).into()
+        Ok(Self { config, run_dir, var_dir })
     }
 
     /// Reads the settings of the HA agent, which only masters have.
     pub fn ha_settings(&self) -> Result<HaSettings, JobError> {
-        let file = self.system_path(crate::CONFIG_PATH);
+        let file = system_path(crate::CONFIG_PATH);
         HaSettings::parse(&fs::read_to_string(&file).map_err(failed_at(&file))?).map_err(failed_at(&file))
     }
 
@@ -88,19 +80,13 @@ impl JobContext {
     /// Returns whether this process runs in a job's unit. Otherwise an operator has started it. A flag would be lost while `provision`
     /// has replaced the program, but not yet the unit.
     pub fn is_scheduled_run(&self) -> Result<bool, JobError> {
-        let file = self.system_path("/proc/self/cgroup");
+        let file = system_path("/proc/self/cgroup");
         Ok(fs::read_to_string(&file).map_err(failed_at(&file))?.contains("/mfs-job@"))
-    }
-
-    /// Returns whether mfsctl holds the operator lock on this master. Another job that tests the lock holds it only for an instant.
-    pub fn is_operator_at_work(&self) -> bool {
-        let is_locked = |file| !files::try_lock_within(&file, Duration::from_millis(100));
-        File::open(self.system_path(OPERATOR_LOCK)).map_or_else(|error| !files::means_absent(&error), is_locked)
     }
 
     /// Postpones the job while mfsctl changes the cluster.
     pub fn give_way_to_operator(&self) -> Result<(), JobError> {
-        if self.is_operator_at_work() { Err(JobError::Postponed("mfsctl is changing the cluster".to_owned())) } else { Ok(()) }
+        if is_operator_at_work() { Err(JobError::Postponed("mfsctl is changing the cluster".to_owned())) } else { Ok(()) }
     }
 
     pub fn connect_to_master(&self, port: u16) -> io::Result<TcpStream> {

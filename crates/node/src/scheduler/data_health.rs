@@ -3,16 +3,19 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use failover_core::DrbdRole;
 use jobs::problems::{self, CLUSTER, ProblemKind};
 use jobs::{ClusterMember, HealthNotification, HealthObservation, JobsConfig, JobsState};
 use moosefs::protocol::{ChunkserverClient, ChunkserverDisk, ChunkserverInfo, MaintenanceMode, MasterClient, MasterReport};
 
 use super::context::{JobContext, JobError, connect, failed_at};
 use super::parallel::map_in_parallel;
-use super::verify;
 use crate::alert::{self, AlertSeverity};
+use crate::drbd_verify::VolumeVerifier;
 use crate::machine::unix_time;
+use crate::operator_lock::is_operator_at_work;
 use crate::settings::HaSettings;
+use crate::system_path;
 use crate::{files, log_message};
 
 /// The progress record of `mfsctl reboot`, which cannot hold the operator lock while a master reboots.
@@ -47,7 +50,8 @@ pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), Jo
         observation.add(subject, record.into_iter().flat_map(|record| problems::check_retention(job, record, unix_time())));
     }
     observation.add(CLUSTER, problems::check_pause(&state.pause));
-    match verify::read_differing_kib(&settings) {
+    let verifier = VolumeVerifier { settings: &settings, role: DrbdRole::Primary };
+    match verifier.read_differing_kib() {
         Some(kib) => observation.add(CLUSTER, problems::check_volume_copies(kib)),
         None => observation.mark_unknown(CLUSTER, &[ProblemKind::VolumeCopiesDiffer]),
     }
@@ -146,9 +150,8 @@ fn observe_space(config: &JobsConfig, report: &MasterReport, observation: &mut H
 /// Reports daemons that the master does not list. They have no maintenance mode, so other signs of planned work stand in for it.
 fn observe_unlisted_daemons(context: &JobContext, report: &MasterReport, observation: &mut HealthObservation) {
     let config = &context.config;
-    let reboot_progress = context.system_path(REBOOT_RECORD).metadata().and_then(|file| file.modified());
-    let is_planned =
-        reboot_progress.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < REBOOT_TIMEOUT)) || context.is_operator_at_work();
+    let reboot_progress = system_path(REBOOT_RECORD).metadata().and_then(|file| file.modified());
+    let is_planned = reboot_progress.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < REBOOT_TIMEOUT)) || is_operator_at_work();
     for member in &config.members {
         let chunkserver = find_chunkserver(config, report, member);
         let has_metalogger = report.metaloggers.iter().any(|metalogger| connects_from(config, member, metalogger.address));

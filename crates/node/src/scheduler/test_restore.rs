@@ -31,7 +31,7 @@ pub fn run_test_restore(context: &JobContext, directory: &Path) -> Result<JobRes
 
 fn restore_in(context: &JobContext, directory: &Path, scratch: &Path) -> Result<JobResult, JobError> {
     let stores_backups = context.own_jobs().any(|job| matches!(job.task, JobTask::Backup(_)));
-    let store = if stores_backups { open_store(context, directory)? } else { BackupStore::open(&scratch.join("backups"))? };
+    let store = if stores_backups { open_store(directory)? } else { BackupStore::open(&scratch.join("backups"))? };
     let (path, manifest) = if stores_backups { find_newest_backup(context, directory)? } else { download_backup(context, &store)? };
     backup::verify_checksums(&path).inspect_err(|_| RestoreProof::remove(&path))?;
     let contents = backup::read_metadata_directory(&path).map_err(failed_at(&path))?;

@@ -5,6 +5,7 @@ use failover_core::DrbdRole;
 
 use super::context::{StepContext, redact_shared_secret, run_with_timeout};
 use super::lock::{StepLock, UP_LOCK_FILE};
+use crate::crash_record;
 use crate::machine::drbd::is_drbd9;
 
 /// Creating the metadata clears the bitmap, which takes a while on a large and slow disk.
@@ -47,7 +48,11 @@ fn create_metadata(context: &StepContext) -> Result<(), String> {
     }
     // An interrupted attempt may have left a resource without a disk, which looks as if it were down.
     context.run_drbdadm(COMMAND_TIMEOUT_SECS, "down")?;
-    run_drbdadm_with(context, CREATE_METADATA_TIMEOUT_SECS, &["--", "--force", "create-md"])
+    run_drbdadm_with(context, CREATE_METADATA_TIMEOUT_SECS, &["--", "--force", "create-md"])?;
+
+    // A full resync follows, in one direction or the other. If the marker stays, the copies are only compared once more.
+    let _ = crash_record::mark_volume_trusted(&context.settings);
+    Ok(())
 }
 
 /// Runs `drbdadm ARGUMENTS RESOURCE`. The error holds its output, without the shared secret.

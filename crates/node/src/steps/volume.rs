@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use super::blocking_processes;
 use super::context::{StepContext, UptimeStopwatch, run_with_timeout, sleep_before_retry};
 use super::deadline::record_progress;
+use super::{blocking_processes, volume_owner};
 use crate::metadata::base;
 use crate::{corruption, preload, readers, subprocess};
 
@@ -49,6 +49,13 @@ pub fn mount_volume(context: &StepContext) -> Result<(), String> {
     let source = context.mount_source();
     if source.as_ref() != Some(device) {
         return Err(format!("{} is mounted on {mount_point}, not {device}", source.as_deref().unwrap_or("nothing")));
+    }
+
+    // Until an adoption has moved the metadata, it may be undone, and the old mfsmaster may need to write the top directory.
+    if context.settings.data_path.is_dir()
+        && let Err(error) = volume_owner::restrict_to_root(Path::new(mount_point))
+    {
+        context.log(&format!("{mount_point} cannot be restricted to root: {error}"));
     }
     context.log_promotion(&format!("{mount_point} mounted"));
     Ok(())

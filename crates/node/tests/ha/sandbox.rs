@@ -277,6 +277,7 @@ impl MasterSandbox {
         // If the tests run in the background, they may have inherited an ignored SIGINT.
         let mut command = Command::new("env");
         command.args(["--default-signal", program]).env("MFS_HA_CONF", self.path("conf")).stdin(Stdio::null());
+        command.env("MFS_JOBS_ROOT", self.dir.path());
         command
     }
 

@@ -108,6 +108,82 @@ fn a_disk_behind_the_checkpoint_of_the_peer_stays_down_until_an_operator_keeps_i
 }
 
 #[test]
+fn a_shutdown_waits_until_the_peer_knows_the_final_position() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = witnesses.create_master("node2");
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    node.set_disk_position(40);
+    let _service = start_agent(&node);
+    peer.wait_until("it has the first checkpoint", |p| p.read("var/peer-checkpoint").starts_with("0 1 7 "));
+    let offset = node.set_disk_position(50);
+    node.fake_program("systemctl", r#"[ "$1" != is-system-running ] || echo stopping"#);
+
+    assert_exit_status(&node, &["stop-all"], 0);
+
+    assert_eq!(node.read("var/checkpoint"), format!("2 7 {offset} {offset}\n"));
+    assert!(node.read("var/last-boot").ends_with(" stopped\n"));
+    wait_for_file_content(&peer, "var/peer-checkpoint", &format!("0 2 7 {offset} {offset}"));
+}
+
+/// Starts a standby that has crashed, and whose verification finds `differing_kib`. Calls `check` with it and its peer after that.
+fn verify_after_crash(differing_kib: u32, has_peer_crashed: bool, check: impl FnOnce(&MasterSandbox, &MasterSandbox)) {
+    let witnesses = WitnessSandbox::new(3);
+    let node = booted_master(&witnesses, 40, 40);
+    let (peer, _peer_service) = start_serving_peer(&witnesses, &node);
+    if has_peer_crashed {
+        peer.write("var/unverified", "");
+    }
+
+    node.write("var/last-boot", "an earlier boot\n");
+    fs::create_dir_all(node.path("sys/block/drbd0")).unwrap();
+    node.write("sys/block/drbd0/size", "20000\n");
+    node.set_drbd_state(&format!("cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----\n    ns:0 oos:{differing_kib}"));
+    let _service = start_agent(&node);
+
+    wait_for_file_content(&node, "run/health", "0");
+    assert_eq!(count_calls(&node, "drbdadm -- --start"), 0, "the standby is ready before the verification");
+    wait_for_ticks(&node, 15);
+    node.wait_until("the verification starts", |n| count_calls(n, "drbdadm -- --start") > 0);
+    check(&node, &peer);
+}
+
+#[test]
+fn equal_copies_after_a_crash_make_both_volumes_trusted() {
+    verify_after_crash(0, true, |node, peer| {
+        node.wait_until("its volume is trusted", |n| !n.exists("var/unverified"));
+
+        node.assert_call_order(&["drbdadm -- --start=0s --stop=16384s", "drbdadm -- --start=16384s --stop=32768s"]);
+        assert!(!peer.exists("var/unverified"));
+        assert_eq!(reported_rollback(node), "no");
+    });
+}
+
+#[test]
+fn a_difference_after_a_crash_is_repaired_from_a_peer_that_has_not_crashed() {
+    verify_after_crash(8, false, |node, _| {
+        node.wait_until("DRBD goes down", |n| count_calls(n, "drbdadm down") > 0);
+        node.set_drbd_state("cs:Unconfigured");
+
+        node.wait_until("DRBD comes up", |n| count_calls(n, "drbdadm adjust") > 0);
+        node.assert_call_order(&["drbdadm -- --force create-md mfs", "drbdadm adjust"]);
+        assert!(!node.exists("var/unverified"));
+    });
+}
+
+#[test]
+fn a_difference_after_a_crash_of_both_masters_is_left_to_the_operator() {
+    verify_after_crash(8, true, |node, _| {
+        node.wait_until("DRBD goes down", |n| count_calls(n, "drbdadm down") > 0);
+        node.set_drbd_state("cs:Unconfigured");
+        wait_for_ticks(node, 20);
+
+        assert_eq!((reported_rollback(node).as_str(), count_calls(node, "drbdadm -- --force")), ("disk", 0));
+        assert_exit_status(node, &["check"], 1);
+        assert_exit_status(node, &DISCARD, 0);
+    });
+}
+
+#[test]
 fn a_later_disk_that_is_put_back_after_a_rollback_is_not_overwritten() {
     let witnesses = WitnessSandbox::new(3);
     let node = booted_master(&witnesses, 60, 20);
