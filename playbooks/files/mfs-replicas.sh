@@ -4,6 +4,8 @@
 #        check FILE     prints the number of wrong checksums, "empty" for a file without data, or nothing if it cannot be recovered
 #        save FILE      copies a replica to mfsctl-saved on its disk, and prints the path of the copy
 #        recover FILE   makes the checksums match the data
+#        dismiss LIST UNIT ERROR...
+#                       writes the errors to LIST, unless the kernel or UNIT has logged an I/O error; prints "changed" if they are new
 set -eu
 action=$1
 shift
@@ -35,6 +37,21 @@ if [ "$action" = find ]; then
   # The list may have millions of lines, so a failure is passed through the pipe.
   exec 3<&0
   { find -H "$@" -mindepth 2 -maxdepth 2 -name 'chunk_*.mfs' || echo find-failed; } | grep -F -e find-failed -e "$(cat <&3)" || [ $? -eq 1 ]
+  exit
+fi
+
+if [ "$action" = dismiss ]; then
+  list=$1 unit=$2
+  shift 2
+  if printf '%s\n' "$@" | cmp -s - "$list"; then exit; fi
+
+  # Empty floppy and optical drives log errors too.
+  evidence=$({ dmesg && journalctl -q -b -o cat -u "$unit" || echo 'the logs cannot be searched for an I/O error'; } |
+    grep -aE 'I/O error|Input/output error|[Mm]edium [Ee]rror|Read-only file system' | grep -avE 'dev (fd|sr)[0-9]' | tail -n 1)
+  [ -z "$evidence" ] || { echo "$evidence" >&2; exit 1; }
+
+  printf '%s\n' "$@" >"$list"
+  echo changed
   exit
 fi
 

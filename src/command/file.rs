@@ -2,6 +2,7 @@
 //! points are [`run_file`] and [`run_dir`].
 
 mod check;
+mod disk_errors;
 mod repair;
 mod repair_plan;
 mod repair_targets;

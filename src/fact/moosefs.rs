@@ -51,6 +51,8 @@ pub struct MooseFsFacts {
     pub metalogger_last_change: Option<u64>,
     /// Chunkservers: data directories, by path; missing ones are absent.
     pub disks: BTreeMap<String, ChunkDirFacts>,
+    /// Chunkservers: the ids of the disk errors that `file repair --all` has dismissed.
+    pub dismissed_disk_errors: Vec<String>,
     /// Chunkservers: the real paths of the data directories that are reached through a symbolic link.
     pub resolved: BTreeMap<String, String>,
     /// The space of each active MooseFS mount by mount point; `None` for a mount that did not answer before the timeout.

@@ -42,6 +42,22 @@ pub fn query_chunkserver_disks(node: &Node, transport: &mut dyn Transport) -> Re
     ChunkserverClient::query_disks(stream.as_mut()).map_err(|e| e.to_string())
 }
 
+/// Returns the id under which the last error of `disk` can be dismissed. Only an error of one chunk on a disk that is in use has one.
+pub fn dismissible_error_id(disk: &ChunkserverDisk) -> Option<String> {
+    let error = disk.last_error?;
+    (error.chunk != 0 && !disk.damaged && !disk.invalid).then(|| format!("{:016X}@{}", error.chunk, error.time))
+}
+
+/// Removes the errors whose ids are in `dismissed`.
+pub fn without_dismissed_errors(mut disks: Vec<ChunkserverDisk>, dismissed: &[String]) -> Vec<ChunkserverDisk> {
+    for disk in &mut disks {
+        if dismissible_error_id(disk).is_some_and(|id| dismissed.contains(&id)) {
+            disk.last_error = None;
+        }
+    }
+    disks
+}
+
 /// Queries a chunkserver that is not in the inventory for its disks, through the first node that reaches it.
 pub fn query_unlisted_chunkserver_disks(
     fleet: &mut Fleet,

@@ -21,7 +21,7 @@ use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::report::print_message;
 use crate::step::ClusterState;
 pub use crate::survey::{survey_for_health, survey_node};
-use crate::workflow::daemons::{query_chunkserver_disks, query_master};
+use crate::workflow::daemons::{query_chunkserver_disks, query_master, without_dismissed_errors};
 use crate::workflow::operation::Operation;
 
 /// A function that collects the facts of one node.
@@ -167,7 +167,7 @@ pub fn observe_node(
     }
     if node.has_role(NodeRole::Chunkserver) && view.chunkserver_running != Some(false) {
         match query_chunkserver_disks(node, transport) {
-            Ok(disks) => view.disks = Some(disks),
+            Ok(disks) => view.disks = Some(without_dismissed_errors(disks, &facts.moosefs.dismissed_disk_errors)),
             Err(reason) => view.disks_unknown_reason = Some(reason),
         }
     }

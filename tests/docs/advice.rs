@@ -29,7 +29,7 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("chunkserver-older", "needs packages of two versions; group rolling-upgrade runs it"),
     ("old-process", "needs packages of two versions"),
     ("disk-damaged", "no disk of the lab fails"),
-    ("disk-error", "no disk of the lab fails; disk-damaged has the same command"),
+    ("chunks-missing", "its command can outlast the timeout of a remedy, so the site power cuts run it themselves"),
     ("disk-slow", "no disk of the lab is slow; group add-remove-chunkservers runs it"),
     ("chunks-single", "a person chooses the files; group file-commands runs it"),
     ("mount-no-session", "needs a mount that the master forgot"),

@@ -11,6 +11,7 @@ use moosefs::protocol::MasterReport;
 use moosefs::protocol::files::{ChunkCopies, FileSystemSession, RepairCounts};
 use serde_json::json;
 
+use super::disk_errors::dismiss_errors_of_sound_disks;
 use super::repair_plan::RepairPlan;
 use super::repair_targets::{DamagedFile, RepairTarget, find_all_damaged_files, find_named_files, find_unreadable_chunks};
 use super::replicas::{RemainingReplicas, recover_on_node};
@@ -75,7 +76,7 @@ pub struct FileRepairArgs {
     /// Files
     #[arg(required_unless_present = "all", value_name = "PATH")]
     pub paths: Vec<OsString>,
-    /// Repair every file that has a missing chunk, deleted ones too
+    /// Repair every file that has a missing chunk, deleted ones too, and dismiss the disk errors that a power cut has caused
     #[arg(long, conflicts_with = "paths")]
     pub all: bool,
     /// A permanently failed node or disk: node5, node5:/mnt/mfs2 (may be repeated)
@@ -119,6 +120,9 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
         if context.is_json() {
             report::print_json(&json!({ "cluster": cluster.name, "files": [] }));
         }
+        if args.all && !args.dry_run {
+            dismiss_errors_of_sound_disks(&mut operation, &args.without);
+        }
         return Ok(());
     }
 
@@ -154,6 +158,9 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     let targets: Vec<RepairTarget> = damaged.iter().map(|(target, _)| target.clone()).collect();
     let result = save_and_recover(&mut operation, &plan, &targets, &unknown_servers, &args.without)
         .and_then(|()| repair_until_readable(&mut operation, &plan, &targets, &unknown_servers, &args.without));
+    if args.all && result.is_ok() {
+        dismiss_errors_of_sound_disks(&mut operation, &args.without);
+    }
     let repaired_files = files::finish_file_change(&mut operation, result)?;
 
     let recovered = damaged.iter().map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());

@@ -122,12 +122,12 @@ pub fn recover_on_node(operation: &mut Operation, node: &str, files: &[&ReplicaF
 
 type NodeResult<T> = std::result::Result<T, String>;
 
-fn script_request<'a>(arguments: impl IntoIterator<Item = &'a str>) -> CommandRequest {
+pub fn script_request<'a>(arguments: impl IntoIterator<Item = &'a str>) -> CommandRequest {
     CommandRequest::new(["sh", "-c", SCRIPT, "mfsctl"].into_iter().chain(arguments))
 }
 
 /// Returns the output of a command, or its last error message with the node's name.
-fn run_on_node(operation: &mut Operation, node: &str, request: CommandRequest) -> NodeResult<String> {
+pub fn run_on_node(operation: &mut Operation, node: &str, request: CommandRequest) -> NodeResult<String> {
     if operation.interrupt.is_requested() {
         return Err("stopped by the operator".to_owned());
     }

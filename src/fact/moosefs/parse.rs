@@ -42,6 +42,7 @@ pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Resu
     facts.stray_daemons = stray::parse_stray_daemons(cluster, lines("outside"), &facts.processes)?;
     facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
     facts.chunkserver_binary_replaced = !lines("replaced").is_empty();
+    facts.dismissed_disk_errors = lines("dismissed").iter().map(|id| (*id).to_owned()).collect();
     facts.has_vip = !lines("vip").is_empty();
     let headers = parse_metadata_headers(lines("headers"))?;
     add_stat_lines(cluster, node, lines("stat"), &mut facts)?;

@@ -56,6 +56,7 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     script += &stray::stray_daemon_script();
     if node.has_role(NodeRole::Chunkserver) {
         script += REPLACED_BINARY_SCRIPT;
+        script += &format!("section dismissed; [ ! -e {0} ] || cat {0}\n", moosefs_layout::DISMISSED_DISK_ERRORS);
     }
     let mut globs = Vec::new();
     let mut headers = Vec::new();

@@ -80,7 +80,8 @@ super::entries! {
          moosefs-chunkserver` on the node.";
     DISK_ERROR: Warning "disk-error", "a disk had an I/O error",
         "After a few more errors, the chunkserver stops using the disk.",
-        "Check the disk (kernel log, SMART). If it is healthy, `systemctl restart moosefs-chunkserver` on the node clears the error.";
+        "After a power cut, run `mfsctl file repair --all`. Otherwise check the disk (kernel log, SMART). If it is healthy, \
+         `systemctl restart moosefs-chunkserver` on the node clears the error.";
     DISK_BUSY: Notice "disk-busy", "a disk is being scanned or emptied",
         "Not all of its chunks are available yet, or they are being moved.",
         "Wait until the scan has ended, or the disk is empty.";

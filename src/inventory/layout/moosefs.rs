@@ -35,6 +35,8 @@ pub const VOLUME_REPLACED_DIR: &str = ".mfsctl-restore";
 pub const CHUNKSERVER_ID: &str = "/var/lib/mfs/chunkserverid.mfs";
 /// The mount point at which `mfs-tenants.sh` briefly mounts the whole file system.
 pub const ADMIN_MOUNT: &str = "/run/mfsctl-admin/mnt";
+/// The disk errors that `file repair --all` has dismissed on a chunkserver, one id per line. Errors do not outlast a reboot either.
+pub const DISMISSED_DISK_ERRORS: &str = "/run/mfsctl-dismissed-disk-errors";
 /// Records which tenant directories have been created; it is written afterwards by the `tenants` step.
 pub const TENANTS_STAMP: &str = "/var/lib/mfsctl/tenants";
 /// Records on the node itself what is leaving the cluster or has left it.

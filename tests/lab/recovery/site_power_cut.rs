@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -52,6 +54,29 @@ pub const SCENARIOS: &[LabScenario] = &[
         println!("  files that have lost synced data: {:?}", list_incomplete_files(w, &synced));
         w.wait_until_healthy(TIMEOUT_SECS);
     }),
+    ("repair_dismisses_a_disk_error_only_without_an_io_error", |w| {
+        w.sh(CLIENT, "dd if=/root/pattern of=/mnt/mfs/torn bs=1000 count=1 conv=fsync status=none");
+        let chunk = w.sh(CLIENT, "mfsfileinfo /mnt/mfs/torn | grep -oE '[0-9A-F]{16}_[0-9A-F]{8}'");
+        for node in CHUNKSERVERS {
+            // Until the chunkserver closes the chunk, it answers from its cache.
+            let replica = format!("$(echo /mnt/mfs1/??/chunk_{}.mfs)", chunk.trim());
+            w.wait_until(node, &format!("! ls -l /proc/$(pgrep -x mfschunkserver)/fd | grep {replica} && sleep 15"), TIMEOUT_SECS);
+            w.sh(node, &format!("echo torn | dd of={replica} bs=1 seek=10000 conv=notrunc status=none"));
+            w.sh(node, "echo 'I/O error, dev vdb, sector 8' >/dev/kmsg");
+        }
+        assert_eq!(list_incomplete_files(w, &[("torn".to_owned(), 1000)].into()).trim(), "torn");
+        thread::sleep(Duration::from_secs(5));
+
+        let messages = repair_all(w);
+        assert!(messages.contains("disk errors remain") && messages.contains("dev vdb"), "{messages}");
+
+        for node in CHUNKSERVERS {
+            w.sh(node, "dmesg --clear");
+        }
+        apply_remedy(w, "disk-error");
+        assert!(!repair_all(w).contains("disk errors"));
+        w.wait_until_healthy(TIMEOUT_SECS);
+    }),
 ];
 
 /// Asserts that `provision` gives every chunk the attribute `S`, or none, without a restart.
@@ -82,7 +107,7 @@ fn cut_power_during_writes(w: &LabWorld, round: u32) -> SyncedFiles {
     for machine in &machines {
         w.lab().cut_power(&machine.name).unwrap();
     }
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let lab = w.lab();
         for machine in &machines {
             scope.spawn(|| lab.boot(&machine.name).unwrap());
@@ -102,9 +127,13 @@ fn read_and_repair(w: &LabWorld, synced: &SyncedFiles) {
     wait_until_finding_is_gone(w, "chunks-counting", TIMEOUT_SECS);
 
     if w.mfsctl(&["status", "--json"], 120).stdout.contains("`mfsctl file repair --all`") {
-        println!("{}", w.mfsctl(&["file", "repair", "--all", "--dry-run"], TIMEOUT_SECS).assert_exit(0).stderr);
-        apply_remedy(w, "chunks-missing");
+        println!("{}", repair_all(w));
     }
+}
+
+/// Returns the messages of `file repair --all`.
+fn repair_all(w: &LabWorld) -> String {
+    w.mfsctl(&["file", "repair", "--all", "--yes"], TIMEOUT_SECS).assert_exit(0).stderr.clone()
 }
 
 fn list_incomplete_files(w: &LabWorld, synced: &SyncedFiles) -> String {
