@@ -79,7 +79,8 @@ fn build_node_program(target: &str, version: &str, out_dir: &Path) -> Result<(),
 /// Returns the version of the node program: the FNV-1a hash of its source files, so that the same sources have the same version on every
 /// machine.
 fn hash_sources() -> io::Result<String> {
-    let (mut unvisited, mut files): (Vec<PathBuf>, Vec<PathBuf>) = (NODE_PROGRAM_SOURCES.map(PathBuf::from).into(), Vec::new());
+    let mut unvisited: Vec<PathBuf> = NODE_PROGRAM_SOURCES.map(PathBuf::from).into();
+    let mut files: Vec<PathBuf> = Vec::new();
     while let Some(path) = unvisited.pop() {
         if path.is_dir() {
             unvisited.extend(fs::read_dir(path)?.flatten().map(|entry| entry.path()));

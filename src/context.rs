@@ -139,7 +139,8 @@ impl CommandContext {
 
 /// Returns `inventory.yaml`, or `inventory.yml` if only that file exists.
 fn default_inventory_path() -> PathBuf {
-    let (default, other) = (PathBuf::from(DEFAULT_INVENTORY), PathBuf::from(DEFAULT_INVENTORY).with_extension("yml"));
+    let default = PathBuf::from(DEFAULT_INVENTORY);
+    let other = PathBuf::from(DEFAULT_INVENTORY).with_extension("yml");
     if !default.exists() && other.exists() { other } else { default }
 }
 

@@ -154,10 +154,12 @@ const IS_LISTED_FUNCTION: &str = r#"listed() { for entry in "${1%/*}"/*; do [ "$
 fn split_parts<'a, const N: usize>(probe_name: &str, output: &'a str) -> Result<[&'a str; N], FactError> {
     const SEPARATOR: &str = "---\n";
     let mut lines = output.match_indices(SEPARATOR).map(|(at, _)| at).filter(|at| *at == 0 || output[..*at].ends_with('\n'));
-    let (mut parts, mut from) = ([""; N], 0);
+    let mut parts = [""; N];
+    let mut from = 0;
     for part in &mut parts[..N - 1] {
         let to = lines.next().ok_or_else(|| FactError::new(probe_name, &format!("{N} parts"), output))?;
-        (*part, from) = (&output[from..to], to + SEPARATOR.len());
+        *part = &output[from..to];
+        from = to + SEPARATOR.len();
     }
     parts[N - 1] = &output[from..];
     Ok(parts)

@@ -415,7 +415,8 @@ mod tests {
 
     /// Sets an HA agent's note, and its health to match.
     fn set_agent_note(agent: &mut HaAgentView, note: &str) {
-        (agent.healthy, agent.note) = (note.starts_with("healthy"), note.to_owned());
+        agent.healthy = note.starts_with("healthy");
+        agent.note = note.to_owned();
         agent.unhealthy_reason = note.strip_prefix("NOT healthy: ").map(|why| agent_status::MessageCodes::default().classify(why));
         agent.holds_votes = note.ends_with(", holds the votes");
     }
@@ -617,7 +618,8 @@ mod tests {
     /// Gives the standby a next kernel without a DRBD module, and returns its facts.
     fn add_kernel_without_drbd(report: &mut ClusterReport) -> &mut crate::fact::HostFacts {
         let facts = report.facts_mut("node2");
-        (facts.system.os.id, facts.drbd.next_kernel_without_drbd) = ("debian".to_owned(), Some("6.1.0-40-amd64".to_owned()));
+        facts.system.os.id = "debian".to_owned();
+        facts.drbd.next_kernel_without_drbd = Some("6.1.0-40-amd64".to_owned());
         facts
     }
 
@@ -692,7 +694,9 @@ mod tests {
         /// Sets the state after a reboot of the active master while failover is paused.
         fn restart_active_during_pause(report: &mut ClusterReport) {
             let node = report.node_mut("node1");
-            (node.vip_present, node.volume_mounted, node.master_running) = (Some(false), Some(false), Some(false));
+            node.vip_present = Some(false);
+            node.volume_mounted = Some(false);
+            node.master_running = Some(false);
             set_drbd_on_both(report, BOTH_SECONDARY);
             report.agent_mut("node2").hold = pause_with_reason("new switch");
         }
@@ -707,7 +711,9 @@ mod tests {
         /// Sets the state in which that master has booted without the disk.
         fn boot_without_newest_disk(report: &mut ClusterReport) {
             let node = report.node_mut("node1");
-            (node.drbd, node.volume_mounted, node.master_running) = (Some(drbd_resource("cs:Unconfigured")), Some(false), Some(false));
+            node.drbd = Some(drbd_resource("cs:Unconfigured"));
+            node.volume_mounted = Some(false);
+            node.master_running = Some(false);
             report.facts_mut("node1").ha_agent.has_newest_data = true;
         }
         fn pause_with_reason(reason: &str) -> Option<TimedSuspension> {
@@ -766,7 +772,8 @@ mod tests {
             ("drbd-diskless", "`mfsctl restore-meta --list`", "provision", |r| {
                 boot_without_newest_disk(r);
                 let takeover = &mut r.facts_mut("node1").ha_agent;
-                (takeover.has_newest_data, takeover.holds_votes) = (false, true);
+                takeover.has_newest_data = false;
+                takeover.holds_votes = true;
             }),
             // Its disk is there.
             ("drbd-diskless", "`mfsctl provision --limit node1", "restore-meta", |r| {
@@ -779,7 +786,8 @@ mod tests {
             }),
             ("drbd-next-boot", "`apt-get install linux-headers-6.1.0-40-amd64 && dkms ", "extra", |r| {
                 let facts = add_kernel_without_drbd(r);
-                (facts.system.os.id, facts.drbd.status.version) = ("ubuntu".to_owned(), Some("9.2.8".to_owned()));
+                facts.system.os.id = "ubuntu".to_owned();
+                facts.drbd.status.version = Some("9.2.8".to_owned());
             }),
             ("drbd-down", "`mfsctl restore-meta --list`", "provision", |r| {
                 boot_without_newest_disk(r);
@@ -789,7 +797,9 @@ mod tests {
             ("drbd-down", "`mfsctl restore-meta --list`", "provision", |r| {
                 lose_disk_with_newest_data(r);
                 let node = r.node_mut("node1");
-                (node.drbd, node.volume_mounted, node.master_running) = (None, Some(false), Some(false));
+                node.drbd = None;
+                node.volume_mounted = Some(false);
+                node.master_running = Some(false);
             }),
             ("drbd-down", "`mfsctl provision --limit node2 --only storage,drbd`", "restore-meta", |r| r.node_mut("node2").drbd = None),
             // The metadata was restored on the other master. This one keeps its old record of the votes until both are in sync.
@@ -819,7 +829,8 @@ mod tests {
             ("disk-damaged", "only its size changed: run `systemctl restart moosefs-chunkserver` on the node", "replace", |r| {
                 let disk = first_disk_mut(r, "node3");
                 disk.damaged = true;
-                let (path, size) = (disk.path.trim_end_matches('/').to_owned(), disk.total * 2);
+                let path = disk.path.trim_end_matches('/').to_owned();
+                let size = disk.total * 2;
                 r.facts_mut("node3").moosefs.disks.entry(path).or_default().space =
                     Some(moosefs::FilesystemSpace { total: size, available: 0 });
             }),
@@ -936,8 +947,8 @@ mod tests {
             ("chunks-endangered", "`mfsctl start node3`", "maintenance", |r| {
                 let master_report = r.master_report_mut();
                 master_report.chunks.all.endangered = 3;
-                (master_report.chunkservers[0].connected, master_report.chunkservers[0].maintenance) =
-                    (false, MaintenanceMode::Temporary(Some(1792)));
+                master_report.chunkservers[0].connected = false;
+                master_report.chunkservers[0].maintenance = MaintenanceMode::Temporary(Some(1792));
             }),
             // Another chunkserver that is disconnected without maintenance makes mfsmaster replicate anyway. Nearly full chunkservers still
             // take copies.
@@ -1131,7 +1142,8 @@ mod tests {
     fn advice_restores_deleted_directory_before_remounting() {
         let mut report = healthy_report();
         let mount = &mut report.node_mut("node6").mounts[0];
-        (mount.responds, mount.directory) = (Some(false), "/business1".to_owned());
+        mount.responds = Some(false);
+        mount.directory = "/business1".to_owned();
         assert!(!finding_with_id(&report, "mount-hangs").fix.contains("trash"));
         report.master_report_mut().sessions[0].directory = "(not found)".to_owned();
         let fix = finding_with_id(&report, "mount-hangs").fix;
@@ -1267,13 +1279,15 @@ mod tests {
     fn set_metalogger_lag(report: &mut ClusterReport, changes: u64, seconds: i64) {
         let version = report.master_report_mut().info.metadata_version;
         let copy = report.node_mut("node2").metalogger_copy.as_mut().unwrap();
-        (copy.next_change, copy.change_age) = (Some(version - changes), Some(seconds));
+        copy.next_change = Some(version - changes);
+        copy.change_age = Some(seconds);
     }
 
     /// Gives node2's metalogger a full copy from three days ago. `hours` is the age of the last change in its oldest changelog.
     fn set_old_full_copy(report: &mut ClusterReport, hours: i64) {
         let copy = report.node_mut("node2").metalogger_copy.as_mut().unwrap();
-        (copy.saved_age, copy.oldest_age) = (Some(75 * 3600), Some(hours * 3600));
+        copy.saved_age = Some(75 * 3600);
+        copy.oldest_age = Some(hours * 3600);
     }
 
     #[test]

@@ -260,7 +260,8 @@ mod tests {
     #[test]
     fn timeout_names_the_hanging_subsystem() {
         let cluster = crate::step::testing::reference_cluster();
-        let (node, mut here) = (cluster.node("node3").unwrap(), LocalTransport::new("node3"));
+        let node = cluster.node("node3").unwrap();
+        let mut here = LocalTransport::new("node3");
         let make_probe = |name: &str, script: &str| ShellProbe { name: name.to_owned(), script: script.to_owned() };
         let script = frame::build_survey_script(&[make_probe("files", "echo well"), make_probe("units", "echo half; sleep 60")], "n");
         let error =

@@ -203,9 +203,12 @@ fn a_rotated_signing_key_is_fetched_again() {
     let sandbox = AptSandbox::new();
     fs::create_dir_all(sandbox.path("etc/keyrings")).unwrap();
     fs::create_dir_all(sandbox.path("etc/sources.list.d")).unwrap();
-    let (etc, sources) = (sandbox.path("etc"), sandbox.path("sources.list"));
-    let (etc, sources) = (etc.to_str().unwrap(), sources.to_str().unwrap());
-    let (key, list) = (format!("{etc}/keyrings/mfsctl-moosefs.asc"), "etc/sources.list.d/mfsctl-moosefs.list");
+    let etc = sandbox.path("etc");
+    let sources = sandbox.path("sources.list");
+    let etc = etc.to_str().unwrap();
+    let sources = sources.to_str().unwrap();
+    let key = format!("{etc}/keyrings/mfsctl-moosefs.asc");
+    let list = "etc/sources.list.d/mfsctl-moosefs.list";
     fs::write(&key, "BEGIN PGP PUBLIC KEY BLOCK old\n").unwrap();
     let serve_key = |label: &str| {
         let text = format!("#!/bin/sh\nwhile [ \"$1\" != -o ]; do shift; done\necho 'BEGIN PGP PUBLIC KEY BLOCK {label}' >\"$2\"\n");
@@ -370,7 +373,8 @@ fn the_first_available_of_several_alternatives_is_installed() {
 #[test]
 fn a_planned_source_list_is_queried_without_replacing_the_current_one() {
     let sandbox = AptSandbox::new();
-    let (conf, path) = (fs::read_to_string(sandbox.path("apt.conf")).unwrap(), sandbox.dir.path().display());
+    let conf = fs::read_to_string(sandbox.path("apt.conf")).unwrap();
+    let path = sandbox.dir.path().display();
     sandbox.write("apt.conf", &format!("{conf}Dir::Etc::sourcelist \"{path}/none\";\nDir::Etc::sourceparts \"{path}/parts\";\n"));
     fs::create_dir(sandbox.path("parts")).unwrap();
     sandbox.write("parts/mfsctl-moosefs.list", "# nothing yet\n");

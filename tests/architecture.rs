@@ -101,7 +101,9 @@ fn parse_paths(code: &str) -> Vec<ModulePath> {
         let tails = code[segment.len()..].strip_prefix("::").map(parse_paths).filter(|tails| !tails.is_empty());
         return tails.unwrap_or_else(|| vec![Vec::new()]).into_iter().map(|tail| [vec![segment.clone()], tail].concat()).collect();
     };
-    let (mut depth, mut at_member_start, mut paths) = (0, true, Vec::new());
+    let mut depth = 0;
+    let mut at_member_start = true;
+    let mut paths = Vec::new();
     for (offset, character) in group.char_indices() {
         match character {
             '}' if depth == 0 => break,

@@ -32,8 +32,10 @@ fn record_workload() -> RecordedWorkload {
 /// Runs the recorder with `load_writers`, until six lines of its log begin with `prefix`.
 fn record_workload_until(load_writers: usize, prefix: &str) -> RecordedWorkload {
     let dir = tempfile::tempdir().unwrap();
-    let (data, log) = (dir.path().join("data"), dir.path().join("log"));
-    let (data_dir, log_path) = (data.clone(), log.clone());
+    let data = dir.path().join("data");
+    let log = dir.path().join("log");
+    let data_dir = data.clone();
+    let log_path = log.clone();
     let writer = std::thread::spawn(move || write::run_write(&data_dir, &log_path, 2, 5, load_writers));
     let begin = Instant::now();
     while fs::read_to_string(&log).is_ok_and(|l| l.lines().filter(|l| l.starts_with(prefix)).count() < 6) || !log.exists() {
@@ -109,12 +111,14 @@ fn missing_damaged_and_misplaced_records_are_detected() {
 #[test]
 fn temporarily_unreadable_data_are_reported_but_not_lost() {
     let workload = record_workload();
-    let (file, aside) = (workload.data.join("t0.0"), workload.data.join("aside"));
+    let file = workload.data.join("t0.0");
+    let aside = workload.data.join("aside");
     let reports_unreadable = || {
         fs::rename(&file, &aside).unwrap();
         // A symbolic link to itself exists but cannot be read.
         std::os::unix::fs::symlink(&file, &file).unwrap();
-        let (from, to) = (aside.clone(), file.clone());
+        let from = aside.clone();
+        let to = file.clone();
         let back = std::thread::spawn(move || {
             std::thread::sleep(Duration::from_secs(1));
             fs::rename(from, to).unwrap();

@@ -159,7 +159,8 @@ fn status_check_prints_one_line_even_for_invalid_flags() {
 #[test]
 fn arguments_are_validated_before_any_node_is_contacted() {
     let home = tempfile::tempdir().unwrap();
-    let (here, backups) = (home.path().to_str().unwrap(), home.path().join("backups"));
+    let here = home.path().to_str().unwrap();
+    let backups = home.path().join("backups");
     for (command_line, expected_parts) in [
         ("provison", "error:|'provision'"),
         ("provision --dryrun", "--dryrun"),

@@ -59,7 +59,8 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     command.env("HOME", home.path()).env("USER", "tester").env("COLUMNS", "120").env(COMMAND_LINE_VAR, command_line);
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    let stdout = text(&output.stdout);
+    let stderr = text(&output.stderr);
     let stdout = stdout.split_once("@@\n").unwrap().1;
     // Nodes work concurrently, so their progress lines come in any order.
     let progress = regex::Regex::new(r"(?m)^ +\d+\.\ds .*\n").unwrap();
@@ -324,7 +325,8 @@ fn released_names_do_the_same_as_the_current_ones() {
 
 #[test]
 fn passed_preflight_checks_are_listed_only_with_verbose() {
-    let (short, verbose) = (run_command("switchover --dry-run"), run_command("switchover --dry-run -v"));
+    let short = run_command("switchover --dry-run");
+    let verbose = run_command("switchover --dry-run -v");
     assert!(!short.contains("one-active") && verbose.contains("one-active"), "{short}\n{verbose}");
     assert!(short.contains("switchover m1 → m2") && short.contains("dry run: nothing was changed"), "{short}");
 }

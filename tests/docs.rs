@@ -88,7 +88,8 @@ fn command_line_error(argv: &[String], is_partial: bool) -> Option<String> {
 
 #[test]
 fn every_command_in_the_manual_parses() {
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in read_all_pages() {
         let whole = page.commands.iter().map(|c| (c, false));
         for (text, partial) in whole.chain(page.inline.iter().map(|c| (c, true))) {
@@ -110,7 +111,8 @@ fn prompts_that_yes_does_not_cover_are_in_the_help_too() {
         let help = Cli::try_parse_from(words).err().map(|error| error.to_string()).unwrap_or_default();
         help.split_whitespace().collect::<Vec<_>>().join(" ").contains("never covers")
     };
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in read_all_pages() {
         if fs::read_to_string(&page.path).unwrap().contains("`--yes` does not cover") {
             checked_count += 1;
@@ -125,7 +127,8 @@ fn prompts_that_yes_does_not_cover_are_in_the_help_too() {
 /// Every command and flag in help texts and hints must exist. Placeholders are replaced with a value first.
 #[test]
 fn every_command_in_help_and_hints_exists() {
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     let placeholder = regex::Regex::new(r"\{[^}]*\}|…|\.\.\.").unwrap();
     let mut check = |from: String, text: &str| {
         let text = text.replace("\\\n", " ").replace(';', " ;");
@@ -160,7 +163,8 @@ fn every_command_in_help_and_hints_exists() {
 fn every_stage_and_check_named_in_a_text_exists() {
     let stages: BTreeSet<String> =
         mfsctl::playbook::load_embedded_playbook("provision").unwrap().stages.into_iter().map(|stage| stage.id).collect();
-    let (mut checks, mut open) = (String::new(), vec![<Cli as clap::CommandFactory>::command()]);
+    let mut checks = String::new();
+    let mut open = vec![<Cli as clap::CommandFactory>::command()];
     while let Some(command) = open.pop() {
         let accept = command.get_arguments().filter(|arg| arg.get_id() == "accept");
         accept.filter_map(|arg| arg.get_help()).for_each(|help| checks += &help.to_string());
@@ -169,7 +173,8 @@ fn every_stage_and_check_named_in_a_text_exists() {
     let named = regex::Regex::new("--(only|skip|accept) ([a-z]+(?:[,-][a-z]+)*)").unwrap();
     let program = shown::user_visible_texts().into_iter().map(|(file, line, text)| (format!("{}:{line}", file.display()), text));
     let pages = read_all_pages().into_iter().map(|page| (page.path.display().to_string(), fs::read_to_string(&page.path).unwrap()));
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for (place, text) in program.chain(pages) {
         for option in named.captures_iter(&text) {
             checked_count += 1;
@@ -185,7 +190,8 @@ fn every_stage_and_check_named_in_a_text_exists() {
 #[test]
 fn every_node_command_in_the_manual_exists() {
     let calls = regex::Regex::new(r"\b(mfs-ha|mfs-alert) ([a-z][a-z-]*)").unwrap();
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in read_all_pages() {
         let text = fs::read_to_string(&page.path).unwrap();
         for call in calls.captures_iter(&text) {
@@ -195,7 +201,8 @@ fn every_node_command_in_the_manual_exists() {
             } else {
                 ("crates/node/src/commands/usage.txt", format!(r"(?m)^  (?:[a-z-]+ \| )?{}(?: |$)", &call[2]))
             };
-            let (main, known) = (fs::read_to_string(main).unwrap(), regex::Regex::new(&known).unwrap());
+            let main = fs::read_to_string(main).unwrap();
+            let known = regex::Regex::new(&known).unwrap();
             if !known.is_match(&main) {
                 problems.push(format!("{}: {}", page.path.display(), &call[0]));
             }
@@ -209,7 +216,8 @@ fn every_node_command_in_the_manual_exists() {
 #[test]
 fn commands_with_comments_fit_into_eighty_columns() {
     let line = regex::Regex::new(r"(?m)^    [a-z].* # .*$").unwrap();
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in read_all_pages() {
         let text = fs::read_to_string(&page.path).unwrap();
         let lines: Vec<&str> = line.find_iter(&text).map(|l| l.as_str()).collect();
@@ -230,7 +238,8 @@ fn inventory_examples_in_the_manual_are_valid() {
     let base = SourceText { name: "inventory/minimal.yaml".to_owned(), text: smallest };
     let around = LoadEnvironment { base: Path::new(""), home: None, secret_resolver: None, readable_file: None };
     let block = regex::Regex::new(r"(?m)^\n( {4,}[a-z_]+:(?: +[#{\[].*)?\n(?: {4,}.*\n)*)").unwrap();
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in read_all_pages() {
         let text = fs::read_to_string(&page.path).unwrap();
         let examples = block.captures_iter(&text).map(|c| c.get(1).unwrap());
@@ -265,7 +274,8 @@ fn each_task_of_the_readme_is_answered_by_a_command_at_the_top() {
     let rows = readme.lines().skip_while(|l| !l.starts_with("| **Start**")).take_while(|l| !l.starts_with("| **Look-up**"));
     let command = regex::Regex::new(r"(?m)^    (mfsctl|make|mfs-ha) |`mfsctl [a-z]").unwrap();
     let link = regex::Regex::new(r"\]\((docs/[a-z-]+\.md)").unwrap();
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for row in rows {
         let page = &link.captures(row).unwrap()[1];
         checked_count += 1;
@@ -294,7 +304,8 @@ fn messages_explained_in_the_manual_exist_in_the_source() {
     let printed = regex::Regex::new(r"\\\n\s*").unwrap().replace_all(&texts.join("\n"), "").into_owned();
     let varies = regex::Regex::new(r"…|: |\b\d+\b|\b[A-Z]\b|\bHOST\b").unwrap();
     let code = regex::Regex::new("`([^`]+)`").unwrap();
-    let (mut problems, mut checked_count) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut checked_count = 0;
     for page in ["docs/emergency.md", "docs/backup.md"] {
         let text = fs::read_to_string(page).unwrap();
         let mut explains = false;
@@ -346,7 +357,8 @@ fn is_manual_topic(query: &str) -> bool {
 #[test]
 fn pages_and_topics_named_in_the_source_exist() {
     let name = regex::Regex::new(r#"docs/([a-z0-9/-]+)\.md|`mfsctl docs ([^`A-Z\\"{]+)"#).unwrap();
-    let (mut problems, mut files) = (Vec::new(), Vec::new());
+    let mut problems = Vec::new();
+    let mut files = Vec::new();
     for root in ["src", "crates", "playbooks", "scripts", "bench", "inventory", "monitoring"] {
         page::collect_files(Path::new(root), &mut files);
     }
@@ -367,7 +379,8 @@ fn pages_and_topics_named_in_the_source_exist() {
 /// Asserts that the text between the `marker` comments of a page equals `expected`. With `UPDATE_DOCS` set, it rewrites that text instead.
 fn assert_generated_section_is_current(path: &str, marker: &str, expected: &str) {
     let page = fs::read_to_string(path).unwrap();
-    let (begin, end) = (format!("<!-- {marker} -->\n"), format!("<!-- end of {marker} -->"));
+    let begin = format!("<!-- {marker} -->\n");
+    let end = format!("<!-- end of {marker} -->");
     let (head, rest) = page.split_once(&begin).unwrap();
     let (written, tail) = rest.split_once(&end).unwrap();
     if std::env::var_os("UPDATE_DOCS").is_some() {

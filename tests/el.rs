@@ -82,7 +82,8 @@ impl SignedRpmRepositories {
             let export = run_checked(Command::new(find_tool("gpg")).env("GNUPGHOME", home).args(["--armor", "--export", user_id]));
             String::from_utf8(export.stdout).unwrap()
         };
-        let (key, strangers_key) = (key("lab@example.invalid"), key("stranger@example.invalid"));
+        let strangers_key = key("stranger@example.invalid");
+        let key = key("lab@example.invalid");
         let repositories = Self { dir, gnupg: home.to_owned(), key, untrusted_key: strangers_key };
         for (name, version) in [("moosefs-chunkserver", "3.0.97"), ("moosefs-chunkserver", "4.57.7"), ("xfsprogs", "5.0")] {
             repositories.build_signed_package("repo", name, version, "lab");
@@ -148,7 +149,9 @@ impl RpmInstallRoot {
         cluster.repositories.moosefs = MooseFsSource::Mirror(mirror);
         cluster.moosefs.version = VersionLine::V3;
         for disk in cluster.nodes.iter_mut().flat_map(|n| &mut n.disks) {
-            (disk.device, disk.lvm, disk.fs) = (Some("/dev/sdb".into()), None, "xfs".into());
+            disk.device = Some("/dev/sdb".into());
+            disk.lvm = None;
+            disk.fs = "xfs".into();
         }
         let root = tempfile::Builder::new().prefix("mfsctl-el-root").tempdir_in("/tmp").unwrap();
         let host = Self { root, cluster, state: ClusterState::new(), options: RunOptions::default() };
@@ -196,7 +199,8 @@ impl RpmInstallRoot {
         }
         facts.system.os =
             system::OsRelease { id: "rocky".into(), like: "rhel".into(), version: "9.3".into(), ..system::OsRelease::default() };
-        (facts.system.free_root, facts.system.free_var) = (1 << 40, 1 << 40);
+        facts.system.free_root = 1 << 40;
+        facts.system.free_var = 1 << 40;
         // Only the shims are in the path, so no dpkg is found, as on Enterprise Linux. Debian's rpm macros call these two programs.
         for helper in ["bash", "id"] {
             let link = self.path("/shim").join(helper);

@@ -420,9 +420,11 @@ fn hosts_run_concurrently() {
 #[test]
 fn the_jobs_limit_holds() {
     let fixture = EngineFixture::new();
-    let (now, most) = (std::sync::Arc::new(Mutex::new(0)), std::sync::Arc::new(Mutex::new(0)));
+    let now = std::sync::Arc::new(Mutex::new(0));
+    let most = std::sync::Arc::new(Mutex::new(0));
     for n in 1..=8 {
-        let (now, most) = (now.clone(), most.clone());
+        let now = now.clone();
+        let most = most.clone();
         fixture.fake.host(&format!("node{n}")).on(
             |_| true,
             FakeReply::from_fn(move |_| {
@@ -476,7 +478,9 @@ fn switchover_like_plan() -> ClusterPlan {
         |name: &'static str| PlannedStep { name, outcome: StepOutcome::Actions(vec![HostAction::run(format!("do {name}"), ["do", name])]) };
     let mut give = make_stage("give", &[], &[]);
     let mut take = make_stage("take", &["give"], &[]);
-    (give.undo, take.undo, take.commit) = (vec!["x".to_owned()], vec!["x".to_owned()], Some("commit".to_owned()));
+    give.undo = vec!["x".to_owned()];
+    take.undo = vec!["x".to_owned()];
+    take.commit = Some("commit".to_owned());
     let on = |node: &str, id: &str, steps: Vec<PlannedStep>, undo: Vec<PlannedStep>| HostPlan {
         node: node.to_owned(),
         unknown: None,
@@ -493,7 +497,8 @@ fn switchover_like_plan() -> ClusterPlan {
 fn a_failure_before_the_point_of_no_return_is_undone_last_stage_first() {
     let fixture = EngineFixture::new();
     fixture.fake.host("node2").on(|r| r.argv == ["do", "commit"], FakeReply::exit(1, "no"));
-    let (plan, mut fleet) = (switchover_like_plan(), fixture.fleet(32));
+    let plan = switchover_like_plan();
+    let mut fleet = fixture.fleet(32);
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     assert!(!results["node2"].committed);
     // An interruption does not stop the undo.
@@ -512,7 +517,8 @@ fn a_failure_before_the_point_of_no_return_is_undone_last_stage_first() {
 fn a_failed_undo_on_one_host_does_not_stop_the_undo_on_the_other() {
     let fixture = EngineFixture::new();
     fixture.fake.host("node2").on(|r| r.argv == ["do", "elected"] || r.argv == ["do", "decline"], FakeReply::exit(1, "no"));
-    let (plan, mut fleet) = (switchover_like_plan(), fixture.fleet(32));
+    let plan = switchover_like_plan();
+    let mut fleet = fixture.fleet(32);
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     let undone = run::roll_back_plan(&plan, &results, &mut fleet, &|_| {});
     assert_eq!(undone["node1"].done, [("undo give".to_owned(), "do keep".to_owned())]);
@@ -522,7 +528,8 @@ fn a_failed_undo_on_one_host_does_not_stop_the_undo_on_the_other() {
 #[test]
 fn commits_are_recorded_and_unstarted_stages_are_not_undone() {
     let fixture = EngineFixture::new();
-    let (plan, mut fleet) = (switchover_like_plan(), fixture.fleet(32));
+    let plan = switchover_like_plan();
+    let mut fleet = fixture.fleet(32);
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     assert!(results["node2"].committed && !results["node1"].committed);
     fixture.fake.host("node1").on(|_| true, FakeReply::exit(1, "no"));
@@ -536,7 +543,8 @@ fn commits_are_recorded_and_unstarted_stages_are_not_undone() {
 #[test]
 fn without_the_operator_lock_only_an_undo_runs() {
     let fixture = EngineFixture::new();
-    let (plan, mut fleet) = (switchover_like_plan(), fixture.fleet(32));
+    let plan = switchover_like_plan();
+    let mut fleet = fixture.fleet(32);
     let results = run::execute_plan(&plan, &mut fleet, &fixture.interrupt, &|_| {});
     let lock_ends = |fleet: &mut Fleet| {
         let transport = fleet.slot("node1").transport().unwrap();

@@ -84,7 +84,8 @@ fn no_typo_reveals_a_secret() {
                 nodes:\n  a:\n    ssh:\n      sudo_password: s3cret-sudo\n    address: 172.16.0.41\n";
     let characters: Vec<char> = text.chars().collect();
     let whole = |part: &[char]| part.iter().collect::<String>();
-    let (mut tried, mut leaks) = (0, Vec::new());
+    let mut tried = 0;
+    let mut leaks = Vec::new();
     for at in 0..characters.len() {
         let (before, after) = characters.split_at(at);
         let mut variants = vec![whole(before) + &whole(&after[1..])];

@@ -94,7 +94,8 @@ fn everything_in_a_file_is_used_or_named() {
 #[test]
 fn both_readers_agree_on_generated_inventories() {
     for seed in 0..std::env::var("MFSCTL_TEST_INVENTORIES").map_or(GENERATED_INVENTORIES, |count| count.parse().unwrap()) {
-        let (directory, mut rng) = (tempfile::tempdir().unwrap(), StdRng::seed_from_u64(seed));
+        let directory = tempfile::tempdir().unwrap();
+        let mut rng = StdRng::seed_from_u64(seed);
         let groups = generate_groups(&mut rng);
         let text = if seed % 2 == 0 { render_ini(&groups, &mut rng) } else { serde_yaml::to_string(&groups).unwrap() };
         let file = directory.path().join("hosts");
@@ -104,7 +105,8 @@ fn both_readers_agree_on_generated_inventories() {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, generate_variables(&mut rng).to_string()).unwrap();
         }
-        let (own, ansible) = (import(&file, false), import(&file, true));
+        let own = import(&file, false);
+        let ansible = import(&file, true);
         assert!(ansible.contains(ASKED_ANSIBLE) && own.starts_with("exit 0"), "seed {seed}:\n{text}\n{ansible}");
         assert_eq!(own, ansible.replace(ASKED_ANSIBLE, ""), "seed {seed}:\n{text}");
     }
@@ -151,7 +153,8 @@ fn render_ini(groups: &Value, rng: &mut StdRng) -> String {
     let entries = |value: &Value| value.as_object().cloned().unwrap_or_default();
     let mut text = String::new();
     for (name, group) in entries(groups) {
-        let (comment, quote) = (["", " # note", "\t# it's"].choose(rng).unwrap(), ["\"", "'"].choose(rng).unwrap());
+        let comment = ["", " # note", "\t# it's"].choose(rng).unwrap();
+        let quote = ["\"", "'"].choose(rng).unwrap();
         let assign = |(name, value): (String, Value), equals: &str| format!("{name}{equals}{}", value.to_string().replace('"', quote));
         text += &format!("; a group\n[{name}]{comment}\n");
         for (pattern, variables) in entries(&group["hosts"]) {

@@ -332,7 +332,8 @@ fn parse_time_is_roughly_linear_in_the_number_of_nodes() {
         thread_cpu_nanos() - begun
     };
     time(1000);
-    let (small, big) = (time(1000), time(10_000));
+    let small = time(1000);
+    let big = time(10_000);
     assert!(big < 20 * small, "1,000 nodes take {} ms, 10,000 take {} ms", small / 1_000_000, big / 1_000_000);
 }
 

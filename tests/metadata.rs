@@ -196,7 +196,8 @@ fn a_changelog_with_fewer_blocks_than_bytes_is_read() {
 
 #[test]
 fn a_metalogger_agrees_with_its_master_but_a_diverged_copy_does_not() {
-    let (master, logger) = (read_with_both(&fixture_dir("m1.crash2")), read_with_both(&fixture_dir("ml2.crash2")));
+    let master = read_with_both(&fixture_dir("m1.crash2"));
+    let logger = read_with_both(&fixture_dir("ml2.crash2"));
     // The master has changes 1 to 202 in one file, the metalogger 1 to 124 and 125 to 202.
     assert!(!master.conflicts_with(&logger, 1) && !master.conflicts_with(&master, 125));
 
@@ -216,8 +217,9 @@ fn a_metalogger_agrees_with_its_master_but_a_diverged_copy_does_not() {
 
 #[test]
 fn the_best_of_several_directories_is_chosen() {
-    let (crash, clean, logger) =
-        (read_with_both(&fixture_dir("m1.crash2")), read_with_both(&fixture_dir("m1.clean1")), read_with_both(&fixture_dir("ml2.crash2")));
+    let crash = read_with_both(&fixture_dir("m1.crash2"));
+    let clean = read_with_both(&fixture_dir("m1.clean1"));
+    let logger = read_with_both(&fixture_dir("ml2.crash2"));
     let all = [clean.clone(), crash.clone(), logger.clone()];
     let (from, restore_point) = best_restore_source(&all, Some(METADATA_ID)).unwrap();
     assert_eq!((from.path.as_str(), restore_point.next_version), (crash.path.as_str(), 203));

@@ -448,7 +448,8 @@ fn only_the_apt_scripts_call_sync_with_arguments() {
 fn adoption_moves_the_metadata_into_their_own_directory() {
     let node = NodeScriptSandbox::new();
     fs::remove_file(node.path("bin/grep")).unwrap();
-    let (from, to) = (node.path("volume"), node.path("volume/mfs"));
+    let from = node.path("volume");
+    let to = node.path("volume/mfs");
     fs::create_dir_all(&to).unwrap();
     let names = ["metadata.mfs", "metadata.mfs.back.1", "changelog.0.mfs", "stats.mfs"];
     let script = join_scripts(&["examine.sh", "mfs-adopt-move.sh"]);
@@ -519,7 +520,8 @@ fn an_adoption_after_an_undo_starts_with_a_later_checkpoint() {
     node.write_stub("drbdadm", "#!/bin/sh\n");
     node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     fs::write(node.path("unmounted"), "").unwrap();
-    let (adopt, root) = (adopt_script_runner(&node), node.root.path().display().to_string());
+    let adopt = adopt_script_runner(&node);
+    let root = node.root.path().display().to_string();
     let checkpoint_when_adopted_at = |unix_time: u64| {
         node.write_stub("date", &format!("#!/bin/sh\necho {unix_time}\n"));
         assert_eq!(adopt(&["keep", "standby"]), (true, String::new()));
@@ -642,7 +644,9 @@ fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
     }
     node.write_stub("sync", "#!/bin/sh\ncat \"$STATE/etc/mfs/mfsmaster.cfg\" >\"$STATE/disk\"\n");
     fs::write(node.path("unmounted"), "").unwrap();
-    let (adopt, cfg, volume) = (adopt_script_runner(&node), node.path("etc/mfs/mfsmaster.cfg"), format!("{root}/volume"));
+    let adopt = adopt_script_runner(&node);
+    let cfg = node.path("etc/mfs/mfsmaster.cfg");
+    let volume = format!("{root}/volume");
     write_with_parents(&cfg, "by hand\n");
     assert!(adopt(&["keep", "standby", &format!("{root}/etc/mfs/mfsmaster.cfg")]).0);
     for path in [&cfg, &node.path("disk")] {
@@ -666,7 +670,8 @@ fn the_old_configuration_finds_metadata_that_were_moved() {
         node.write_stub(name, text);
     }
     fs::write(node.path("unmounted"), "").unwrap();
-    let (adopt, cfg) = (adopt_script_runner(&node), node.path("etc/mfs/mfsmaster.cfg"));
+    let adopt = adopt_script_runner(&node);
+    let cfg = node.path("etc/mfs/mfsmaster.cfg");
     for (before, after) in
         [("/data/drbd", "/data/drbd/mfs"), ("/data/drbd/ # here", "/data/drbd/mfs # here"), ("/data/drbd2", "/data/drbd2")]
     {
@@ -691,7 +696,8 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
-    let (script, demotes) = (node.path("own/backup.sh"), "#!/bin/sh\n: >\"$STATE/demoted\"\n");
+    let script = node.path("own/backup.sh");
+    let demotes = "#!/bin/sh\n: >\"$STATE/demoted\"\n";
     write_with_parents(&script, demotes);
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     let conf = format!("vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n", script.display());
@@ -732,7 +738,8 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
         &node.path("etc/keepalived/keepalived.conf"),
         &format!("vrrp_instance mfs {{\n    notify_master {}\n}}\n", script.display()),
     );
-    let (adopt, mount) = (adopt_script_runner(&node), format!("{root}/mount"));
+    let adopt = adopt_script_runner(&node);
+    let mount = format!("{root}/mount");
     for runs in [true, false] {
         let set = if runs { fs::write(node.path("runs"), "") } else { fs::remove_file(node.path("runs")) };
         set.unwrap();
@@ -765,7 +772,8 @@ fn no_password_stays_readable_beside_the_new_files() {
     let node = NodeScriptSandbox::new();
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     let adopt = adopt_script_runner(&node);
-    let (boot, resource) = (node.path("etc/rc.local"), node.path("etc/drbd.d/r0.res"));
+    let boot = node.path("etc/rc.local");
+    let resource = node.path("etc/drbd.d/r0.res");
     let lines = "mfsmount -H m -o mfspassword=old-secret,ro /data\nmfsmount /other -o mfspassword=other\n";
     write_with_parents(&boot, lines);
     fs::set_permissions(&boot, fs::Permissions::from_mode(0o755)).unwrap();
@@ -787,7 +795,8 @@ fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
     node.write_stub("systemctl", "#!/bin/sh\necho \"$*\" >>\"$STATE/calls\"\n");
     node.write_stub("mfsmount", "#!/bin/sh\necho \"mfsmount $*\" >>\"$STATE/calls\"\n");
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    let (adopt, boot) = (adopt_script_runner(&node), node.path("etc/rc.local"));
+    let adopt = adopt_script_runner(&node);
+    let boot = node.path("etc/rc.local");
     for (lines, calls) in [
         ("if :; then\n\tmfsmount /data -H m\nfi\nsystemctl start web\n", "start /data\nstart web\n"),
         ("case a in\na) mfsmount /data/ -H m ;;\nesac\n", "start /data\n"),
@@ -822,7 +831,8 @@ fn a_system_program_as_notify_backup_is_suppressed_too() {
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ]\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
-    let (conf, demoted) = (node.path("etc/keepalived/keepalived.conf"), node.path("demoted"));
+    let conf = node.path("etc/keepalived/keepalived.conf");
+    let demoted = node.path("demoted");
     write_with_parents(&conf, &format!("vrrp_instance mfs {{\n    notify_backup \"/usr/bin/touch {}\" # old\n}}\n", demoted.display()));
     let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
@@ -874,7 +884,8 @@ fn an_old_master_reads_changed_exports_twice() {
     let node = NodeScriptSandbox::new();
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("reloads", "#!/bin/sh\n{ cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\nexit \"$ENDS\"\n");
-    let (exports, all) = (node.path("mfsexports.cfg"), "# ours\n*\t/\trw,alldirs\n*\t.\trw\n10.0.0.1\t/a.b\tro\n");
+    let exports = node.path("mfsexports.cfg");
+    let all = "# ours\n*\t/\trw,alldirs\n*\t.\trw\n10.0.0.1\t/a.b\tro\n";
     fs::write(&exports, all).unwrap();
     let script = script_with_replace_helper("mfs-reload-exports.sh");
     let script = format!("dd() {{ cp \"${{2#of=}}\" \"$STATE/disk\"; }}\n{script}");

@@ -79,7 +79,9 @@ fn assert_installed_references_resolve(root: &Path, prefix: &Path) {
     let mut files = Vec::new();
     page::collect_files(&prefix.join("share/doc/mfsctl"), &mut files);
     let named = regex::Regex::new(r"/usr/(?:local/)?(share/doc/[\w./-]*[\w/])").unwrap();
-    let (mut links, mut paths, mut programs) = (0, 0, 0);
+    let mut links = 0;
+    let mut paths = 0;
+    let mut programs = 0;
     for file in &files {
         let shown = file.display();
         if file.extension().is_some_and(|e| e == "md") {

@@ -143,7 +143,8 @@ fn released_metrics_still_exist() {
     let source = ["src/report/metrics.rs", "src/report/metrics/exporter.rs"].map(|file| fs::read_to_string(file).unwrap()).concat();
     assert_every_line_holds("metrics.txt", |line| match line.split(' ').collect::<Vec<_>>().as_slice() {
         [name, kind, labels @ ..] => {
-            let (begin, typed) = (format!("{name}{{"), format!("\n# TYPE {name} {kind}\n"));
+            let begin = format!("{name}{{");
+            let typed = format!("\n# TYPE {name} {kind}\n");
             let labelled = |sample: &str| labels.iter().all(|label| sample.contains(&format!("{label}=\"")));
             page.contains(&typed) && page.lines().any(|sample| sample.starts_with(&begin) && labelled(sample))
         }
@@ -206,7 +207,8 @@ fn released_inventory_keys_are_still_accepted() {
     let section = |name: &str| if name == "top" { &schema } else { &schema["$defs"][name] };
     assert_every_line_holds("keys.txt", |line| {
         let mut words = line.split(' ');
-        let (name, key) = (words.next().unwrap(), words.next().unwrap().trim_end_matches('!'));
+        let name = words.next().unwrap();
+        let key = words.next().unwrap().trim_end_matches('!');
         let field = &section(name)["properties"][key];
         let known = enum_values(field);
         !field.is_null() && words.all(|word| known.iter().any(|k| k == word))
@@ -247,7 +249,8 @@ fn released_files_on_nodes_are_still_managed() {
 
 #[test]
 fn released_history_and_backups_are_still_readable() {
-    let (state, backup) = (Path::new(FIXTURE_DIR).join("state"), Path::new(FIXTURE_DIR).join("backup"));
+    let state = Path::new(FIXTURE_DIR).join("state");
+    let backup = Path::new(FIXTURE_DIR).join("backup");
     let (runs, unreadable) = history::read_runs(&state.join("history.jsonl")).unwrap();
     assert_eq!((runs.len(), unreadable), (2, 0));
     let ends: Vec<_> = runs.iter().filter_map(|run| run.end.as_ref()).collect();

@@ -98,7 +98,8 @@ impl UpgradeScriptSandbox {
 
     /// Runs `mfs-stop.sh` for the unit `a.service`, the process name `mfsstandin` and both lock files.
     fn run_stop_script(&self, timeout_seconds: &str) -> (Option<i32>, String, String) {
-        let (own, disk) = (self.path("own.lock"), self.path("disk.lock"));
+        let own = self.path("own.lock");
+        let disk = self.path("disk.lock");
         self.run_script(STOP_SCRIPT, &["a.service", "mfsstandin", timeout_seconds, own.to_str().unwrap(), disk.to_str().unwrap()])
     }
 }

@@ -67,7 +67,8 @@ impl WatchSession {
         let line = format!("stty rows 24 cols 80; echo pid $$; {prefix} {binary} -i i.yaml status --watch 1{suffix}");
         let mut command = terminal_command(home.path(), "xterm", &line);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
-        let (stdin, mut stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
+        let stdin = child.stdin.take().unwrap();
+        let mut stdout = child.stdout.take().unwrap();
         let output = Arc::new(Mutex::new(String::new()));
         let sink = Arc::clone(&output);
         let reader = thread::spawn(move || {
@@ -183,7 +184,8 @@ fn watch_exits_when_its_terminal_closes() {
     let mut session = WatchSession::start_wrapped("trap '' HUP; timeout --foreground -s KILL 60", "; echo $? >ended");
     session.child.kill().unwrap();
     session.child.wait().unwrap();
-    let (ended, end) = (session.home.path().join("ended"), Instant::now() + Duration::from_secs(90));
+    let ended = session.home.path().join("ended");
+    let end = Instant::now() + Duration::from_secs(90);
     let status = loop {
         match std::fs::read_to_string(&ended) {
             Ok(text) if text.ends_with('\n') => break text,

@@ -74,7 +74,8 @@ impl SupportBundle {
         // The temporary file is created with mode 0600.
         let temp_file = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent).map_err(io_error_at(parent))?;
         let tar = tar::Builder::new(GzEncoder::new(temp_file, Compression::default()));
-        let (cluster, mfsctl) = (cluster.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        let cluster = cluster.to_owned();
+        let mfsctl = env!("CARGO_PKG_VERSION").to_owned();
         let contents = BundleManifest { format: 1, cluster, time: now.to_string(), mfsctl, files: Vec::new(), missing: Vec::new() };
         let mtime = u64::try_from(now.as_second()).unwrap_or(0);
         Ok(Self { path: path.to_owned(), root: root.to_owned(), tar, manifest: contents, mtime })

@@ -99,15 +99,18 @@ const HELP_WIDTH: usize = 80;
 /// Configures the help of `root` and its subcommands: `-h` shows the essentials and `--help` shows everything. The top-level help lists the
 /// commands in groups, which clap does not support by itself.
 pub fn apply_help_layout(root: Command) -> Command {
-    let (header, name_style) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
-    let (mut list, mut names_only) = (String::new(), String::new());
+    let header = *root.get_styles().get_header();
+    let name_style = *root.get_styles().get_literal();
+    let mut list = String::new();
+    let mut names_only = String::new();
     for (title, names) in COMMAND_GROUPS {
         let first = format!("  {:<22}", format!("{title}:"));
         names_only +=
             &wrap_paragraph(&first, &names.replace(' ', ", "), HELP_WIDTH).replacen(title, &format!("{header}{title}{header:#}"), 1);
         list += &format!("{header}{title}:{header:#}\n");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
-            let (name, about) = (command.get_name(), command.get_about().map(ToString::to_string).unwrap_or_default());
+            let name = command.get_name();
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
             list += &wrap_paragraph(&format!("  {name:<16}"), &about, HELP_WIDTH).replacen(
                 name,
                 &format!("{name_style}{name}{name_style:#}"),

@@ -36,7 +36,8 @@ pub struct AppendChunksArgs {
 /// Runs `mfsctl append-chunks`: appends the chunks of each source to the target, in order. A target that does not exist is created as a
 /// snapshot of the first source.
 pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> Result<()> {
-    let (target, sources) = (files::parse_path(&args.target)?, files::parse_paths(&args.sources)?);
+    let target = files::parse_path(&args.target)?;
+    let sources = files::parse_paths(&args.sources)?;
     let cluster = context.load_cluster()?;
     let grown = files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
         let entries = files::lookup_paths(files, &sources)?;
@@ -119,7 +120,8 @@ fn error_with_resume_hint(target: &[u8], sources: &[Vec<u8>], failed_index: usiz
             error.hint(format!("the preceding files were appended: {}", resume_hint(failed_index)))
         };
     }
-    let (source, info_command) = (path::display_path(source), format!("`mfsctl file info {}`", path::quote_path(target)));
+    let source = path::display_path(source);
+    let info_command = format!("`mfsctl file info {}`", path::quote_path(target));
     let hint = format!(
         "{source} was appended if {info_command} lists a chunk at index {start_chunk}: if so, {}; otherwise {}",
         resume_hint(failed_index + 1),

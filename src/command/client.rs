@@ -151,7 +151,8 @@ fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
-    let (has_changes, size) = (!job.plan.is_empty(), change::format_plan_size(&job.plan));
+    let has_changes = !job.plan.is_empty();
+    let size = change::format_plan_size(&job.plan);
     let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
     let unhealthy = |rows: &[ClientMountStatus]| -> Vec<String> {
         rows.iter()

@@ -148,7 +148,8 @@ pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     let drill = DrillRecord { crash: args.crash, ..DrillRecord::default() };
     let mut state = DrillState { drill, warm_wait: args.warm_wait, ..DrillState::default() };
     let (outcome, client) = thread::scope(|scope| {
-        let ((batch_sender, batch_receiver), stop) = (mpsc::channel(), &stop);
+        let (batch_sender, batch_receiver) = mpsc::channel();
+        let stop = &stop;
         state.client_batches = writer.is_some().then_some(batch_receiver);
         let client = writer.map(move |mount| scope.spawn(move || writer::write_and_verify_records(connector, mount, batch_sender, stop)));
         let stop_guard = StopOnDrop(stop);
@@ -190,7 +191,8 @@ fn format_drill_prompt(
     crash: bool,
     writer: Option<&writer::WriterMount>,
 ) -> String {
-    let (from, to) = (&direction.from.name, &direction.to.name);
+    let from = &direction.from.name;
+    let to = &direction.to.name;
     let single_copy_chunks = snapshot
         .report
         .master_report()
@@ -365,7 +367,8 @@ mod tests {
     #[test]
     fn a_client_that_cannot_write_through_a_master_fails_the_drill() {
         let mut operation = crate::workflow::testing::fake_operation(&remote::fake::FakeConnector::new());
-        let ((sender, batches), since) = (mpsc::channel(), Instant::now());
+        let (sender, batches) = mpsc::channel();
+        let since = Instant::now();
         let mut state = DrillState { client_batches: Some(batches), ..DrillState::default() };
         sender.send(FinishedBatch { began: since, records: 7 }).unwrap();
         drop(sender);

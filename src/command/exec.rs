@@ -88,7 +88,8 @@ pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
             print_node_output(&node.name, (!is_single_node).then_some(width), &result);
             // Free the printed output, because hundreds of nodes may produce megabytes each.
             if let Ok(output) = &mut result {
-                (output.stdout, output.stderr) = (Vec::new(), Vec::new());
+                output.stdout = Vec::new();
+                output.stderr = Vec::new();
             }
         }
         result
@@ -186,7 +187,9 @@ mod tests {
     fn results_map_to_shell_exit_statuses() {
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Code(3))), 3);
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Signal("KILL".to_owned()))), 137);
-        let (node, command, timeout) = ("a".to_owned(), "x".to_owned(), Duration::from_secs(1));
+        let node = "a".to_owned();
+        let command = "x".to_owned();
+        let timeout = Duration::from_secs(1);
         let late = RemoteError::Timeout { node, command, timeout, partial_stdout: remote::PartialStdout::default() };
         assert_eq!(exit_status_of(&Err(late)), 124);
         assert_eq!(exit_status_of(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);

@@ -221,7 +221,8 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
         let master_report = files.query_master_report()?;
         let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
         let request = resolve_goal(&args.goal, master_report.version, classes)?;
-        let (mut sums, mut before) = (DirStats::default(), Vec::new());
+        let mut sums = DirStats::default();
+        let mut before = Vec::new();
         for (path, entry) in paths.iter().zip(&entries).filter(|(_, e)| args.targets.recursive || !e.attr.is_directory()) {
             let stats = files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
             sums.size = sums.size.saturating_add(stats.size);
@@ -276,7 +277,8 @@ fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
 ///
 /// The master sums up the space once a second, so a `total` of zero means that it has just started, not that everything is full.
 fn format_space_forecast(extra_bytes: u64, total: u64, free: u64) -> String {
-    let (needed, available) = (format::format_bytes(extra_bytes), format::format_bytes(free));
+    let needed = format::format_bytes(extra_bytes);
+    let available = format::format_bytes(free);
     if total == 0 {
         format!("the replicas need {needed} more; the master does not know yet how much is free")
     } else if extra_bytes > free {
@@ -331,7 +333,8 @@ mod tests {
 
     #[test]
     fn a_number_means_copies_in_every_version() {
-        let (old, new) = (ReleaseVersion::new(3, 0, 97), ReleaseVersion::new(4, 59, 2));
+        let old = ReleaseVersion::new(3, 0, 97);
+        let new = ReleaseVersion::new(4, 59, 2);
         let mut classes = [storage_class("2CP", "2"), storage_class("3CP", "3"), storage_class("rooms", "A,B,C")];
         let meant = |typed: &str, version, classes: &[StorageClass]| {
             resolve_goal(typed, version, classes).map(|w| (w.policy, w.class.copies, min_copies(&w.class)))

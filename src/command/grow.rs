@@ -231,7 +231,8 @@ fn compute_target_size(
     request: &GrowRequest,
     layers: &BTreeMap<String, VolumeSizes>,
 ) -> Result<u64> {
-    let (pending, options) = (BTreeSet::new(), RunOptions::default());
+    let pending = BTreeSet::new();
+    let options = RunOptions::default();
     let mut views = Vec::new();
     for node in [direction.from, direction.to] {
         let facts = step::facts_of(state, &node.name).ok_or_else(|| {
@@ -290,7 +291,8 @@ fn verify_growth(
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
-    let (cluster, mut left) = (operation.cluster, run::format_stop_reasons(results));
+    let cluster = operation.cluster;
+    let mut left = run::format_stop_reasons(results);
     let (snapshot, layers) = snapshot.map_err(|error| unfinished_error(operation, &format!("{}\n{}", left.join("\n"), error.message())))?;
     let plan = plan_growth(playbook, cluster, &snapshot, request, &layers, target_bytes)?;
     let sync =
@@ -303,7 +305,8 @@ fn verify_growth(
     if !left.is_empty() {
         return Err(unfinished_error(operation, &left.join("\n")));
     }
-    let (size, seconds) = (report::format::format_bytes(target_bytes), operation.elapsed_seconds());
+    let size = report::format::format_bytes(target_bytes);
+    let seconds = operation.elapsed_seconds();
     let summary = format!("done: volumes, device and file system have {size} on both masters ({seconds} s)");
     Ok(growth_report(cluster, RunResult::Done, target_bytes, &layers, summary))
 }

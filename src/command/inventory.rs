@@ -128,7 +128,8 @@ fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Re
         return Ok(());
     }
     let (path, overlays) = context.resolve_inventory()?;
-    let (age_identities, without_secrets) = (context.global.age_identity.clone(), args.without_secrets);
+    let age_identities = context.global.age_identity.clone();
+    let without_secrets = args.without_secrets;
     let options = LoadOptions { overlays, age_identities, without_secrets, ..LoadOptions::default() };
     let result = inventory::load_inventory(&path, &options);
     let (nodes, diagnostics) = match &result {

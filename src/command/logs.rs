@@ -94,7 +94,8 @@ impl LogSelection {
         let now = jiff::Zoned::now();
         let time =
             |flag, text: &Option<String>| text.as_deref().map(|t| time_args::parse_timestamp_with_warning(flag, t, &now)).transpose();
-        let (since, until) = (time("--since", &args.since)?, time("--until", &args.until)?);
+        let since = time("--since", &args.since)?;
+        let until = time("--until", &args.until)?;
         if let (Some(since), Some(until)) = (since, until)
             && since > until
         {
@@ -172,7 +173,8 @@ pub fn run_logs(context: &CommandContext, args: &LogsArgs) -> Result<()> {
 /// Returns each line with the index of its node in `node_logs`, and notes for the operator about unreachable nodes, omitted lines and clock
 /// skew.
 fn merge_logs<'a>(selection: &LogSelection, node_logs: &'a [FetchedLog]) -> (Vec<(usize, &'a NodeLogLine)>, Vec<String>) {
-    let (mut lines, mut notes) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut notes = Vec::new();
     for (index, node_log) in node_logs.iter().enumerate() {
         let mut note = |message: &str| notes.push(format!("{}: {message}", node_log.node));
         let Ok(log) = node_log.log.as_ref().inspect_err(|reason| note(&format!("not reached: {reason}"))) else { continue };
@@ -265,7 +267,8 @@ mod tests {
 
     #[test]
     fn journals_are_merged_by_time_in_one_round_trip_and_unreachable_nodes_noted() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1")
             .set_default_reply(journal_reply(&[journal_line(10, "one"), journal_line(30, "three"), journal_line(40, "four")], 0.0));
         fake.host("node2").set_default_reply(journal_reply(&[journal_line(20, "two"), journal_line(30, "three too")], 0.0));
@@ -279,7 +282,8 @@ mod tests {
 
     #[test]
     fn truncation_is_noted_and_grep_searches_more_lines() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1")
             .set_default_reply(journal_reply(&[journal_line(10, "Fault here"), journal_line(20, "b"), journal_line(30, "c")], 0.0));
         let (lines, notes) = fetch_and_merge(&cluster, &fake, &["node1", "-n", "2"]);
@@ -293,7 +297,8 @@ mod tests {
 
     #[test]
     fn clocks_that_change_the_order_are_noted() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let close = |ahead: f64| {
             fake.host("node1").set_default_reply(journal_reply(&[journal_line(10_000_000, "a")], 0.0));
             fake.host("node2").set_default_reply(journal_reply(&[journal_line(12_000_000, "b")], ahead));
@@ -325,7 +330,8 @@ mod tests {
 
     #[test]
     fn follow_orders_new_lines_skips_printed_ones_and_ends_all_streams() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let ms = Duration::from_millis;
         let flow = |pieces: &[(u64, String)]| FakeReply::endless_stream(pieces.iter().map(|(pause, text)| (ms(*pause), text.clone())));
         for node in ["node1", "node2"] {
@@ -336,7 +342,8 @@ mod tests {
             flow(&[(0, format!("{STREAM_HEADER}{}\n", journal_line(10, "known"))), (300, format!("{}\n", journal_line(40, "second")))]),
         );
         fake.host("node2").on(is_stream, flow(&[(0, STREAM_HEADER.to_owned()), (500, format!("{}\n", journal_line(30, "first")))]));
-        let (begin, mut shown) = (Instant::now(), Vec::new());
+        let begin = Instant::now();
+        let mut shown = Vec::new();
         follow_nodes(&cluster, &fake, "masters", &mut |(node, line)| {
             shown.push(format!("{node}: {}", line.message));
             shown.len() < 2
@@ -349,7 +356,8 @@ mod tests {
 
     #[test]
     fn lost_stream_resumes_after_the_last_line() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1").set_default_reply(journal_reply(&[], 0.0));
         let of = |text: &str, time| format!("{STREAM_HEADER}{}\n", journal_line(time, text));
         fake.host("node1").on(is_stream, FakeReply::endless_stream([(Duration::ZERO, of("after", 60))]));
@@ -372,7 +380,8 @@ mod tests {
 
     #[test]
     fn closed_reader_unblocks_waiting_streams() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1").set_default_reply(journal_reply(&[], 0.0));
         let first = format!("{STREAM_HEADER}{}\n", journal_line(1, "x"));
         let many: String = (2..=6000).map(|time| journal_line(time, "x") + "\n").collect();

@@ -251,7 +251,8 @@ fn unsafe_to_stop_warning(cluster: &Cluster, report: &ClusterReport, targets: &[
     let running: BTreeSet<String> = targets.iter().filter(|(_, server)| server.connected).map(|(node, _)| node.name.clone()).collect();
     let assessment = ok_to_stop::assess_stop(cluster, report, &StopRequest::services(&running, [NodeRole::Chunkserver]));
     let objections: Vec<String> = assessment.failed_checks().map(|reason| format!("  {}: {}", reason.name, reason.measured)).collect();
-    let (headline, names) = (report::ok_to_stop::stop_assessment_headline(&assessment), assessment.nodes.join(" "));
+    let headline = report::ok_to_stop::stop_assessment_headline(&assessment);
+    let names = assessment.nodes.join(" ");
     (!objections.is_empty())
         .then(|| format!("WARNING: {headline}\n{}\n`mfsctl ok-to-stop {names}` shows what to do", objections.join("\n")))
 }
@@ -308,7 +309,8 @@ mod tests {
 
     #[test]
     fn maintenance_of_another_operator_is_not_shortened() {
-        let (cluster, mut report) = (reference_cluster(), crate::health::testing::healthy_report());
+        let cluster = reference_cluster();
+        let mut report = crate::health::testing::healthy_report();
         let master_status = report.master_report_mut();
         master_status.chunkservers[0].maintenance = MaintenanceMode::On;
         let server = master_status.chunkservers[0].clone();
@@ -328,7 +330,8 @@ mod tests {
 
     #[test]
     fn warns_if_the_chunkserver_may_hold_last_copies() {
-        let (cluster, mut report) = (reference_cluster(), crate::health::testing::healthy_report());
+        let cluster = reference_cluster();
+        let mut report = crate::health::testing::healthy_report();
         let warning = |report: &ClusterReport| {
             let server = report.master_report().unwrap().chunkservers[0].clone();
             unsafe_to_stop_warning(&cluster, report, &[(cluster.node("node3").unwrap(), server)])

@@ -49,7 +49,9 @@ fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 /// Renders the man page of `command` as roff. The help's paragraphs on exit status and examples become sections of their own.
 fn render_man_page(command: &Command, name: &str, parent: Option<&str>) -> std::io::Result<Vec<u8>> {
     let help = command.get_long_about().or_else(|| command.get_about()).map(ToString::to_string).unwrap_or_default();
-    let (mut about, mut exit, mut examples) = (Vec::new(), String::new(), "");
+    let mut about = Vec::new();
+    let mut exit = String::new();
+    let mut examples = "";
     for paragraph in help.split("\n\n") {
         if let Some(rest) = paragraph.strip_prefix("Exit status:") {
             exit = rest.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -128,7 +128,8 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     if args.dry_run || !job.plan.is_empty() {
         job.plan.notes.extend(failover_test.as_ref().map(FailoverTest::describe));
     }
-    let (state, plan) = (&job.state, &job.plan);
+    let state = &job.state;
+    let plan = &job.plan;
     // Single stages repair one thing, and must not depend on the requirements of the others.
     let requirements = if args.only.is_empty() {
         RequirementReport::collect(&mut operation, state, plan, &accepted)
@@ -364,7 +365,10 @@ mod tests {
         let mut world = StepFixture::new();
         let mut record_run = |node: &str, operator: &str, time: &str| {
             let text = |s: &str| s.to_owned();
-            let (run, cluster, command, version) = (text("r"), text("c"), text("mfsctl provision"), text("0"));
+            let run = text("r");
+            let cluster = text("c");
+            let command = text("mfsctl provision");
+            let version = text("0");
             world.facts_mut(node).last_applied =
                 Some(RunBegin { run, time: text(time), operator: text(operator), cluster, command, version });
             change::other_operator_warning(&world.cluster, &world.state, "ann@desk")

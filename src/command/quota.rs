@@ -232,7 +232,8 @@ fn hard_limit_reached_warning(path: &[u8], quota: &QuotaState) -> Option<String>
 fn tenant_quota_mismatch_warning(cluster: &Cluster, path: &[u8], limit: Option<u64>) -> Option<String> {
     let tenant = cluster.tenants.iter().find(|tenant| tenant.folder.as_bytes() == path)?;
     let expected = tenant.quota.filter(|expected| Some(*expected) != limit)?;
-    let (name, expected) = (&tenant.name, format::format_bytes(expected));
+    let name = &tenant.name;
+    let expected = format::format_bytes(expected);
     Some(format!(
         "warning: the inventory has a quota of {expected} for the tenant {name}, and `mfsctl provision` will restore that value: \
          update the inventory too"

@@ -195,7 +195,8 @@ fn print_result(context: &CommandContext, result: RunResult, message: &str) -> R
 fn finish_reboot(reboot: RollingReboot, outcome: Result<()>) -> Result<()> {
     let RollingReboot { mut operation, progress, snapshot, results, .. } = reboot;
     let remaining: Vec<&str> = progress.remaining(operation.cluster, &snapshot.state).iter().map(|node| node.name.as_str()).collect();
-    let (result, seconds) = (if outcome.is_ok() { RunResult::Done } else { operation.run_result(false) }, operation.elapsed_seconds());
+    let result = if outcome.is_ok() { RunResult::Done } else { operation.run_result(false) };
+    let seconds = operation.elapsed_seconds();
     let verdict = match outcome {
         Ok(()) => Ok(vec![format!("done: the rolling reboot of {} is finished ({seconds} s)", format_count(progress.nodes.len(), "node"))]),
         Err(_) if result == RunResult::Interrupted => Err(interrupted_error()),

@@ -103,7 +103,8 @@ pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) ->
         ..RunOptions::default()
     };
     let job = PlaybookJob::new("remove-cluster", &cluster, PlanScope::for_hosts(hosts, &[]), options, state)?;
-    let (plan, data) = (&job.plan, removal::find_data_locations(&cluster, &job.state));
+    let plan = &job.plan;
+    let data = removal::find_data_locations(&cluster, &job.state);
     if args.dry_run {
         print_removal_dry_run(&operation, args, plan, &users, &data);
     }
@@ -163,7 +164,8 @@ fn ensure_nodes_match_inventory(cluster: &Cluster, state: &ClusterState) -> Resu
 ///
 /// Refuses if an unreachable node may not be skipped. Skipping a master also needs `--unsafe`, because it may still be serving.
 fn select_reachable_hosts(cluster: &Cluster, state: &ClusterState, args: &RemoveClusterArgs) -> Result<BTreeSet<String>> {
-    let (mut hosts, mut unreachable) = (BTreeSet::new(), Vec::new());
+    let mut hosts = BTreeSet::new();
+    let mut unreachable = Vec::new();
     for node in &cluster.nodes {
         if facts_of(state, &node.name).is_some() {
             hosts.insert(node.name.clone());
@@ -202,7 +204,8 @@ fn ensure_no_unknown_users(operation: &Operation, users: &UnknownUsers) -> Resul
 
 /// Asks the operator to confirm the removal. With `--delete-data`, the cluster's name must be typed or given as the flag's value.
 fn confirm_cluster_removal(operation: &mut Operation, args: &RemoveClusterArgs, plan: &ClusterPlan) -> Result<()> {
-    let (name, size) = (operation.cluster.name.clone(), change::format_plan_size(plan));
+    let name = operation.cluster.name.clone();
+    let size = change::format_plan_size(plan);
     let Some(given) = &args.delete_data else {
         return operation.confirm(args.yes, &format!("remove cluster {name}, and keep its data: {size}"));
     };

@@ -221,7 +221,8 @@ pub fn run_node(context: &CommandContext, args: &NodeArgs) -> Result<()> {
 /// Runs `mfsctl disk add` or `mfsctl disk remove`.
 pub fn run_disk(context: &CommandContext, args: &DiskArgs) -> Result<()> {
     let (DiskCommand::Add(target) | DiskCommand::Remove(target)) = &args.command;
-    let (disk, started_at) = (Some(target.path.trim_end_matches('/')), Instant::now());
+    let disk = Some(target.path.trim_end_matches('/'));
+    let started_at = Instant::now();
     let request =
         ScaleRequest { command_name: "disk add", node: &target.node, disk, accepted_checks: &[], change: target.change, started_at };
     match &args.command {

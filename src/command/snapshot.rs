@@ -142,7 +142,8 @@ fn run_snapshot_create(context: &CommandContext, path_arg: &OsString, to: Option
             }
             found => found.map_err(|e| error_with_path(&target_dir, e))?,
         };
-        let (mut target, mut created) = (target_dir.clone(), Err(FilesError::Status(MasterStatus::EEXIST)));
+        let mut target = target_dir.clone();
+        let mut created = Err(FilesError::Status(MasterStatus::EEXIST));
         for name in &names {
             target = path::join_path(&target_dir, name);
             created = files.create_snapshot(source_entry.inode, target_dir_entry.inode, name);

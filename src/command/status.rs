@@ -97,7 +97,8 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         }
         OutputFormat::Prometheus => metrics::render_metrics(&report, &findings),
         OutputFormat::Table => {
-            let (width, color) = (table::terminal_width().unwrap_or(80), context.color && args.to.is_none());
+            let width = table::terminal_width().unwrap_or(80);
+            let color = context.color && args.to.is_none();
             match node {
                 Some(node) => render_node_status(&report, node, &findings, color, width),
                 None => render_status(&report, &findings, color, Some(width), context.global.verbose > 0),

@@ -70,7 +70,8 @@ pub fn run_top(context: &CommandContext, args: &TopArgs) -> Result<()> {
     }
     if context.is_json() {
         let mut document = json!(usage);
-        (document["format"], document["cluster"]) = (json!(1), json!(cluster.name));
+        document["format"] = json!(1);
+        document["cluster"] = json!(cluster.name);
         report::print_json(&document);
     } else {
         let width = usize::from(table::terminal_width().unwrap_or(80));

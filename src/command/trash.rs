@@ -274,7 +274,8 @@ mod tests {
     /// The master disconnects a client that has been idle for ten seconds.
     #[test]
     fn no_session_is_open_while_patterns_are_matched() {
-        let (mut cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let mut cluster = reference_cluster();
+        let fake = FakeConnector::new();
         cluster.exports = vec![ExportRule { network: "*".into(), path: ".".into(), options: vec!["rw".into()], password: None }];
         for node in &cluster.nodes {
             fake.host(&node.name).serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));

@@ -251,7 +251,8 @@ fn check_and_confirm_upgrade<'a>(
         }
     }
     let mut role_upgrades = Vec::new();
-    let (mut required_checks, mut documents) = (Vec::new(), Vec::new());
+    let mut required_checks = Vec::new();
+    let mut documents = Vec::new();
     for part in parts {
         let role_upgrade = state.remaining_upgrade(cluster, *part, args.to.as_deref(), args.stop_within)?;
         let preflight = state.evaluate_preflight(cluster, &role_upgrade, parts.len() > 1, args.accept_goal_1);

@@ -21,7 +21,8 @@ pub struct VersionArgs {}
 
 /// Runs `mfsctl version`.
 pub fn run_version(context: &CommandContext) -> Result<()> {
-    let (version, generation) = (env!("CARGO_PKG_VERSION"), script_generation(GENERATION_LINE));
+    let version = env!("CARGO_PKG_VERSION");
+    let generation = script_generation(GENERATION_LINE);
     if context.is_json() {
         report::print_json(&json!({ "version": version, "generation": generation }));
     } else {

@@ -128,7 +128,9 @@ fn poll_until_success(
 ) -> Result<ActionOutcome, ActionError> {
     let mut request = prepare_request(action, transport)?;
     let deadline = Instant::now() + run.timeout;
-    let (mut last_note, mut hopeless_time, mut since) = (String::new(), Duration::ZERO, Instant::now());
+    let mut last_note = String::new();
+    let mut hopeless_time = Duration::ZERO;
+    let mut since = Instant::now();
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         request.timeout = left.clamp(Duration::from_secs(1), Duration::from_secs(60));
@@ -310,7 +312,8 @@ mod tests {
         let playbook = playbook::load_embedded_playbook("provision").unwrap();
         let plan = plan::build_plan(&playbook, &world.cluster, &world.state, &PlanScope::default(), &world.options).unwrap();
         let cost = |name: &str| {
-            let (mut commands, mut reloads) = (0, 0);
+            let mut commands = 0;
+            let mut reloads = 0;
             let host = plan.host(name).unwrap();
             assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
             for step in host.stages.iter().flat_map(|s| &s.steps) {

@@ -197,7 +197,8 @@ mod tests {
     #[test]
     fn nothing_more_is_done_without_the_operator_lock() {
         // None of these nodes answers a survey.
-        let (world, fake) = (StepFixture::new(), FakeConnector::new());
+        let world = StepFixture::new();
+        let fake = FakeConnector::new();
         let mut job =
             PlaybookJob::new("provision", &world.cluster, PlanScope::default(), RunOptions::default(), world.state.clone()).unwrap();
         job.plan = single_step_plan(None, pending_outcome());

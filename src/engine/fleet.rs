@@ -46,7 +46,8 @@ impl<'a> Fleet<'a> {
         let nodes: Vec<&Node> = self.cluster.nodes.iter().filter(|n| hosts.contains(&n.name)).collect();
         let mut taken: Vec<(&Node, ConnectionSlot)> =
             nodes.into_iter().map(|n| (n, self.slots.remove(&n.name).unwrap_or_default())).collect();
-        let (connector, semaphore) = (self.connector, &self.jobs);
+        let connector = self.connector;
+        let semaphore = &self.jobs;
         let work = &|node: &Node, slot: &mut ConnectionSlot| {
             slot.reconnect_if_needed(connector, node);
             let result = work(node, slot, semaphore);
@@ -135,7 +136,8 @@ impl<'a> Fleet<'a> {
 
     /// Collects the facts of the named hosts in parallel, connecting where necessary.
     pub fn observe(&mut self, hosts: &BTreeSet<String>, sink: EventSink) -> ClusterState {
-        let (cluster, connector) = (self.cluster, self.connector);
+        let cluster = self.cluster;
+        let connector = self.connector;
         self.for_each_host(hosts, |node, slot, semaphore| {
             semaphore.with_permit(|| ensure_connected(connector, node, slot, sink).and_then(|()| survey_host(cluster, node, slot, sink)))
         })
@@ -185,7 +187,8 @@ impl<'a> Fleet<'a> {
     /// If another operator may have held the lock meanwhile, the hosts are observed again. The facts are therefore as reliable as if they
     /// had been read under the lock.
     pub fn observe_and_lock(&mut self, hosts: &BTreeSet<String>, locks: &OperatorLocks, sink: EventSink) -> ClusterState {
-        let (cluster, connector) = (self.cluster, self.connector);
+        let cluster = self.cluster;
+        let connector = self.connector;
         let mut state = self.for_each_host(hosts, |node, slot, semaphore| {
             let reached = semaphore.with_permit(|| ensure_connected(connector, node, slot, sink));
             if !locks.includes(&node.name) {
@@ -334,7 +337,8 @@ mod tests {
 
     #[test]
     fn idle_connections_are_kept_alive_while_other_hosts_work() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         for name in ["node1", "node2", "node3"] {
             fleet.slot(name).connect(&fake, cluster.node(name).unwrap()).unwrap();
@@ -357,7 +361,8 @@ mod tests {
 
     #[test]
     fn a_connection_that_a_tunnel_broke_is_replaced_with_its_lock() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         fleet.slot("node1").connect(&fake, cluster.node("node1").unwrap()).unwrap();
         fleet.slot("node1").set_relock(Box::new(|_, transport| transport.start_held_command(&CommandRequest::new(["lock"])).map(drop)));
@@ -377,7 +382,8 @@ mod tests {
 
     #[test]
     fn no_worker_starts_if_a_thread_cannot_be_spawned() {
-        let (start, begun) = (StartBarrier::default(), AtomicBool::new(false));
+        let start = StartBarrier::default();
+        let begun = AtomicBool::new(false);
         let made = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             thread::scope(|scope| {
                 let _held = start.0.lock();
@@ -395,7 +401,8 @@ mod tests {
 
     #[test]
     fn finished_host_is_not_woken_by_every_other_host() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let mut fleet = Fleet::new(&cluster, &fake, 8);
         let all: BTreeSet<String> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
         let begin = Instant::now();
@@ -404,7 +411,8 @@ mod tests {
             let turn = all.iter().position(|name| *name == node.name).unwrap();
             thread::sleep(Duration::from_millis(40) * u32::try_from(turn).unwrap());
         });
-        let (first, seconds) = (all.first().unwrap(), usize::try_from(begin.elapsed().as_secs()).unwrap());
+        let first = all.first().unwrap();
+        let seconds = usize::try_from(begin.elapsed().as_secs()).unwrap();
         let keep_alives = fake.host(first).keepalive_count();
         assert!(all.len() > 4 && keep_alives <= 2 + seconds, "{keep_alives} for {} hosts in {seconds} s", all.len());
     }

@@ -91,7 +91,9 @@ pub fn read_recent_runs(path: &Path, max_bytes: u64, is_enough: impl Fn(&[Record
 /// Parses journal lines and returns the runs, oldest first, and the number of unreadable lines.
 pub fn parse_runs(mut lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>, usize)> {
     let mut runs: Vec<RecordedRun> = Vec::new();
-    let (mut unreadable, mut line, mut positions) = (0, Vec::new(), HashMap::new());
+    let mut unreadable = 0;
+    let mut line = Vec::new();
+    let mut positions = HashMap::new();
     for number in 1_u64.. {
         line.clear();
         let length = lines.by_ref().take(MAX_ENTRY_MIB << 20).read_until(b'\n', &mut line)? as u64;

@@ -332,9 +332,11 @@ mod tests {
             release_lock(&mut transport, "end");
             std::fs::read_to_string(file("asked")).unwrap_or_default()
         };
-        let (restore, own) = ("ann@desk, restore-meta, since 2026", format!("{HOLD_REASON}\nann@desk"));
+        let restore = "ann@desk, restore-meta, since 2026";
+        let own = format!("{HOLD_REASON}\nann@desk");
         assert_eq!(renewed(restore, 1800, &own), "hold 3600 restore-meta ann@desk\n");
-        let (repair, its) = ("ann@desk, split-brain resolve, since 2026", format!("{REPAIR_HOLD_REASON}\nann@desk"));
+        let repair = "ann@desk, split-brain resolve, since 2026";
+        let its = format!("{REPAIR_HOLD_REASON}\nann@desk");
         assert_eq!(renewed(repair, 1800, &its), "hold 3600 split-brain resolve ann@desk\n");
         let advised = format!("{TWO_MASTERS_HOLD_REASON}\nroot@node2");
         assert_eq!(renewed(repair, 1800, &advised), "hold 3600 two-masters root@node2\n");

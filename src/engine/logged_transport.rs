@@ -46,7 +46,8 @@ struct LoggedCommand<'a> {
 impl<'a> LoggedCommand<'a> {
     fn log_start(node: &'a str, request: &'a CommandRequest) -> Self {
         let id = NEXT_COMMAND_ID.fetch_add(1, Ordering::Relaxed);
-        let (stdin_bytes, timeout_s) = (request.stdin.len(), request.timeout.as_secs());
+        let stdin_bytes = request.stdin.len();
+        let timeout_s = request.timeout.as_secs();
         debug!(target: "command", node, id, argv = summarize_argv(request), stdin_bytes, timeout_s, "started");
         if request.log_detail != LogDetail::SizesOnly && request.argv.iter().any(|argument| argument.len() > ARGUMENT_LIMIT) {
             trace!(target: "command", node, id, argv = shell::shell_join(&request.argv), "full command line");
@@ -161,7 +162,9 @@ impl Transport for LoggedTransport {
     }
 
     fn open_tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
-        let (node, address, started) = (self.node.as_str(), format!("{host}:{port}"), Instant::now());
+        let node = self.node.as_str();
+        let address = format!("{host}:{port}");
+        let started = Instant::now();
         let result = self.inner.open_tcp(host, port, deadline);
         let elapsed_ms = started.elapsed().as_millis();
         let stream = result.inspect_err(|error| debug!(target: "protocol", node, address, elapsed_ms, %error, "connection failed"))?;

@@ -111,7 +111,8 @@ pub fn as_plain_write(action: &HostAction) -> Option<&ManagedFile> {
 pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>) -> CommandRequest {
     let script = WRITE_FILES_SCRIPT.replace("$CHANGED", FILE_CHANGED).replace("$IN_PLACE", FILES_WRITTEN_PREFIX);
     let mut argv = vec!["sh".to_owned(), "-c".to_owned(), script, "mfsctl-write".to_owned(), PENDING_DIR.to_owned()];
-    let (mut stdin, mut deadline) = (Vec::new(), Duration::from_secs(50));
+    let mut stdin = Vec::new();
+    let mut deadline = Duration::from_secs(50);
     for write in files {
         let content = fact::unescape_bytes(&write.content);
         argv.extend([write.path.clone(), format!("{:04o}", write.mode), write.owner.clone(), write.group.clone()]);
@@ -209,7 +210,8 @@ mod tests {
     #[test]
     fn write_preserves_symlinks_xattrs_and_unnamed_owners() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, real) = (dir.path().join("etc/hosts"), dir.path().join("data/hosts"));
+        let path = dir.path().join("etc/hosts");
+        let real = dir.path().join("data/hosts");
         for file in [&path, &real] {
             std::fs::create_dir(file.parent().unwrap()).unwrap();
         }

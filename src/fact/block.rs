@@ -397,7 +397,8 @@ fn parse_device_scan(body: &str) -> Option<DeviceScan> {
         let scan = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
         match pair {
             Some(("status", status)) => {
-                (scan.ambivalent, reading_tags) = (status == "8", false);
+                scan.ambivalent = status == "8";
+                reading_tags = false;
                 if !["0", "2", "8"].contains(&status) {
                     scan.unreadable.get_or_insert_with(|| format!("blkid failed with status {status}"));
                 }

@@ -287,7 +287,8 @@ mod tests {
                 && focal.has_capability(&LOOPBACK_ADDRESS)
                 && facts_with_package("ubuntu", "22.04", "", "").has_capability(&TRACK_FILE)
         );
-        let (bionic, buster) = (facts_with_package("ubuntu", "18.04", "", ""), facts_with_package("debian", "10", "", ""));
+        let bionic = facts_with_package("ubuntu", "18.04", "", "");
+        let buster = facts_with_package("debian", "10", "", "");
         assert!(
             !bionic.has_capability(&TRACK_FILE)
                 && !bionic.has_capability(&LOOPBACK_ADDRESS)

@@ -100,7 +100,9 @@ done
 
 /// Parses the output of [`disk_probe`] and gives each disk its most descriptive stable name.
 pub fn parse_disks(output: &str) -> Result<Vec<DiscoveredDisk>, FactError> {
-    let (mut disks, mut ids, mut mapper_links) = (Vec::<DiscoveredDisk>::new(), Vec::new(), Vec::new());
+    let mut disks = Vec::<DiscoveredDisk>::new();
+    let mut ids = Vec::new();
+    let mut mapper_links = Vec::new();
     for line in output.lines() {
         let error = || FactError::new(NAME, "a disk or its name", line);
         let mut fields = line.splitn(4, ' ');

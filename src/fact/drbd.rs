@@ -297,7 +297,8 @@ mod tests {
     #[test]
     fn successful_handshake_clears_earlier_refusals() {
         let log = |lines: &str| parse_ok(&format!("@proc\n@kernel\n{lines}")).kernel_log;
-        let (secret, agreed) = ("drbd mfs: Authentication of peer failed\n", "drbd mfs: Peer authenticated using 20 bytes HMAC\n");
+        let secret = "drbd mfs: Authentication of peer failed\n";
+        let agreed = "drbd mfs: Peer authenticated using 20 bytes HMAC\n";
         let split = "block drbd0: Split-Brain detected but unresolved, dropping connection!\n";
         let healed = "block drbd0: Split-Brain detected, manually solved. Sync from this node\n";
         assert_eq!(log(&format!("{secret}{agreed}")), Vec::<String>::new());
@@ -308,8 +309,8 @@ mod tests {
         assert_eq!(log(&format!("{secret}{agreed}{split}")), [split.trim_end()]);
         assert_eq!(log(&format!("{agreed}{secret}")), [secret.trim_end()]);
         // A flapping link, and a peer that has no secret at all.
-        let (broken, none) =
-            ("drbd mfs: Authentication of peer failed, trying again.\n", "drbd mfs: expected AuthChallenge packet, received: P_PROTOCOL\n");
+        let broken = "drbd mfs: Authentication of peer failed, trying again.\n";
+        let none = "drbd mfs: expected AuthChallenge packet, received: P_PROTOCOL\n";
         assert_eq!(log(&format!("{agreed}{broken}")), Vec::<String>::new());
         assert_eq!(log(&format!("{agreed}{none}{broken}")), [none.trim_end()]);
     }

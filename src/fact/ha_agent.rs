@@ -254,7 +254,9 @@ done
 /// Parses the output of [`ha_agent_probe`]. An unknown key is an error.
 pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
     let mut facts = HaAgentFacts::default();
-    let (mut witness_query_age, mut lacks, mut warm_lines) = (0, Vec::new(), Vec::new());
+    let mut witness_query_age = 0;
+    let mut lacks = Vec::new();
+    let mut warm_lines = Vec::new();
     let mut group_commit_lines = Vec::new();
     for line in output.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
@@ -264,7 +266,10 @@ pub fn parse_ha_agent_facts(output: &str) -> Result<HaAgentFacts, FactError> {
             "wish" => facts.requested_role = Some(value.to_owned()),
             "health" => facts.healthy = Some(value == "0"),
             "why" => value.clone_into(&mut facts.unhealthy_reason),
-            "lease-expired" => (facts.healthy, facts.unhealthy_reason) = (Some(false), LEASE_EXPIRED_MESSAGE.to_owned()),
+            "lease-expired" => {
+                facts.healthy = Some(false);
+                facts.unhealthy_reason = LEASE_EXPIRED_MESSAGE.to_owned();
+            }
             "switchover" => facts.switchover_target = value.split_whitespace().next().map(str::to_owned),
             "space" => facts.space = MetadataVolumeSpace::parse(value),
             "tight" => {

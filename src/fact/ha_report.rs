@@ -331,7 +331,8 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
     let mut keys: BTreeMap<&str, &str> = BTreeMap::new();
     let mut votes = BTreeMap::new();
     let mut were_queried = true;
-    let (mut obstacles, mut codes) = (Vec::new(), MessageCodes::default());
+    let mut obstacles = Vec::new();
+    let mut codes = MessageCodes::default();
     for line in output.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
         match (key, value) {

@@ -312,7 +312,9 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
     fn probe_finds_real_processes() {
         let dir = tempfile::tempdir().unwrap();
         let base = dir.path().canonicalize().unwrap();
-        let (held, idle, twin) = (base.join("held [1]*"), base.join("idle"), base.join("held [1]*x"));
+        let held = base.join("held [1]*");
+        let idle = base.join("idle");
+        let twin = base.join("held [1]*x");
         for dir in [&held, &idle, &twin] {
             std::fs::create_dir(dir).unwrap();
         }
@@ -322,7 +324,8 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
             let input = Stdio::from(std::fs::File::open(open).unwrap());
             Command::new("sleep").arg("60").current_dir(at).stdin(input).spawn().unwrap()
         };
-        let (mut one, mut other) = (sleep(&held, &file), sleep(&twin, std::path::Path::new("/dev/null")));
+        let mut one = sleep(&held, &file);
+        let mut other = sleep(&twin, std::path::Path::new("/dev/null"));
         let mount_points: Vec<String> = [&held, &idle].iter().map(|p| p.display().to_string()).collect();
         let text = run_shell(&holder_probe(&mount_points).script);
         for child in [&mut one, &mut other] {

@@ -367,7 +367,9 @@ mod tests {
     fn probe_finds_the_last_run_that_applied_an_inventory() {
         let begin = |command: &str| {
             let text = |s: &str| s.to_owned();
-            let (run, time, operator) = (text("r"), text("t"), text("ann@desk"));
+            let run = text("r");
+            let time = text("t");
+            let operator = text("ann@desk");
             let begin = RunBegin { run, time, operator, cluster: text("c"), command: text(command), version: text("0") };
             serde_json::to_string(&JournalEntry::Begin(begin)).unwrap()
         };

@@ -108,7 +108,8 @@ pub fn parse_load(output: &str) -> Result<LoadSample, FactError> {
                 let seconds = |at: usize| number(at) as f64 / TICKS_PER_SECOND;
                 // The columns are user, nice, system, idle, iowait, irq, softirq and steal. Guest time is included in the first two.
                 load.busy = [1, 2, 3, 6, 7].into_iter().map(seconds).sum();
-                (load.io_wait, load.stolen) = (seconds(5), seconds(8));
+                load.io_wait = seconds(5);
+                load.stolen = seconds(8);
                 load.total = load.busy + seconds(4) + load.io_wait + load.stolen;
             }
             word if word.starts_with("cpu") => load.processors += 1,

@@ -126,7 +126,8 @@ pub fn log_probe(query: &LogQuery) -> ShellProbe {
     script.push_str("v=$(journalctl --version 2>/dev/null | sed -n '1s/[^0-9]*\\([0-9]*\\).*/\\1/p')\n");
     let _ = writeln!(script, "[ \"${{v:-0}}\" -lt 236 ] || set -- \"$@\" --output-fields={JOURNAL_FIELDS}");
     // `-n` is not used: before systemd 254 it gives the first lines after --since, and none before an --until that is long past.
-    let (lines, filters) = (query.lines, journal_matches(query.sources));
+    let lines = query.lines;
+    let filters = journal_matches(query.sources);
     if !filters.is_empty() {
         let _ = writeln!(script, "journalctl \"$@\" -r {} | head -n {lines} | tac | tail -c {MAX_PART_BYTES}", filters.join(" + "));
     }
@@ -382,7 +383,8 @@ mod tests {
     fn kernel_and_service_lines_are_merged_by_time() {
         let sources = master_sources();
         let mut parts = JOURNAL.lines();
-        let (kernel, master) = (parts.next().unwrap(), parts.next().unwrap());
+        let kernel = parts.next().unwrap();
+        let master = parts.next().unwrap();
         let text = format!("clock 1795550100.5 +0000 2026\njournal\n{master}\n\n@kernel\n{kernel}\n\n@end 1795550100.75\n");
         let log = parse_host_log(&default_query(&sources), &text).unwrap();
         assert_eq!(log.lines.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);
@@ -495,7 +497,8 @@ mod tests {
         use std::ops::ControlFlow;
         let sources = master_sources();
         let mut lines = JOURNAL.lines();
-        let (kernel, master) = (lines.next().unwrap(), lines.next().unwrap());
+        let kernel = lines.next().unwrap();
+        let master = lines.next().unwrap();
         let body = format!(
             "echo '{{\"__REALTIME_TIMESTAMP\":\"5\",\"_TRANSPORT\":\"kernel\",\"MESSAGE\":\"br0: noise\"}}'; echo '{kernel}'; printf '%s' '{}'; sleep 0.2; echo '{}'; exec sleep 60",
             &master[..40],
@@ -504,7 +507,8 @@ mod tests {
         let command = follow_command(&sources, &FollowStart::Time(1000));
         let (dir, script) = with_fake_journalctl(&command[2], &body);
         let mut follower = LogStreamParser::new(&sources);
-        let (mut received, mut stopped_at) = (Vec::new(), None);
+        let mut received = Vec::new();
+        let mut stopped_at = None;
         let end = LocalTransport::new("n").stream(&CommandRequest::new(["sh", "-c", &script, "mfsctl-logs"]), &mut |piece| {
             received.extend(follower.feed(piece));
             if received.len() < 2 {

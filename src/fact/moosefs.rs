@@ -368,7 +368,9 @@ mod tests {
         let client = cluster.nodes_with_role(NodeRole::Client).next().unwrap();
         let script = moosefs_probe(&cluster, client).script.replace("/proc/net/tcp", &root.path_of("tcp"));
         let line = |at: u8, remote: &str, state: &str| format!("   {at}: 0B0010AC:C3F2 {remote} {state} 0:0 0:0 0 0 0 1 1\n");
-        let (used, ended, other) = (line(0, "0900000A:24CD", "01"), line(1, "0800000A:24CD", "06"), line(2, "0700000A:0016", "01"));
+        let used = line(0, "0900000A:24CD", "01");
+        let ended = line(1, "0800000A:24CD", "06");
+        let other = line(2, "0700000A:0016", "01");
         root.write("tcp", format!("  sl  local_address rem_address   st\n{used}{ended}{other}"));
         let masters = run_and_parse(&cluster, client, &script).masters;
         assert_eq!(masters, BTreeMap::from([(9421, BTreeSet::from([Ipv4Addr::new(10, 0, 0, 9)]))]));

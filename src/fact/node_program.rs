@@ -92,7 +92,8 @@ pub fn upload_command(binary: &[u8]) -> Vec<String> {
 
 /// Returns the command line that reads `binary` from standard input, runs a temporary copy of it with `args`, and removes the copy.
 pub fn run_from_stdin_command(binary: &[u8], args: &[String]) -> Vec<String> {
-    let (sum, size) = (sha256_hex(binary), binary.len().to_string());
+    let sum = sha256_hex(binary);
+    let size = binary.len().to_string();
     launcher_command(["--once", &sum, &size].into_iter().chain(args.iter().map(String::as_str)))
 }
 

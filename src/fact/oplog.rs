@@ -62,7 +62,8 @@ pub fn parse_oplog(output: &str) -> Result<Vec<OperationRate>, FactError> {
     let row = |line: &str| {
         let mut fields = line.splitn(6, ' ');
         let user = fields.next()?.to_owned();
-        let (operations, bytes) = (fields.next()?.parse::<f64>().ok()? / seconds, fields.next()?.parse::<f64>().ok()? / seconds);
+        let operations = fields.next()?.parse::<f64>().ok()? / seconds;
+        let bytes = fields.next()?.parse::<f64>().ok()? / seconds;
         let operation = fields.next()?.to_owned();
         let inodes = fields.next()?.split(',').filter_map(|inode| inode.parse().ok()).collect();
         Some(OperationRate { user, process: fields.next()?.to_owned(), operation, operations, bytes, inodes })
@@ -92,7 +93,8 @@ mod tests {
             assert_eq!(row("unlink").inodes, [3, 1], "{line}");
             assert!(row("unlink").is_directory_operation() && !row("write").is_directory_operation());
             // Four MiB.
-            let (write, read) = (row("write"), row("read"));
+            let write = row("write");
+            let read = row("read");
             assert!(write.bytes > 4_000_000.0 && write.bytes / write.operations > 65_000.0, "{line}: {write:?}");
             assert!(read.operations >= 4.0 && read.inodes.iter().all(|inode| *inode < 100), "{line}: {read:?}");
             assert!(!rows.iter().any(|row| ["flush", "release"].contains(&row.operation.as_str())));

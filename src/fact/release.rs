@@ -143,7 +143,8 @@ pub fn is_same_release(left: &str, right: &str) -> bool {
 /// Compares two package versions: numbers by value, other text alphabetically, and `~` before everything else. An epoch gets no precedence:
 /// it is compared as the first number.
 pub fn compare_versions(left: &str, right: &str) -> Ordering {
-    let (left, right) = (split_version_segments(left), split_version_segments(right));
+    let left = split_version_segments(left);
+    let right = split_version_segments(right);
     for at in 0..left.len().max(right.len()) {
         let order = match (left.get(at), right.get(at)) {
             (Some(l), Some(r)) => compare_version_segments(l, r),

@@ -107,7 +107,8 @@ mod tests {
             else echo "$5 via 10.0.0.1 dev eth0 src 10.0.0.5 uid 0"; fi"#;
         let node = FakeNodeDir::with_programs(&[("ip", ip), ("systemd-detect-virt", "echo lxc"), ("apt-config", ":")]);
         node.symlink("systemd/system/timers.target.wants/dnf-automatic.timer", "/dev/null");
-        let (own, other) = (Ipv4Addr::new(10, 0, 0, 5), Ipv4Addr::new(10, 1, 0, 9));
+        let own = Ipv4Addr::new(10, 0, 0, 5);
+        let other = Ipv4Addr::new(10, 1, 0, 9);
         let script = requirements_probe([other].into_iter(), true).script.replace("/etc/", &format!("{node}/"));
         let probe = |dnf_settings: &str| {
             node.write("dnf/automatic.conf", dnf_settings);

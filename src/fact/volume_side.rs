@@ -82,7 +82,8 @@ impl GenerationIds {
     /// records whether the node is Primary and is not part of the generation (`drbd_int.h`).
     pub fn parse(text: &str) -> Option<Self> {
         let mut all = text.split(':').take(4).map(|hex| u64::from_str_radix(hex, 16).map(|id| id & !1));
-        let (current, bitmap) = (all.next()?.ok()?, all.next()?.ok()?);
+        let current = all.next()?.ok()?;
+        let bitmap = all.next()?.ok()?;
         let history = all.collect::<Result<Vec<u64>, _>>().ok()?;
         Some(Self { current, bitmap, history: history.into_iter().filter(|id| *id != 0).collect() })
     }
@@ -133,7 +134,10 @@ pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
                 side.save_space_kib =
                     Some(parse_needed_and_free(value).ok_or_else(|| FactError::new(NAME, "KiB needed and KiB free", line))?)
             }
-            "read" => (side.read_method, side.read_error) = (value.to_owned(), None),
+            "read" => {
+                side.read_method = value.to_owned();
+                side.read_error = None;
+            }
             _ => {
                 keys.insert(key, value);
             }
@@ -181,7 +185,9 @@ fn parse_needed_and_free(value: &str) -> Option<(u64, u64)> {
 /// Parses `NAME VERSION ID`, where `-` stands for an unknown version or id.
 fn parse_metadata_summary(value: &str) -> Option<MetadataFileSummary> {
     let mut fields = value.split(' ');
-    let (name, version, id) = (fields.next()?, fields.next()?, fields.next()?);
+    let name = fields.next()?;
+    let version = fields.next()?;
+    let id = fields.next()?;
     let version = if version == "-" { None } else { Some(version.parse().ok()?) };
     Some(MetadataFileSummary { name: name.to_owned(), version, id: (id != "-").then(|| id.to_owned()) })
 }

@@ -31,7 +31,8 @@ pub fn parse_path(input: &[u8]) -> Result<Vec<u8>, String> {
 /// Splits a path into its parent directory and its last name. Returns `None` for the root.
 pub fn split_parent(path: &[u8]) -> Option<(&[u8], &[u8])> {
     let at = path.iter().rposition(|b| *b == b'/')?;
-    let (directory, name) = (&path[..at], &path[at + 1..]);
+    let directory = &path[..at];
+    let name = &path[at + 1..];
     (!name.is_empty()).then_some((if directory.is_empty() { b"/" } else { directory }, name))
 }
 

@@ -134,7 +134,8 @@ impl DeletionTimeRange {
 /// nothing literally.
 pub fn select_deleted_files(files: Vec<TrashEntry>, patterns: &[TrashPattern]) -> TrashSelection {
     let mut files: Vec<Option<TrashEntry>> = files.into_iter().map(Some).collect();
-    let (mut selected, mut unmatched): (Vec<(TrashEntry, usize)>, Vec<String>) = (Vec::new(), Vec::new());
+    let mut selected: Vec<(TrashEntry, usize)> = Vec::new();
+    let mut unmatched: Vec<String> = Vec::new();
     let all = TrashPattern::Path(LiteralOrGlob { exact: b"/".to_vec(), glob: None });
     for pattern in if patterns.is_empty() { std::slice::from_ref(&all) } else { patterns } {
         let before = selected.len();
@@ -181,7 +182,8 @@ impl TrashSelection {
             .filter_map(|(file, matched_len)| file.map(|file| SelectedTrashFile { file, matched_len: *matched_len }));
         let mut files: Vec<SelectedTrashFile> = details.filter(|pick| range.contains(&pick.file)).collect();
         files.sort_by(|a, b| {
-            let (a, b) = (&a.file, &b.file);
+            let a = &a.file;
+            let b = &b.file;
             a.path.cmp(&b.path).then(b.attr.changed.cmp(&a.attr.changed)).then(b.inode.cmp(&a.inode))
         });
         files
@@ -194,7 +196,8 @@ pub fn partition_newest(
     files: Vec<SelectedTrashFile>,
     is_excluded: impl Fn(&TrashFile) -> bool,
 ) -> (Vec<SelectedTrashFile>, Vec<SelectedTrashFile>) {
-    let (mut newest, mut others): (Vec<SelectedTrashFile>, Vec<SelectedTrashFile>) = (Vec::new(), Vec::new());
+    let mut newest: Vec<SelectedTrashFile> = Vec::new();
+    let mut others: Vec<SelectedTrashFile> = Vec::new();
     for pick in files {
         let is_older = newest.last().is_some_and(|last| last.file.path == pick.file.path);
         if is_older || is_excluded(&pick.file) { others.push(pick) } else { newest.push(pick) }
@@ -259,7 +262,8 @@ mod tests {
         let named = select_by_patterns(sample_trash(), patterns);
         let known = |part: &[TrashEntry]| part.iter().map(|d| sample_trash().into_iter().find(|f| f.inode == d.inode)).collect();
         let all = named.resolve_batch(0, known(named.batch(0, usize::MAX)), window);
-        let (mut parts, mut from) = (Vec::new(), 0);
+        let mut parts = Vec::new();
+        let mut from = 0;
         while from < named.files.len() {
             let part = named.batch(from, 2);
             parts.extend(named.resolve_batch(from, known(part), window));

@@ -36,7 +36,8 @@ pub fn remaining_adoption_work<'a>(cluster: &'a Cluster, state: &ClusterState) -
         Some(facts) => Ok((adoption_stage(facts), has_unmanaged_keepalived(facts))),
         None => Err(unreachable_refusal(node, step::survey_failure_reason(state, &node.name))),
     };
-    let ((from_stage, from_by_hand), (to_stage, to_by_hand)) = (progress_of(from)?, progress_of(to)?);
+    let (from_stage, from_by_hand) = progress_of(from)?;
+    let (to_stage, to_by_hand) = progress_of(to)?;
     Ok(match (from_stage, to_stage) {
         (AdoptionStage::Done, AdoptionStage::Done) => RemainingAdoptionWork::Nothing,
         // An unmanaged failover setup does not perform the switchover for mfsctl. Whichever master is active now, both are prepared from

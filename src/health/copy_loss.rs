@@ -84,7 +84,8 @@ pub fn losses_from_class_change(from: &[StorageClass], to: &StorageClass, server
         };
         lasting.reduce(least).unwrap_or_default()
     };
-    let (after, missing_labels) = (least(to), to.keep_on.unsatisfied_labels(servers));
+    let after = least(to);
+    let missing_labels = to.keep_on.unsatisfied_labels(servers);
     let lost =
         from.iter().filter(|class| class.files > 0).map(|class| (class, least(class))).filter(|(_, before)| after.is_worse_than(*before));
     let loss = |(class, before): (&StorageClass, PlacementFit)| CopyLoss {

@@ -226,7 +226,8 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
 /// Reports two Primaries or none, two holders of the virtual IP, and masters that disagree about each other's DRBD role.
 fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Findings) {
     let nodes_where = |test: &dyn Fn(&HaReport) -> bool| reports.iter().filter(|r| test(r)).map(|r| r.node.as_str()).collect::<Vec<_>>();
-    let (primaries, holders) = (nodes_where(&|r| r.role == "Primary"), nodes_where(&|r| r.vip));
+    let primaries = nodes_where(&|r| r.role == "Primary");
+    let holders = nodes_where(&|r| r.vip);
     if primaries.len() > 1 {
         let message = format!("{} are both Primary", primaries.join(" and "));
         findings.add_with_fix(
@@ -342,8 +343,14 @@ mod tests {
             ("critical cluster: keepalived has elected m1 and m2 at the same time", |_, b| b.requested_role = "master".into()),
             ("warning m1: the node does not have the requested role: m1 stops mfsmaster", |a, _| a.requested_role = "backup".into()),
             ("warning cluster: automatic failover is paused on m1 only", |a, _| a.hold = sample_pause()),
-            ("warning m2: paused for another 90 s, by ann@desk: new switch", |a, b| (a.hold, b.hold) = (sample_pause(), sample_pause())),
-            ("warning m1: when the pause ends: m1 stops mfsmaster", |a, _| (a.hold, a.requested_role) = (sample_pause(), "stop".into())),
+            ("warning m2: paused for another 90 s, by ann@desk: new switch", |a, b| {
+                a.hold = sample_pause();
+                b.hold = sample_pause();
+            }),
+            ("warning m1: when the pause ends: m1 stops mfsmaster", |a, _| {
+                a.hold = sample_pause();
+                a.requested_role = "stop".into();
+            }),
             ("warning m1: keepalived is failed", |a, _| a.keepalived = "failed".into()),
             ("warning m2: mfs-ha-agent is inactive", |_, b| b.agent = "inactive".into()),
             ("warning m2: replication is StandAlone", |_, b| b.connection = "StandAlone".into()),
@@ -372,7 +379,8 @@ mod tests {
                 a.space = MetadataVolumeSpace::parse("full 3 505 0")
             }),
             ("warning m2: not healthy: the disk is Diskless", |_, b| {
-                (b.healthy, b.unhealthy_reason) = (Some(false), "the disk is Diskless".into())
+                b.healthy = Some(false);
+                b.unhealthy_reason = "the disk is Diskless".into();
             }),
         ];
         for (expected, inject_fault) in cases {
@@ -396,7 +404,10 @@ mod tests {
     #[test]
     fn two_primaries_advice_depends_on_vip_holders() {
         let fix = |vip: bool| {
-            let findings = evaluate_agent_reports(&agent_reports_with(|_, b| (b.role, b.vip) = ("Primary".into(), vip)));
+            let findings = evaluate_agent_reports(&agent_reports_with(|_, b| {
+                b.role = "Primary".into();
+                b.vip = vip;
+            }));
             findings.into_iter().find(|f| f.id == Some("drbd-two-primaries")).unwrap().fix
         };
         assert_eq!([fix(false), fix(true)], [1, 2].map(crate::health::rules::pair::two_primaries_fix));
@@ -419,10 +430,16 @@ mod tests {
     fn healthy_pair_verification_and_running_transition_are_not_faults() {
         assert_eq!(describe_findings(|_, _| ()), "");
         assert_eq!(describe_findings(|a, b| (a.connection, b.connection) = ("VerifyS".into(), "VerifyT".into())), "");
-        let text = describe_findings(|a, _| (a.busy, a.mounted, a.listening) = (true, false, false));
+        let text = describe_findings(|a, _| {
+            a.busy = true;
+            a.mounted = false;
+            a.listening = false;
+        });
         assert_eq!(text, "notice m1: a promotion or demotion is in progress\n");
         let text = describe_findings(|a, _| {
-            (a.healthy, a.unhealthy_reason, a.requested_role) = (Some(false), "planned switchover to m2 (mfsctl)".into(), "fault".into())
+            a.healthy = Some(false);
+            a.unhealthy_reason = "planned switchover to m2 (mfsctl)".into();
+            a.requested_role = "fault".into();
         });
         assert_eq!(text, "notice m1: a planned switchover is in progress\n");
     }
@@ -431,7 +448,8 @@ mod tests {
     fn transitions_after_release_are_described() {
         assert!(describe_moves_after_release(&agent_reports_with(|_, _| ())).is_empty());
         let transitions = describe_moves_after_release(&agent_reports_with(|a, b| {
-            (a.requested_role, b.requested_role) = ("undecided".into(), "master".into())
+            a.requested_role = "undecided".into();
+            b.requested_role = "master".into();
         }));
         assert!(transitions[0].contains("keepalived was restarted") && transitions[1].contains("m2 becomes active"), "{transitions:?}");
         let transitions = describe_moves_after_release(&agent_reports_with(|a, _| a.disk = "Diskless".into()));

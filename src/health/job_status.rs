@@ -34,7 +34,9 @@ impl Serialize for JobStatus {
             last_success: Option<&'a JobResult>,
             error: Option<&'a str>,
         }
-        let (job, last_success, error) = (&self.job, self.last_success(), self.error());
+        let job = &self.job;
+        let last_success = self.last_success();
+        let error = self.error();
         JobStatusJson {
             name: &job.name,
             description: job.description(),

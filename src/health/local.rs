@@ -254,7 +254,8 @@ fn find_stray_daemons(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<
 /// Returns the paths of the HA and witness scripts that differ from this version's: first those that are older or edited, then those of a
 /// newer mfsctl. The first list includes the node program if a current script calls another version of it.
 fn find_mismatched_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
-    let (mut old, mut newer) = (Vec::new(), Vec::new());
+    let mut old = Vec::new();
+    let mut newer = Vec::new();
     let scripts = [(ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT), (ha_layout::WITNESS_SCRIPT, WITNESS_WRAPPER_SCRIPT)];
     for (path, expected) in scripts {
         let Some(actual) = facts.files.content(path).filter(|actual| *actual != expected) else { continue };
@@ -367,12 +368,10 @@ mod tests {
         world.set_file("node3", moosefs_layout::CHUNKSERVER_CFG, "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n", 0o640);
         world.set_file("node4", moosefs_layout::CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n", 0o640);
         world.set_file("node4", moosefs_layout::HDD_CFG, "# only a comment\n\n", 0o640);
-        let (one, two, three, four) = (
-            local_state_of(&world, "node1"),
-            local_state_of(&world, "node2"),
-            local_state_of(&world, "node3"),
-            local_state_of(&world, "node4"),
-        );
+        let one = local_state_of(&world, "node1");
+        let two = local_state_of(&world, "node2");
+        let three = local_state_of(&world, "node3");
+        let four = local_state_of(&world, "node4");
         assert_eq!((one.drbd_secret_matches, two.drbd_secret_matches), (Some(true), Some(false)));
         assert_eq!((one.changelog_mode.as_deref(), one.exports_missing), (Some("2"), true));
         assert_eq!(two.readable_secrets, ["/etc/drbd.d/mfs.res"]);

@@ -148,7 +148,8 @@ fn build_agent_view(agent_facts: &HaAgentFacts, obstacles: Vec<PromotionObstacle
     // Settings that mfsmaster rejects have a rule of their own.
     let others: Vec<PromotionObstacle> = obstacles.iter().filter(|obstacle| obstacle.kind != REJECTED_SETTINGS_KIND).cloned().collect();
     let note = if others.is_empty() { note } else { format!("{note}, but could not take over: {}", join_obstacle_reasons(&others)) };
-    let (unhealthy_reason, holds_votes) = (agent_facts.unhealthy_reason(), agent_facts.holds_votes && agent_facts.healthy.is_some());
+    let unhealthy_reason = agent_facts.unhealthy_reason();
+    let holds_votes = agent_facts.holds_votes && agent_facts.healthy.is_some();
     HaAgentView {
         healthy,
         note,
@@ -260,7 +261,8 @@ mod tests {
     fn master_view_is_derived_from_facts() {
         let mut world = crate::step::testing::StepFixture::new();
         world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
-        let (mut facts, cluster) = (world.facts_mut("node1").clone(), world.cluster);
+        let mut facts = world.facts_mut("node1").clone();
+        let cluster = world.cluster;
         facts.system.epoch = 100.0;
         facts.drbd.status = crate::fact::drbd_status::parse_drbd_status(
             include_str!("../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt"),
@@ -298,13 +300,15 @@ mod tests {
         let mut facts = HostFacts::default();
         let mut observe = |master: &str, address: Ipv4Addr, space: Option<FilesystemSpace>| {
             facts.moosefs.masters = [(9421, [address].into())].into();
-            let (source, target) = (format!("mfs#{master}:9421"), "/mnt/mfs".into());
+            let source = format!("mfs#{master}:9421");
+            let target = "/mnt/mfs".into();
             facts.mounts.mounted = vec![crate::fact::mount::MountEntry { source, target, fs: "fuse".into(), options: Vec::new() }];
             facts.moosefs.mount_space.insert("/mnt/mfs".into(), space);
             let view = NodeView::from_facts(&cluster, cluster.node("node7").unwrap(), &facts, 0.0, 0.0);
             (view.mounts[0].responds, view.mounts[0].served)
         };
-        let (vip, other) = (cluster.vip.address, Ipv4Addr::new(10, 0, 0, 9));
+        let vip = cluster.vip.address;
+        let other = Ipv4Addr::new(10, 0, 0, 9);
         let full = Some(FilesystemSpace { total: 1, available: 0 });
         assert_eq!(observe("mfsmaster", vip, full), (Some(true), true));
         assert_eq!(observe("archive", vip, full), (Some(true), false), "another cluster serves it");

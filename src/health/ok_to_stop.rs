@@ -287,7 +287,8 @@ mod tests {
         assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe, "nobody needs what is left there");
         let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
         let mut stranger = report.master_report_mut().chunkservers[0].clone();
-        (stranger.address, stranger.connected) = (std::net::Ipv4Addr::new(10, 9, 9, 9), false);
+        stranger.address = std::net::Ipv4Addr::new(10, 9, 9, 9);
+        stranger.connected = false;
         report.master_report_mut().chunkservers.push(stranger);
         assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["other-chunkservers"]);
     }

@@ -394,7 +394,8 @@ mod tests {
             }),
             (&["standby-ready"], "neither the peer", |s| {
                 let agent = s.report.agent_mut("node2");
-                (agent.healthy, agent.note) = (false, "neither the peer nor a majority of the witnesses can be reached".to_owned());
+                agent.healthy = false;
+                agent.note = "neither the peer nor a majority of the witnesses can be reached".to_owned();
                 agent.unhealthy_reason = Some(agent_status::UnhealthyReason::NoQuorum);
             }),
             (&["standby-ready"], "node2 could not take over: there is no user mfs", |s| {
@@ -473,7 +474,9 @@ mod tests {
             }
             fixture
         };
-        let (old, patched, four) = (["3.0.117-1", "1:2.2.7-1"], ["3.0.118-1", "1:2.2.7-1+b2"], ["4.57.6-1", "1:2.3.3-1"]);
+        let old = ["3.0.117-1", "1:2.2.7-1"];
+        let patched = ["3.0.118-1", "1:2.2.7-1+b2"];
+        let four = ["4.57.6-1", "1:2.3.3-1"];
         assert_eq!(fixture(old, patched).failed_preflight_checks().0, Vec::<&str>::new());
         assert_eq!(fixture(patched, old).failed_preflight_checks().0, Vec::<&str>::new());
         assert_eq!(

@@ -34,7 +34,8 @@ fn is_only_metalogger(cluster: &Cluster, node: &Node) -> bool {
 
 /// Describes the protection that the cluster unavoidably lacks while `node` reboots. The operator has to confirm it.
 pub fn describe_unavoidable_risks(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let (name, witnesses) = (&node.name, &cluster.ha.witnesses);
+    let name = &node.name;
+    let witnesses = &cluster.ha.witnesses;
     let mut risks = Vec::new();
     if witnesses.contains(name) && witnesses.len() <= 2 {
         risks.push(format!("the witnesses have no quorum without {name}: if a master fails during its reboot, clients wait"));
@@ -88,7 +89,9 @@ fn check_reachable(report: &ClusterReport, node: &Node) -> CheckResult {
 pub fn check_next_kernel(report: &ClusterReport, node: &Node, boot: &BootFacts) -> Option<CheckResult> {
     let master = report.with_role(NodeRole::Master).find(|view| view.name == node.name)?;
     let major = if master.facts.drbd.is_drbd9() == Some(true) { "9" } else { "8" };
-    let (name, kernel, version) = (&node.name, &boot.next_kernel, boot.next_drbd_version.as_deref());
+    let name = &node.name;
+    let kernel = &boot.next_kernel;
+    let version = boot.next_drbd_version.as_deref();
     let module = version.map_or_else(|| "no DRBD module".to_owned(), |version| format!("DRBD {version}"));
     let next_major = version.and_then(|version| version.split('.').next());
     let fix = match next_major {
@@ -146,7 +149,8 @@ mod tests {
 
     #[test]
     fn a_master_needs_the_running_major_version_of_drbd_in_its_next_kernel() {
-        let (cluster, mut report) = (reference_cluster(), healthy_report());
+        let cluster = reference_cluster();
+        let mut report = healthy_report();
         for (running, next, passes) in [
             ("8.4.11", Some("8.4.12"), true),
             ("9.2.19", Some("9.3.3"), true),

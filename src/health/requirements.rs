@@ -101,7 +101,8 @@ pub fn check_node(cluster: &Cluster, node: &Node, system: &SystemFacts, facts: &
 }
 
 fn check_machine(node: &Node, system: &SystemFacts, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
-    let (mut unmet, is_master) = (Vec::new(), node.has_role(NodeRole::Master));
+    let mut unmet = Vec::new();
+    let is_master = node.has_role(NodeRole::Master);
     let mut add =
         |name, blocks, found: String, fix: &str| unmet.push(UnmetRequirement::warning(name, &node.name, found, fix).blocking_if(blocks));
     let needs_policy_module = system.selinux == SelinuxState::WithoutModule && (is_master || node.has_role(NodeRole::Client));
@@ -144,7 +145,8 @@ fn check_machine(node: &Node, system: &SystemFacts, facts: &RequirementFacts) ->
 
 /// Checks the node's address and its routes. Only a master blocks the run, because other nodes may be behind NAT.
 fn check_addresses(cluster: &Cluster, node: &Node, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
-    let (address, is_master) = (node.address, node.has_role(NodeRole::Master));
+    let address = node.address;
+    let is_master = node.has_role(NodeRole::Master);
     let warning = |found: String, fix: &str| UnmetRequirement::warning(CheckName::Addresses, &node.name, found, fix);
     let Some(is_dynamic) = facts.is_dynamic_by_address.get(&address) else {
         return vec![
@@ -240,7 +242,10 @@ mod tests {
             ("node1", "", |_, _| {}),
             ("node1", "kernel blocks", |_, facts| facts.container = Some("lxc".into())),
             ("node6", "kernel blocks", |_, facts| facts.container = Some("lxc".into())),
-            ("node6", "", |_, facts| (facts.container, facts.has_fuse_device) = (Some("lxc".into()), true)),
+            ("node6", "", |_, facts| {
+                facts.container = Some("lxc".into());
+                facts.has_fuse_device = true;
+            }),
             ("node3", "", |_, facts| facts.container = Some("lxc".into())),
             ("node3", "programs blocks", |_, facts| facts.missing_programs.push("flock".into())),
             ("node3", "free-space blocks", |system, _| system.free_var = 199 << 20),

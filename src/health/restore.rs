@@ -183,7 +183,8 @@ impl RestoreChoice {
     /// Fails if `change` is not among the changes that follow one of the metadata files.
     pub fn truncate_before(mut self, change: u64) -> Result<Self, String> {
         let newer = self.versions.iter().take_while(|version| **version > change).count();
-        let (metadata, versions) = (self.metadata.split_off(newer), self.versions.split_off(newer));
+        let metadata = self.metadata.split_off(newer);
+        let versions = self.versions.split_off(newer);
         let Some(version) = versions.first().copied().filter(|_| change < self.next) else {
             let oldest = versions.last().or(self.versions.last()).copied().unwrap_or(self.version);
             return Err(format!("the metadata has version {oldest}, and its changes reach version {}", self.next));
@@ -592,7 +593,8 @@ mod tests {
 
     #[test]
     fn required_space_covers_volume_source_and_build() {
-        let (stored, logged) = (metadata_bytes(100, ID).len() as u64, changelog_bytes(100..=199).len() as u64);
+        let stored = metadata_bytes(100, ID).len() as u64;
+        let logged = changelog_bytes(100..=199).len() as u64;
         let sources = [
             volume_source(&[("metadata.mfs.back", metadata_bytes(100, ID))]),
             metalogger_source("m2", 100, 199),

@@ -8,7 +8,8 @@ use crate::step::rollback::rollback_remedy;
 
 /// Adds the finding that the master `node` was rolled back.
 pub(super) fn add_rollback_finding(findings: &mut Findings, node: &str, extent: RollbackExtent) {
-    let (definition, expected) = (&ha_agent::MASTER_ROLLED_BACK, "its latest state");
+    let definition = &ha_agent::MASTER_ROLLED_BACK;
+    let expected = "its latest state";
     match extent {
         RollbackExtent::Disk => {
             let message = "its DRBD disk was rolled back to an older state, so the HA agent does not use it";

@@ -85,7 +85,8 @@ fn check_packet_loss(usage: &ClusterUsage, findings: &mut Findings) {
     let losing = |lost: fn(&NodeUsage) -> f64| -> Vec<(&String, f64)> {
         usage.nodes.iter().map(|node| (&node.node, lost(node))).filter(|(_, lost)| *lost >= PACKET_LOSS_PERCENT).collect()
     };
-    let (from, to) = (losing(|node| node.lost_out_percent), losing(|node| node.lost_in_percent));
+    let from = losing(|node| node.lost_out_percent);
+    let to = losing(|node| node.lost_in_percent);
     let (direction, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
     for (node, lost) in nodes {
         findings.add(
@@ -102,7 +103,8 @@ fn check_disk_latency(usage: &ClusterUsage, findings: &mut Findings) {
     for disk in &usage.disks {
         let Some(slower) = &disk.slower else { continue };
         if slower.factor >= SLOW_DISK_FACTOR_AND_MS.0 && slower.milliseconds - slower.others_milliseconds >= SLOW_DISK_FACTOR_AND_MS.1 {
-            let (own, others) = (slower.milliseconds, slower.others_milliseconds);
+            let own = slower.milliseconds;
+            let others = slower.others_milliseconds;
             let message = format!("{} takes {own:.0} ms for a {}, the other disks {others:.0} ms", disk.path, slower.operation);
             findings.add(&moosefs::DISK_SLOW, &disk.node, message, "as fast as the others");
         }
@@ -323,7 +325,8 @@ mod tests {
         let full = |name: &'static str, process: &'static str| {
             move |usage: &mut ClusterUsage| {
                 let node = node_usage_mut(usage, name);
-                (node.busy_percent, node.process) = (99.0, Some((process.to_owned(), 97.0)));
+                node.busy_percent = 99.0;
+                node.process = Some((process.to_owned(), 97.0));
             }
         };
         assert_eq!(first_cause(full("node3", "sha256sum")), "slow-processor node3: the CPUs are 99 % busy, sha256sum uses 97 % of one CPU");
@@ -392,7 +395,8 @@ mod tests {
             let message = first_cause(|usage| {
                 for (name, percent) in [("node7", 10.0), ("node3", 10.0), ("node4", 3.0)] {
                     let node = node_usage_mut(usage, name);
-                    let (sent, received) = (&mut node.lost_out_percent, &mut node.lost_in_percent);
+                    let sent = &mut node.lost_out_percent;
+                    let received = &mut node.lost_in_percent;
                     *(if out == (name == "node7") { sent } else { received }) = percent;
                 }
             });

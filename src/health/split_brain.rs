@@ -373,7 +373,9 @@ mod tests {
     #[test]
     fn no_recommendation_where_the_signs_disagree() {
         let (mut m1, mut m2) = recorded_sides();
-        (m1.vip, m2.vip, m2.listening) = (false, true, true);
+        m1.vip = false;
+        m2.vip = true;
+        m2.listening = true;
         let diagnosis = diagnose_split_brain(&m1, &m2);
         assert_eq!(diagnosis.keep, None);
         assert!(diagnosis.reason.contains("but m2 serves clients now"), "{}", diagnosis.reason);
@@ -420,7 +422,9 @@ mod tests {
         assert_eq!(with(&|a, _| a.generation = Some(parse_generation("1110:2220:3330:0"))), ReplicationDiagnosis::Unrelated);
         let connected = |a: &mut VolumeSide, b: &mut VolumeSide, state: &str| {
             for side in [a, b] {
-                (side.connection, side.disk, side.peer_disk) = (state.into(), "UpToDate".into(), "UpToDate".into());
+                side.connection = state.into();
+                side.disk = "UpToDate".into();
+                side.peer_disk = "UpToDate".into();
             }
         };
         assert_eq!(with(&|a, b| connected(a, b, "Connected")), ReplicationDiagnosis::InSync);
@@ -446,7 +450,8 @@ mod tests {
     #[test]
     fn link_loss_noticed_by_one_side_counts_as_disconnected() {
         let (mut m1, mut m2) = recorded_sides();
-        (m1.connection, m2.connection) = ("WFConnection".into(), "Connected".into());
+        m1.connection = "WFConnection".into();
+        m2.connection = "Connected".into();
         for (first, second) in [(&m1, &m2), (&m2, &m1)] {
             assert_eq!(diagnose_split_brain(first, second).state, ReplicationDiagnosis::Disconnected);
         }

@@ -219,7 +219,8 @@ pub fn healthy_report() -> ClusterReport {
             view.disks = Some(vec![healthy_disk("/mnt/mfs1/")]);
         }
         for mount in &mut view.mounts {
-            (mount.mounted, mount.responds) = (Some(true), Some(true));
+            mount.mounted = Some(true);
+            mount.responds = Some(true);
         }
         view
     });
@@ -256,7 +257,8 @@ pub fn healthy_agent_reports(active: &str, standby: &str) -> (HaReport, HaReport
 
 /// Returns a report in which nothing is known about the nodes. The master answers with `master`, or is silent if that is `None`.
 pub fn report_from_master_only(world: &StepFixture, master: Option<MasterReport>) -> ClusterReport {
-    let (through, address) = ("node1".to_owned(), world.cluster.vip.address);
+    let through = "node1".to_owned();
+    let address = world.cluster.vip.address;
     let answered = |report| MasterQueryResult::Answered { through, address, report: Box::new(report) };
     let master = master.map_or_else(|| MasterQueryResult::silent("no answer"), answered);
     ClusterReport::new(&world.cluster, world.cluster.nodes.iter().map(NodeView::new).collect(), master)

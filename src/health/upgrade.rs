@@ -332,7 +332,8 @@ mod tests {
                 };
                 all.insert(node.name.clone(), Ok(of));
                 let system = &mut world.facts_mut(&node.name).system;
-                (system.free_root, system.free_var) = (1 << 30, 1 << 30);
+                system.free_root = 1 << 30;
+                system.free_var = 1 << 30;
             }
             Self {
                 world,
@@ -420,7 +421,8 @@ mod tests {
             ("no-removal", "node3: 9 chunks", |s| {
                 let master_report = s.report.master_report_mut();
                 master_report.chunks.regular.endangered = 9;
-                (master_report.chunkservers[0].removal, master_report.chunkservers[0].removal_chunks) = (DiskRemovalState::InProgress, 9);
+                master_report.chunkservers[0].removal = DiskRemovalState::InProgress;
+                master_report.chunkservers[0].removal_chunks = 9;
             }),
         ];
         for (name, words, inject_fault) in cases {
@@ -468,9 +470,11 @@ mod tests {
     fn interrupted_chunkserver_may_be_disconnected_and_in_maintenance() {
         let mut fixture = UpgradeFixture::healthy();
         let master_report = fixture.report.master_report_mut();
-        (master_report.chunkservers[0].connected, master_report.chunkservers[0].maintenance, master_report.chunks.all.undergoal) =
-            (false, MaintenanceMode::On, 4);
-        (master_report.chunkservers[2].removal, master_report.chunks.regular.undergoal) = (DiskRemovalState::Validating, 4);
+        master_report.chunkservers[0].connected = false;
+        master_report.chunkservers[0].maintenance = MaintenanceMode::On;
+        master_report.chunks.all.undergoal = 4;
+        master_report.chunkservers[2].removal = DiskRemovalState::Validating;
+        master_report.chunks.regular.undergoal = 4;
         assert_eq!(
             fixture.failed_checks(UpgradePart::Chunkservers).0,
             ["chunkservers-connected", "no-maintenance", "chunks-safe", "no-removal"]

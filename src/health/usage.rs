@@ -272,7 +272,8 @@ fn compute_client_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSamp
             Some(count(now)?.checked_sub(count(before)?)? as f64 / seconds)
         };
         let processor = || {
-            let (loads, (_, mount, _)) = (mounts?, mount?);
+            let loads = mounts?;
+            let (_, mount, _) = mount?;
             let time = |load: &LoadSample| load.processes.get(&u32::try_from(mount.pid?).ok()?).map(|(_, time)| *time);
             Some(100.0 * (time(loads.1)? - time(loads.0).unwrap_or(0.0)).max(0.0) / available_cpu_seconds(loads.0, loads.1))
         };
@@ -334,7 +335,8 @@ fn compute_disk_usage(all: &BTreeMap<String, Vec<ChunkserverDisk>>) -> Vec<DiskU
             // A single stall that took most of the time does not make a disk slow.
             let own = milliseconds(timed(disk)).filter(|_| u64::from(timed(disk).longest) <= timed(disk).sum / 2)?;
             // The median of the other disks.
-            let (middle, own_place) = ((all.len() - 1) / 2, all.partition_point(|time| *time < own));
+            let middle = (all.len() - 1) / 2;
+            let own_place = all.partition_point(|time| *time < own);
             let others = *all.get(if middle < own_place { middle } else { middle + 1 })?;
             Some(DiskSlowdown {
                 operation: (*operation).to_owned(),
@@ -439,7 +441,8 @@ mod tests {
             }
             let session = |last: u8, lookups: u32, deletions: u32| {
                 let mut this_hour = vec![0; 16];
-                (this_hour[3], this_hour[9]) = (lookups, deletions);
+                this_hour[3] = lookups;
+                this_hour[9] = deletions;
                 (
                     testing::client_session(Ipv4Addr::new(172, 16, 0, 10 + last), last.into()),
                     OperationCounters { this_hour, last_hour: vec![0; 16] },
@@ -521,8 +524,10 @@ mod tests {
         let (before, mut now) = reference_samples();
         let load = now.loads.get_mut("node3").unwrap();
         // Two processors for ten seconds: the hypervisor stole half of that, and nine seconds were work.
-        (load.stolen, load.busy) = (10.0, load.busy - 2.0 + 9.0);
-        (load.swapped_in, load.swapped_out) = (2000, 3000);
+        load.stolen = 10.0;
+        load.busy = load.busy - 2.0 + 9.0;
+        load.swapped_in = 2000;
+        load.swapped_out = 3000;
         load.tcp = TcpSegmentCounts { sent: 1000, retransmitted: 50, received: 100, out_of_order: 90 };
         load.processes = [(7, ("backup".to_owned(), 3.0)), (8, ("backup".to_owned(), 4.0)), (9, ("sh".to_owned(), 5.0))].into();
         now.loads.get_mut("node5").unwrap().uptime = 3.0;

@@ -35,7 +35,8 @@ impl VipUsage {
         let union = |field: fn(&ArpProbeResult) -> &BTreeSet<String>| -> BTreeSet<String> {
             results.iter().flat_map(|result| field(result)).cloned().collect()
         };
-        let (mut ours, peer_owners) = (union(|result| &result.own), union(|result| &result.peer_owners));
+        let mut ours = union(|result| &result.own);
+        let peer_owners = union(|result| &result.peer_owners);
         if results.len() == 1 {
             // The other master did not list its interfaces, so identify it by the hardware addresses that answer for its IP address.
             ours.extend(peer_owners.iter().cloned());

@@ -49,7 +49,8 @@ impl ObservedWarmState {
 
     /// Returns the state of the warm standby on a master, and its explanation.
     fn from_facts(facts: &HostFacts) -> (Self, String) {
-        let (unit, agent) = (facts.units.get(WARM_UNIT), &facts.ha_agent);
+        let unit = facts.units.get(WARM_UNIT);
+        let agent = &facts.ha_agent;
         let not_running = || (Self::NotRunning, format!("{WARM_UNIT} does not run"));
         match &agent.warm_standby {
             // The warm mfsmaster ends with the unit, even while its last status is still recent.

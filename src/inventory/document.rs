@@ -44,7 +44,8 @@ pub struct InventoryDocument {
 /// Returns the description of every key that an inventory can have, by reading an absent document.
 pub fn inventory_keys() -> SectionSchema {
     let none = SectionSchema { name: "inventory", fields: Vec::new() };
-    let (mut diagnostics, environment) = (DiagnosticCollector::default(), LoadEnvironment::detached());
+    let mut diagnostics = DiagnosticCollector::default();
+    let environment = LoadEnvironment::detached();
     InventoryDocument::read(&mut ValueReader::new(&mut diagnostics, &none, &[], &environment), Err(SourcePosition::default())).1
 }
 

@@ -34,7 +34,8 @@ pub fn add_tenant(text: &str, item: &[String]) -> Result<String, TenantEditError
     if block.items.is_empty() {
         lines[block.key] = lines[block.key].replacen(" []", "", 1);
     }
-    let (at, indent) = (block.items.last().map_or(block.key + 1, |item| item.end), " ".repeat(block.indent));
+    let at = block.items.last().map_or(block.key + 1, |item| item.end);
+    let indent = " ".repeat(block.indent);
     let new = item.iter().enumerate().map(|(number, line)| format!("{indent}{}{line}\n", if number == 0 { "- " } else { "  " }));
     lines.splice(at..at, new);
     Ok(lines.concat())

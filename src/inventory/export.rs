@@ -62,7 +62,8 @@ pub fn allows_mount(export: &ExportRule, client: Ipv4Addr, directory: &str) -> b
 pub fn keeps_access(current: &[ExportRule], new: &[ExportRule], client: Ipv4Addr, directory: &str) -> bool {
     let offered = |e: &&ExportRule| allows_mount(e, client, directory);
     let replaces = |e: &ExportRule, old: &ExportRule| {
-        let (new_rights, old_rights) = (e.rights(), old.rights());
+        let new_rights = e.rights();
+        let old_rights = old.rights();
         (e.password.is_none() || e.password == old.password)
             && (new_rights.write || !old_rights.write)
             && (new_rights.root || !old_rights.root)

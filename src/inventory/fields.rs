@@ -58,7 +58,8 @@ pub fn read_mapping<'a, T>(
         reader.error(at, format!("{label} uses the syntax of {file}"), format!("write {mapping}"));
         return self::read_mapping(reader, (name, shorthand_key), label, Err(at), read_fields);
     }
-    let (mut entries, mut shorthand): (&[_], _) = (&[], None);
+    let mut entries: &[_] = &[];
+    let mut shorthand = None;
     let is_mapping = match tree.map(|tree| (tree, &tree.kind)) {
         Ok((tree, YamlValue::Scalar { .. })) if shorthand_key.is_some() => {
             shorthand = shorthand_key.map(|key| (key, tree));
@@ -146,8 +147,10 @@ impl<'r, 'a> FieldReader<'r, 'a> {
 
     /// Records errors for keys that were not declared and for required keys that are missing.
     fn check_keys(&mut self) {
-        let (section, label) = (&self.section, &self.label);
-        let (mut above, mut misspelled) = (None, Vec::new());
+        let section = &self.section;
+        let label = &self.label;
+        let mut above = None;
+        let mut misspelled = Vec::new();
         // As in Compose files, `x-…` keys are ignored, so that they can hold anchors.
         for (key, value) in self.entries.iter().filter(|(key, _)| !key.value.starts_with("x-")) {
             if !section.is_unknown_key(&key.value) {
@@ -218,7 +221,8 @@ impl<'a> KeyReader<'_, '_, 'a> {
 
     /// Reads a value of the given shape with `read`, which receives the raw value and its name for messages.
     pub fn read_with<T>(self, shape: ValueShape, read: impl FnOnce(&mut ValueReader<'a>, &'a YamlNode, &str) -> Option<T>) -> Option<T> {
-        let (key, fields) = (self.key, &mut *self.fields);
+        let key = self.key;
+        let fields = &mut *self.fields;
         let value = fields.get(key).and_then(|tree| read(fields.reader, tree, &fields.key_label(key)));
         self.register(shape);
         value
@@ -303,8 +307,10 @@ impl<'a> KeyReader<'_, '_, 'a> {
 
     /// Reads a nested mapping, or a scalar that stands for the value of the shorthand key in `name`.
     pub fn section_or_shorthand<T>(self, name: SectionName, read: impl FnOnce(&mut FieldReader<'_, 'a>) -> T) -> T {
-        let (key, fields) = (self.key, &mut *self.fields);
-        let (label, tree) = (fields.key_label(key), fields.get(key).ok_or(fields.position_of(key)));
+        let key = self.key;
+        let fields = &mut *self.fields;
+        let label = fields.key_label(key);
+        let tree = fields.get(key).ok_or(fields.position_of(key));
         let (value, section) = self::read_mapping(fields.reader, name, label, tree, read);
         self.register(section_shape(name, section));
         value
@@ -318,8 +324,10 @@ impl<'a> KeyReader<'_, '_, 'a> {
         name: &'static str,
         read: impl FnOnce(&mut FieldReader<'_, 'a>) -> T,
     ) -> (Option<&'static str>, T) {
-        let (key, fields) = (self.key, &mut *self.fields);
-        let (label, mut tree) = (fields.key_label(key), fields.get(key).ok_or(fields.position_of(key)));
+        let key = self.key;
+        let fields = &mut *self.fields;
+        let label = fields.key_label(key);
+        let mut tree = fields.get(key).ok_or(fields.position_of(key));
         let mut choice = None;
         if let Ok(text @ YamlNode { kind: YamlValue::Scalar { .. }, .. }) = tree {
             choice = fields.reader.read_choice(text, &label, choices);
@@ -333,8 +341,10 @@ impl<'a> KeyReader<'_, '_, 'a> {
     /// Reads a list of mappings, each of which messages call `label`. Items for which `read` returns `None` are omitted. Returns `None` if
     /// the key is missing.
     pub fn list<T>(self, name: SectionName, label: &str, mut read: impl FnMut(&mut FieldReader<'_, 'a>) -> Option<T>) -> Option<Vec<T>> {
-        let (key, fields) = (self.key, &mut *self.fields);
-        let (list_label, place) = (fields.key_label(key), fields.position_of(key));
+        let key = self.key;
+        let fields = &mut *self.fields;
+        let list_label = fields.key_label(key);
+        let place = fields.position_of(key);
         let items = fields.get(key).map(|tree| fields.reader.read_list(tree, &list_label));
         // An absent item is read last, so that the keys are described even for an empty list.
         let trees = items.unwrap_or_default().iter().map(Ok).chain([Err(place)]);
@@ -351,7 +361,8 @@ impl<'a> KeyReader<'_, '_, 'a> {
         rule: fn(&str) -> ValidationResult,
         mut read: impl FnMut(&mut FieldReader<'_, 'a>, Located<String>) -> T,
     ) -> Vec<T> {
-        let (key, fields) = (self.key, &mut *self.fields);
+        let key = self.key;
+        let fields = &mut *self.fields;
         let entries = fields.get(key).map(|tree| fields.reader.read_entries(tree, key)).unwrap_or_default();
         let mut all = Vec::new();
         for (key, tree) in entries {

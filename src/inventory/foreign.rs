@@ -45,7 +45,8 @@ pub fn recognise_foreign_file(text: &str) -> Option<ForeignFile> {
     }
     let without_machines = |description| Some(ForeignFile { description, content: ForeignContent::Nothing });
     let mut diagnostics = DiagnosticCollector::new(vec![String::new()]);
-    let (tree, top) = (tree::parse_yaml(text, 0, &mut diagnostics), inventory_keys());
+    let tree = tree::parse_yaml(text, 0, &mut diagnostics);
+    let top = inventory_keys();
     if let Some(tree) = tree.as_ref().filter(|tree| ansible::is_yaml_inventory(tree)) {
         let mut inventory = ansible::read_yaml(tree);
         // Of two equal keys, Ansible would take the last one.

@@ -12,7 +12,8 @@ impl Cluster {
         let mut jobs = Vec::new();
         let mut add = |name: &str, schedule, runner, task| jobs.push(Job { name: name.to_owned(), schedule, runner, task });
         if let Some(backup) = self.backup_schedule() {
-            let (directory, runners) = (|| backup.directory.clone().into(), || backup.nodes.iter().cloned().map(JobRunner::Node));
+            let directory = || backup.directory.clone().into();
+            let runners = || backup.nodes.iter().cloned().map(JobRunner::Node);
             for runner in runners() {
                 add("backup", backup.schedule, runner, JobTask::Backup(BackupTask { directory: directory(), keep: backup.keep }));
             }

@@ -148,7 +148,8 @@ impl<'a> ValueReader<'a> {
 
     /// Reads an integer between `low` and `high`, both inclusive.
     pub fn read_int<T: TryFrom<i64>>(&mut self, tree: &YamlNode, label: &str, low: i64, high: i64) -> Option<T> {
-        let (expected, hint) = (format!("a whole number for {label}"), format!("from {low} to {high}"));
+        let expected = format!("a whole number for {label}");
+        let hint = format!("from {low} to {high}");
         let number: i64 = self.read_parsed(tree, label, &expected, &hint, |text| text.parse().ok())?;
         if !(low..=high).contains(&number) {
             self.error(tree.at, format!("{label} {number} is out of range"), hint);
@@ -193,7 +194,8 @@ impl<'a> ValueReader<'a> {
     /// Reads a size in bytes, such as `20GiB`. A small number without a unit is an error, and a large one causes a warning.
     pub fn read_size(&mut self, tree: &YamlNode, label: &str) -> Option<Located<u64>> {
         let known = |text: &str| {
-            let (bytes, number) = (unit::parse_size(text), text.parse().unwrap_or(0_u64));
+            let bytes = unit::parse_size(text);
+            let number = text.parse().unwrap_or(0_u64);
             (bytes.is_some() || number > 0).then(|| (bytes, text.to_owned()))
         };
         let (bytes, text) = self.read_parsed(tree, label, &format!("a size for {label}"), "write 20GiB, 500MiB or 100G", known)?;

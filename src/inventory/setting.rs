@@ -95,12 +95,15 @@ fn parse_period(value: &str, unit: u64) -> Option<u64> {
         let number = text[..text.len() - 1].parse::<f64>().ok()?;
         return Some((number * *seconds as f64 / unit as f64).round() as u64);
     }
-    let (mut rest, mut total, mut above) = (text.as_str(), 0_u64, u64::MAX);
+    let mut rest = text.as_str();
+    let mut total = 0_u64;
+    let mut above = u64::MAX;
     while !rest.is_empty() {
         let end = rest.find(|c: char| !c.is_ascii_digit())?;
         let (_, seconds) = UNITS.iter().find(|(name, seconds)| rest[end..].starts_with(*name) && (unit..above).contains(seconds))?;
         total = total.checked_add(rest[..end].parse::<u64>().ok()?.checked_mul(*seconds)?)?;
-        (rest, above) = (&rest[end + 1..], *seconds);
+        rest = &rest[end + 1..];
+        above = *seconds;
     }
     (total > 0).then_some(total / unit)
 }

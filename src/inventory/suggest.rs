@@ -26,7 +26,8 @@ pub fn format_word_list(words: &[&str]) -> String {
 /// Returns the number of insertions, deletions, substitutions and adjacent swaps that turn `a` into `b`. Only the first 64 characters
 /// count.
 pub fn edit_distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().take(64).collect(), b.chars().take(64).collect());
+    let a: Vec<char> = a.chars().take(64).collect();
+    let b: Vec<char> = b.chars().take(64).collect();
     // Compared with an empty word, each letter is one edit. All other cells are overwritten below.
     let mut rows: Vec<Vec<usize>> = (0..=a.len()).map(|i| (i..=i + b.len()).collect()).collect();
     for i in 1..=a.len() {

@@ -172,7 +172,8 @@ pub fn parse_yaml(text: &str, file: usize, diagnostics: &mut DiagnosticCollector
 
 /// Returns whether the commas, colons and dashes outside comment lines indicate more than [`MAX_NODES`] values.
 fn has_too_many_separators(text: &str) -> bool {
-    let (mut items, mut keys) = (0, 0);
+    let mut items = 0;
+    let mut keys = 0;
     text.len() > MAX_NODES
         && text.lines().map(str::trim).filter(|line| !line.starts_with('#')).any(|line| {
             let count = |separator: &str| line.matches(separator).take(MAX_NODES + 1).count();

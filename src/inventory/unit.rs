@@ -5,7 +5,9 @@ use std::time::Duration;
 /// Parses a duration such as `30s`, `500ms`, `1m30s` or `2h`. Each unit may occur once, and larger units come first.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     const UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
-    let (mut rest, mut total, mut next) = (text, 0u64, 0);
+    let mut rest = text;
+    let mut total = 0u64;
+    let mut next = 0;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit())?;
         let number: u64 = rest[..digits].parse().ok()?;

@@ -203,7 +203,9 @@ fn decode_secret(bytes: Vec<u8>, origin: &str) -> Result<String, InputProblem> {
 /// Splits a line into words at whitespace. Quotes protect whitespace, and no other character is special. Returns `None` for an unclosed
 /// quote or an empty line.
 pub fn split_command_line(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     for c in line.chars() {
         match quote {
             Some(q) if c == q => quote = None,
@@ -269,7 +271,8 @@ fn drain_pipe(mut pipe: impl Read + AsFd + Send + 'static, ended: &Arc<AtomicBoo
     let (sender, receiver) = channel();
     let ended = Arc::clone(ended);
     std::thread::spawn(move || {
-        let (mut bytes, mut buffer) = (Vec::new(), [0; 4096]);
+        let mut bytes = Vec::new();
+        let mut buffer = [0; 4096];
         while bytes.len() as u64 <= MAX_SECRET_BYTES {
             // The flag is read before polling, because everything that the command wrote is in the pipe by then.
             let is_last = ended.load(Ordering::Acquire);

@@ -61,7 +61,8 @@ pub struct VerifiedBackup<'a> {
 
 /// Renders where and with which mfsmaster a backup was restored, and the version that was reached.
 pub fn render_verified_backup(verified: &VerifiedBackup) -> String {
-    let (m, proof) = (verified.manifest, verified.restored);
+    let m = verified.manifest;
+    let proof = verified.restored;
     format!(
         "{}\n  restored on {} with mfsmaster {}: version {} of file system {}, matching the manifest; temporary files removed",
         verified.backup.display(),
@@ -87,7 +88,8 @@ mod tests {
     fn json_has_unique_keys_and_both_directories() {
         let manifest = sample_manifest();
         let proof = RestoreProof { time: "t".into(), node: "node2".into(), mfsmaster: "3.0.117-1".into(), version: 10203 };
-        let (backup, removed) = (PathBuf::from("/backup/prod-1"), vec![PathBuf::from("/backup/prod-0")]);
+        let backup = PathBuf::from("/backup/prod-1");
+        let removed = vec![PathBuf::from("/backup/prod-0")];
         let made =
             serde_json::to_string(&BackupSummary { backup: backup.clone(), manifest: &manifest, bytes: 5, seconds: 2, removed }).unwrap();
         let verified = serde_json::to_string(&VerifiedBackup { backup, manifest: &manifest, restored: &proof }).unwrap();

@@ -87,7 +87,8 @@ fn performance_data(report: &ClusterReport) -> Vec<String> {
     let Some(master) = report.master_report() else { return out };
     let expected = report.with_role(NodeRole::Chunkserver).count();
     let connected = report.with_role(NodeRole::Chunkserver).filter(|n| report.is_chunkserver_connected(n)).count();
-    let (total, free) = (master.info.total_space, master.info.free_bytes());
+    let total = master.info.total_space;
+    let free = master.info.free_bytes();
     let sum = &master.chunks.all;
     out.push(format!("chunkservers={connected};;{expected}:;0;{expected}"));
     out.push(format!("chunks={};;;0", sum.live_chunks()));

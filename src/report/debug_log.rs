@@ -151,11 +151,13 @@ impl Visit for FieldFormatter<'_> {
 
 /// Cuts the middle out of a text that has more than `limit` characters. The end stays, because that is where programs report errors.
 fn truncate_middle(text: &str, limit: usize) -> String {
-    let (length, half) = (text.chars().count(), limit / 2);
+    let length = text.chars().count();
+    let half = limit / 2;
     if length <= limit {
         return text.to_owned();
     }
-    let (head, tail): (String, String) = (text.chars().take(half).collect(), text.chars().skip(length - half).collect());
+    let head: String = text.chars().take(half).collect();
+    let tail: String = text.chars().skip(length - half).collect();
     format!("{head}[… {} characters omitted …]{tail}", length - 2 * half)
 }
 
@@ -178,7 +180,8 @@ mod tests {
     }
 
     fn capture_line(secret: &str, log: impl FnOnce()) -> String {
-        let (mut scrubber, lines) = (Scrubber::default(), Arc::<Mutex<Vec<String>>>::default());
+        let mut scrubber = Scrubber::default();
+        let lines = Arc::<Mutex<Vec<String>>>::default();
         scrubber.add_secrets(&[Secret::new(secret)]);
         tracing::subscriber::with_default(tracing_subscriber::registry().with(CapturingLayer(scrubber, Arc::clone(&lines))), log);
         lines.lock().unwrap().concat()
@@ -220,7 +223,8 @@ mod tests {
     #[test]
     fn every_event_has_a_documented_target() {
         let event = regex::Regex::new(r#"\b(?:trace|debug|info|warn|error)!\(\s*(?:target: "(\w+)")?"#).unwrap();
-        let (mut paths, mut used) = (vec![PathBuf::from("src"), PathBuf::from("crates/remote/src")], BTreeSet::new());
+        let mut paths = vec![PathBuf::from("src"), PathBuf::from("crates/remote/src")];
+        let mut used = BTreeSet::new();
         while let Some(path) = paths.pop() {
             if path.is_dir() {
                 paths.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));

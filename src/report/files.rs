@@ -35,8 +35,9 @@ pub fn render_trash_list(files: &[SelectedTrashFile], now: &Zoned) -> String {
     for SelectedTrashFile { file, .. } in files {
         let left = file.expires_at().saturating_sub(now.timestamp().as_second().unsigned_abs());
         let left = if left == 0 { "now".to_owned() } else { format!("in {}", format_short_duration(left)) };
-        let (number, deleted, size) =
-            (format!("id:{}", file.inode.0), format_master_time(file.attr.changed, now), format::format_bytes(file.attr.length));
+        let number = format!("id:{}", file.inode.0);
+        let deleted = format_master_time(file.attr.changed, now);
+        let size = format::format_bytes(file.attr.length);
         let _ = writeln!(out, "{number:<13} deleted {deleted}  gone {left:<8} {size:>9}  {}", path::display_path(&file.path));
     }
     out
@@ -146,7 +147,8 @@ pub fn render_file_chunks(
         Some(StoragePolicy::Class(class)) => format!("class {}", format::sanitize_line(class)),
         None => "no goal".to_owned(),
     };
-    let (size, changed) = (format::format_bytes(attr.length), format_master_time(attr.modified, zone));
+    let size = format::format_bytes(attr.length);
+    let changed = format_master_time(attr.modified, zone);
     let title = format!("{}\n  {size}, {goal}, {}:{} {:04o}, changed {changed}", path::display_path(path), attr.uid, attr.gid, attr.mode);
     let row = |chunk: &ChunkCopies| {
         let copy = |copy: &ChunkCopy| {

@@ -99,7 +99,8 @@ fn split_for_wrapping(text: &str, line_width: usize) -> Vec<String> {
     let mut words: Vec<String> = Vec::new();
     let mut quoted: Vec<&str> = Vec::new();
     for word in text.split_whitespace() {
-        let (inside, toggles_quote) = (!quoted.is_empty(), word.matches('`').count() % 2 == 1);
+        let inside = !quoted.is_empty();
+        let toggles_quote = word.matches('`').count() % 2 == 1;
         quoted.push(word);
         if inside == toggles_quote {
             let whole = quoted.join(" ");

@@ -415,7 +415,8 @@ mod tests {
     /// Parses metrics text as a scraper does and returns its series. Asserts that each family appears once, with help and type before its
     /// samples, and that no series is repeated.
     fn parse_series(text: &str) -> BTreeSet<String> {
-        let (mut families, mut series) = (BTreeSet::new(), BTreeSet::new());
+        let mut families = BTreeSet::new();
+        let mut series = BTreeSet::new();
         let mut family = "";
         for line in text.lines() {
             if let Some(rest) = line.strip_prefix("# HELP ") {
@@ -621,7 +622,8 @@ mod tests {
         for declared in regex::Regex::new(r#""(mfs_\w+)""#).unwrap().captures_iter(include_str!("metrics.rs")) {
             assert!(list.contains(&format!("- `{}`", &declared[1])), "the sample report has no {}", &declared[1]);
         }
-        let (path, marker) = ("docs/metrics-reference.md", "<!-- metrics -->\n");
+        let path = "docs/metrics-reference.md";
+        let marker = "<!-- metrics -->\n";
         let page = std::fs::read_to_string(path).unwrap();
         let expected = format!("{}{marker}\n{list}", page.split_once(marker).unwrap().0);
         if std::env::var_os("UPDATE_DOCS").is_some() {

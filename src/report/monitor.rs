@@ -275,10 +275,12 @@ mod tests {
     #[test]
     fn long_actions_print_a_bounded_number_of_lines() {
         let lines = |hours: u64| {
-            let (mut count, mut last) = (0, None);
+            let mut count = 0;
+            let mut last = None;
             for now in (0..hours * 3600).map(Duration::from_secs) {
                 if last.is_none_or(|last| now - last >= progress_line_interval(now)) {
-                    (count, last) = (count + 1, Some(now));
+                    count = count + 1;
+                    last = Some(now);
                 }
             }
             count

@@ -60,7 +60,8 @@ mod tests {
     /// `maintenance on` refers the operator to this output.
     #[test]
     fn no_replication_is_promised_during_maintenance() {
-        let (cluster, mut report) = (crate::step::testing::reference_cluster(), crate::health::testing::healthy_report());
+        let cluster = crate::step::testing::reference_cluster();
+        let mut report = crate::health::testing::healthy_report();
         let nodes = BTreeSet::from(["node3".to_owned()]);
         let output = |report: &ClusterReport| render_stop_assessment(&assess_stop(&cluster, report, &StopRequest::machines(&nodes)), false);
         assert!(output(&report).contains("new replicas: replication starts 1800 s after a clean stop"));

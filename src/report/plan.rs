@@ -112,7 +112,8 @@ fn render_file_diff(file: &ManagedFile) -> String {
     let show = |text: &str| {
         crate::fact::to_display_text(&if may_hold_secrets { mask_values_after_keys(&masker.mask(text)) } else { text.to_owned() })
     };
-    let (old, new) = (show(before), show(&file.content));
+    let old = show(before);
+    let new = show(&file.content);
     if old == new {
         return "      (only a secret changes)\n".to_owned();
     }

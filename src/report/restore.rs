@@ -149,7 +149,8 @@ mod tests {
             last: None,
         });
         let behind = (next > 0).then(|| 10_200 - next);
-        let (name, place) = (place.split(' ').next_back().unwrap().to_owned(), place.to_owned());
+        let name = place.split(' ').next_back().unwrap().to_owned();
+        let place = place.to_owned();
         RatedSource {
             index: 0,
             name,

@@ -42,7 +42,9 @@ fn group_commit_json(report: &ClusterReport) -> Value {
 /// Summarizes the findings in one line: `healthy` or `NOT HEALTHY`, with their numbers by severity.
 pub fn health_headline(findings: &[Finding]) -> String {
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
-    let (critical, warnings, notices) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Notice));
+    let critical = count(Severity::Critical);
+    let warnings = count(Severity::Warning);
+    let notices = count(Severity::Notice);
     let mut parts = Vec::new();
     for (number, singular, plural) in
         [(critical, "critical", "critical"), (warnings, "warning", "warnings"), (notices, "notice", "notices")]
@@ -121,7 +123,8 @@ fn render_notices(findings: &[Finding], color: bool, width: usize, max_lines: us
     if complete.lines().count() <= max_lines {
         return complete;
     }
-    let (mut out, mut omitted) = ("\n".to_owned(), 0);
+    let mut out = "\n".to_owned();
+    let mut omitted = 0;
     for notice in findings.iter().filter(|finding| finding.severity > Severity::Ok) {
         let message = render_finding_message(notice, color, width);
         if out.lines().count() + message.lines().count() < max_lines { out += &message } else { omitted += 1 }
@@ -244,9 +247,12 @@ mod tests {
         master.sessions.remove(1);
         master.sessions[1].connections = 0;
         master.metaloggers.remove(1);
-        (master.chunks.all.missing, master.chunks.all.endangered) = (3, 12_345);
+        master.chunks.all.missing = 3;
+        master.chunks.all.endangered = 12_345;
         let server = &mut master.chunkservers[2];
-        (server.connected, server.version, server.maintenance) = (false, None, MaintenanceMode::Temporary(Some(1792)));
+        server.connected = false;
+        server.version = None;
+        server.maintenance = MaintenanceMode::Temporary(Some(1792));
         report
     }
 
@@ -294,7 +300,12 @@ mod tests {
         let master = report.master_report_mut();
         master.sessions[1].expires = 85_000;
         let table = &mut master.chunks.table;
-        (table[1][1], table[2][0], table[2][1], table[2][2], table[0][2], table[10][10]) = (4, 3, 12_345, 1200, 9, 1);
+        table[1][1] = 4;
+        table[2][0] = 3;
+        table[2][1] = 12_345;
+        table[2][2] = 1200;
+        table[0][2] = 9;
+        table[10][10] = 1;
         master.chunks.progress.disconnecting = true;
         let bound = QuotaUsage { used: 70, soft: Some(50), hard: Some(100) };
         let none = QuotaUsage { used: 7_000_000, soft: None, hard: None };
@@ -394,8 +405,8 @@ mod tests {
     fn colour_changes_nothing_but_colour() {
         let report = unhealthy_report();
         let findings = evaluate_health(&report);
-        let (plain, colored) =
-            (render_status(&report, &findings, false, Some(80), true), render_status(&report, &findings, true, Some(80), true));
+        let plain = render_status(&report, &findings, false, Some(80), true);
+        let colored = render_status(&report, &findings, true, Some(80), true);
         let stripped = regex::Regex::new("\u{1b}[^m]*m").unwrap().replace_all(&colored, "").into_owned();
         assert_ne!(plain, colored);
         assert_eq!(plain, stripped);
@@ -457,7 +468,8 @@ mod tests {
         let mut stopped = healthy_report();
         for node in ["node1", "node2"] {
             let agent = stopped.node_mut(node).agent.as_mut().unwrap();
-            (agent.healthy, agent.note) = (false, "stopped on purpose: new rack".to_owned());
+            agent.healthy = false;
+            agent.note = "stopped on purpose: new rack".to_owned();
             agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
         }
         assert!(

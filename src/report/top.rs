@@ -179,7 +179,8 @@ pub fn summary_lines(usage: &ClusterUsage) -> Vec<String> {
             format_number(master.operations_per_second.round() as u64)
         ));
         let counted = |value: Option<u64>| value.map_or_else(|| "?".to_owned(), format_number);
-        let (copied, deleted) = (counted(master.copied_last_minute), counted(master.deleted_last_minute));
+        let copied = counted(master.copied_last_minute);
+        let deleted = counted(master.deleted_last_minute);
         lines.push(format!("Chunks in the last minute: {copied} replicated, {deleted} deleted"));
     }
     lines.push(match &usage.resync {

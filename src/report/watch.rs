@@ -97,17 +97,21 @@ mod tests {
     /// Renders the screen as SVG. Each run of equally styled cells has an explicit position and length, so that the layout does not depend on
     /// the font.
     fn screen_svg(model: &DashboardModel, width: u16, height: u16) -> String {
-        let (cell, line) = (8.4, 18);
-        let (wide, high) = (cell * f64::from(width) + 20.0, line * height + 20);
+        let cell = 8.4;
+        let line = 18;
+        let wide = cell * f64::from(width) + 20.0;
+        let high = line * height + 20;
         let mut svg = format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {wide:.0} {high}\" font-family=\"monospace\" font-size=\"14\">\n\
              <rect width=\"100%\" height=\"100%\" rx=\"6\" fill=\"#1e1e1e\"/>\n"
         );
         let screen = draw_to_backend(model, width, height, true);
         for (row, cells) in screen.buffer().content.chunks(usize::from(width)).enumerate() {
-            let (mut at, top) = (0, 10 + usize::from(line) * row);
+            let mut at = 0;
+            let top = 10 + usize::from(line) * row;
             for run in cells.chunk_by(|one, next| one.style() == next.style()) {
-                let (x, length) = (10.0 + cell * at as f64, cell * run.len() as f64);
+                let x = 10.0 + cell * at as f64;
+                let length = cell * run.len() as f64;
                 at += run.len();
                 let modifier = run[0].modifier;
                 let mut fill = match run[0].fg {
@@ -162,7 +166,8 @@ mod tests {
         report.make_unreachable("node2");
         report.node_mut("node1").drbd = Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
         let server = &mut report.master_report_mut().chunkservers[2];
-        (server.connected, server.version) = (false, None);
+        server.connected = false;
+        server.version = None;
         report.master_report_mut().chunks.all.endangered = 7;
         report.master_report_mut().chunks.table[2][1] = 7;
         feed_report(&mut model, &report, NOW + 60.0);
@@ -175,7 +180,9 @@ mod tests {
         report.node_mut("node2").drbd = Some(captured_drbd_resource("splitbrain-standalone.node2"));
         for node in ["node1", "node2"] {
             let view = report.node_mut(node);
-            (view.vip_present, view.volume_mounted, view.master_running) = (Some(true), Some(true), Some(true));
+            view.vip_present = Some(true);
+            view.volume_mounted = Some(true);
+            view.master_running = Some(true);
             view.drbd.as_mut().unwrap().role = drbd_status::DrbdResourceRole::Primary;
         }
         model_after_rounds(&report, 10)
@@ -473,7 +480,8 @@ mod tests {
 
     #[test]
     fn documentation_screenshot_is_current() {
-        let (path, now) = ("docs/images/status.svg", screen_svg(&model_with_nodes_down(), 140, 36));
+        let path = "docs/images/status.svg";
+        let now = screen_svg(&model_with_nodes_down(), 140, 36);
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &now).unwrap();
         }

@@ -12,10 +12,9 @@ use crate::inventory::model::Node;
 pub fn survey_unmanaged_machine(node: &Node, transport: &mut dyn Transport) -> Result<UnmanagedMachine, String> {
     let with_node_name = |e: FactError| format!("{}: {e}", node.name);
     let names = |all: &[&str]| all.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-    let (units, packages) = (
-        unit::unit_probe(&names(&[unmanaged::UNITS.as_slice(), &unmanaged::CLUSTER_MANAGERS, &unmanaged::CONFIGURATION_MANAGERS].concat())),
-        package::package_probe(&names(&unmanaged::PACKAGES)),
-    );
+    let units =
+        unit::unit_probe(&names(&[unmanaged::UNITS.as_slice(), &unmanaged::CLUSTER_MANAGERS, &unmanaged::CONFIGURATION_MANAGERS].concat()));
+    let packages = package::package_probe(&names(&unmanaged::PACKAGES));
     let daemons = [unmanaged::discovery_probe(), unmanaged::replication_probe(), units, packages];
     let probes = [
         [

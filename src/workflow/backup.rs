@@ -135,10 +135,12 @@ fn download_and_store<'a>(
     store: &BackupStore,
     selection: SourceSelection<'a>,
 ) -> Result<(PathBuf, BackupManifest)> {
-    let (cluster, connector) = (operation.cluster, operation.fleet.connector());
+    let cluster = operation.cluster;
+    let connector = operation.fleet.connector();
     let BackupSource { node, role, spec, moosefs_version: moosefs, warnings } = source::resolve_backup_source(operation, selection)?;
     let free_bytes = store.available_space().map_err(convert_archive_error)?.saturating_sub(RESERVED_FREE_BYTES);
-    let (interrupt, monitor) = (operation.interrupt.clone(), &operation.monitor);
+    let interrupt = operation.interrupt.clone();
+    let monitor = &operation.monitor;
     let mut progress = |done: u64, total: u64| {
         if interrupt.is_requested() {
             return Err("stopped by the operator; no backup was kept".to_owned());
@@ -226,7 +228,8 @@ mod tests {
 
     #[test]
     fn memory_estimate_follows_the_active_master() {
-        let (mut world, mut master) = (StepFixture::new(), crate::health::testing::healthy_master_report());
+        let mut world = StepFixture::new();
+        let mut master = crate::health::testing::healthy_master_report();
         world.add_process("node1", "mfsmaster");
         // Returns the GiB needed for a backup with 40 GiB of metadata, given the memory and the metadata size of the active master.
         let mut needed = |memory: u64, stored: u64| {
@@ -262,7 +265,8 @@ mod tests {
     #[test]
     fn backup_on_the_cluster_itself_is_detected() {
         let cluster = crate::step::testing::reference_cluster();
-        let (name, address) = (&cluster.vip.name, cluster.vip.address);
+        let name = &cluster.vip.name;
+        let address = cluster.vip.address;
         let table = format!(
             "/dev/sda1 / ext4 rw 0 0\nmfs\\043{name}:9421 /mnt/mfs fuse rw 0 0\n{address}:9421 /mnt/b fuse.mfs rw 0 0\n\
              mfs\\043other:9421 /mnt/other fuse rw 0 0\nnas:/x /mnt/mfs/nas nfs4 rw 0 0\n---\n---\n"

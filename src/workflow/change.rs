@@ -222,7 +222,8 @@ pub fn other_operator_warning(cluster: &Cluster, state: &ClusterState, operator:
         Some((run.time.parse::<jiff::Timestamp>().ok()?, run))
     });
     let (time, run) = runs.max_by_key(|(time, _)| *time).filter(|(_, run)| run.operator != operator)?;
-    let (who, command) = (report::format::sanitize_line(&run.operator), report::format::sanitize_line(&run.command));
+    let who = report::format::sanitize_line(&run.operator);
+    let command = report::format::sanitize_line(&run.command);
     let time = time.strftime("%Y-%m-%d %H:%M UTC");
     Some(format!(
         "{who} was the last to change this cluster, on {time} with `{command}`: if this inventory is older, stop here and get theirs"

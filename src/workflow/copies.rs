@@ -22,7 +22,8 @@ use crate::workflow::operation::Operation;
 
 /// Refuses plans whose label or storage class changes would leave files with fewer copies, unless that check is in `accepted`.
 pub fn ensure_no_copy_loss(operation: &mut Operation, state: &ClusterState, plans: &[&ClusterPlan], accepted: &[CheckName]) -> Result<()> {
-    let (labels, classes) = (planned_label_changes(plans), planned_tenant_classes(operation.cluster, state, plans));
+    let labels = planned_label_changes(plans);
+    let classes = planned_tenant_classes(operation.cluster, state, plans);
     if labels.is_empty() && classes.is_empty() {
         return Ok(());
     }

@@ -18,7 +18,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Queries the master through `transport`, trying `addresses` in order. Returns the first address that responds, with the master's report.
 pub fn query_master(cluster: &Cluster, addresses: &[Ipv4Addr], transport: &mut dyn Transport) -> MasterReply {
     let port = master_client_port(cluster);
-    let (mut reasons, mut is_forwarding_forbidden) = (Vec::new(), false);
+    let mut reasons = Vec::new();
+    let mut is_forwarding_forbidden = false;
     for address in addresses {
         let response = transport
             .open_tcp(&address.to_string(), port, READ_TIMEOUT)

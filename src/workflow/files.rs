@@ -113,7 +113,8 @@ pub fn with_session<T>(
     if routes.is_empty() {
         return Err(missing_export_error(need));
     }
-    let (connector, host) = (fleet.connector(), cluster.vip.address.to_string());
+    let connector = fleet.connector();
+    let host = cluster.vip.address.to_string();
     let mut reasons = Vec::new();
     // Connecting to a node that is down takes ten seconds each time. So connected nodes come first, and if the first node is down, all
     // others are tried in parallel.
@@ -199,7 +200,8 @@ pub fn parse_paths(arguments: &[OsString]) -> Result<Vec<Vec<u8>>> {
 /// # Errors
 /// Fails if any path does not exist, and names all such paths.
 pub fn lookup_paths(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<DirectoryEntry>> {
-    let (mut entries, mut missing) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut missing = Vec::new();
     for path in paths {
         match files.lookup_path(path) {
             Ok(entry) => entries.push(entry),
@@ -295,7 +297,8 @@ mod tests {
     /// One command may open several sessions.
     #[test]
     fn unreachable_clients_are_tried_only_once() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         for node in &cluster.nodes {
             fake.host(&node.name).serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
         }

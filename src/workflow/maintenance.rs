@@ -43,7 +43,8 @@ pub fn install_maintenance_expiry(operation: &mut Operation, snapshot: &ClusterS
 
 /// Runs a command on both masters over their existing connections. Returns the number of successes and a message for each failure.
 fn run_on_masters(operation: &mut Operation, argv: &[&str]) -> (usize, Vec<String>) {
-    let (mut succeeded, mut failed) = (0, Vec::new());
+    let mut succeeded = 0;
+    let mut failed = Vec::new();
     let request = CommandRequest::new(argv.iter().copied()).with_timeout(Duration::from_secs(30)).with_log_detail(LogDetail::Full);
     for node in operation.cluster.nodes_with_role(NodeRole::Master) {
         match operation.fleet.run_if_connected(&node.name, &request) {
@@ -66,8 +67,10 @@ fn server_key(server: &ChunkserverInfo) -> String {
 /// # Errors
 /// Fails if no master could store the expiry time, in which case the maintenance is not started, or if the master's list does not show it.
 pub fn start_maintenance(operation: &mut Operation, server: &ChunkserverInfo, duration: Duration, note: &str) -> Result<(), String> {
-    let (key, seconds) = (server_key(server), duration.as_secs().to_string());
-    let (vip, port) = (operation.cluster.vip.address.to_string(), master_client_port(operation.cluster).to_string());
+    let key = server_key(server);
+    let seconds = duration.as_secs().to_string();
+    let vip = operation.cluster.vip.address.to_string();
+    let port = master_client_port(operation.cluster).to_string();
     let (succeeded, failed) =
         run_on_masters(operation, &[SCRIPT, "limit", &key, &seconds, &vip, &port, &operation::operator_identity(), note]);
     if succeeded == 0 {
@@ -187,7 +190,8 @@ mod tests {
         assert_eq!(*capture.lock().unwrap(), IN_MAINTENANCE);
         for name in ["node1", "node2"] {
             let commands = fake.host(name).commands();
-            let (first, key) = (&commands[0], format!("{}:{}", server.address, server.port));
+            let first = &commands[0];
+            let key = format!("{}:{}", server.address, server.port);
             assert_eq!(commands[1], format!("{SCRIPT} both {key}"));
             assert!(first.starts_with(&format!("{SCRIPT} limit {key} 600 172.16.0.47 9421 ")) && first.ends_with("'disk swap'"), "{first}");
         }

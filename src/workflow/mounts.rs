@@ -63,7 +63,9 @@ fn check_mounted_tenant_directories(
 ) -> Result<()> {
     let Some(&(tenant, node)) = tenants::mounted_tenants_to_create(cluster, state).first() else { return Ok(()) };
     let sessions = query_sessions().map_err(|reason| {
-        let (name, directory, client) = (&tenant.name, &tenant.folder, &node.name);
+        let name = &tenant.name;
+        let directory = &tenant.folder;
+        let client = &node.name;
         Error::refused(format!(
             "cannot tell whether the directory {directory} of the tenant {name}, which {client} uses, was renamed: {reason}"
         ))
@@ -71,7 +73,9 @@ fn check_mounted_tenant_directories(
         .hint("`mfsctl provision --skip tenants` does the rest")
     })?;
     let Some((tenant, node, directory)) = tenants::find_renamed_tenant_directory(cluster, state, &sessions) else { return Ok(()) };
-    let (name, expected, directory) = (&tenant.name, &tenant.folder, sanitize_line(directory));
+    let name = &tenant.name;
+    let expected = &tenant.folder;
+    let directory = sanitize_line(directory);
     Err(Error::refused(format!("the directory {expected} of the tenant {name} was renamed to {directory}, and {} uses it", node.name))
         .hint(renamed_directory_hint(name, &directory))
         .hint(format!("to start with an empty {expected} instead, first run `mfsctl client umount --path {}`", tenant.mount)))

@@ -31,13 +31,15 @@ pub fn examine_machines<T: Send>(
         let mut transport = connector.connect(&ssh_target(&node))?;
         examine(text, ssh, &node, transport.as_mut()).map_err(|e| Error::failed(e).with_node(text))
     };
-    let (semaphore, connect_and_examine) = (&semaphore, &connect_and_examine);
+    let semaphore = &semaphore;
+    let connect_and_examine = &connect_and_examine;
     let outcome: Vec<Result<T>> = std::thread::scope(|scope| {
         let workers: Vec<_> =
             targets.iter().map(|(text, ssh)| scope.spawn(move || semaphore.with_permit(|| connect_and_examine(text, ssh)))).collect();
         workers.into_iter().map(|w| w.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     });
-    let (mut results, mut errors) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut errors = Vec::new();
     for result in outcome {
         match result {
             Ok(outcome) => results.push(outcome),

@@ -39,7 +39,8 @@ const SLOW_NODE_NOTICE_DELAY: Duration = Duration::from_secs(5);
 /// Collects a report from all nodes in parallel, with only the facts that health checks need. On a terminal it names nodes that are slow to
 /// respond.
 pub fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> ClusterReport {
-    let (connector, jobs) = (context.connector(), usize::from(context.global.jobs));
+    let connector = context.connector();
+    let jobs = usize::from(context.global.jobs);
     if !context.interactive {
         return collect_cluster_report(cluster, connector, jobs, &survey_for_health);
     }
@@ -119,7 +120,8 @@ pub fn observe_cluster(
     });
 
     let mut state = ClusterState::new();
-    let (mut nodes, mut master_replies) = (Vec::new(), Vec::new());
+    let mut nodes = Vec::new();
+    let mut master_replies = Vec::new();
     for node in &cluster.nodes {
         if let Some((view, master_reply, facts)) = observations.remove(&node.name) {
             state.insert(node.name.clone(), facts);
@@ -323,7 +325,8 @@ mod tests {
 
     #[test]
     fn a_node_that_loses_its_connection_while_it_queries_the_vip_is_reconnected() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1").set_down(Some(RemoteError::Unreachable { node: "node1".to_owned(), reason: "no route".to_owned() }));
         fake.host("node3").on_command("reset", FakeReply::lose_connection());
         let observe_then_reset = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
@@ -336,7 +339,8 @@ mod tests {
 
     #[test]
     fn master_is_queried_through_the_holder_of_the_vip() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1").serve_tcp(9421, serve_healthy_capture);
         for node in ["node3", "node4", "node5"] {
             fake.host(node).serve_tcp(9422, serve_healthy_capture);
@@ -359,7 +363,8 @@ mod tests {
 
     #[test]
     fn the_nodes_own_address_is_tried_when_the_virtual_one_fails() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let mut node = fake.connect(&crate::engine::fleet::ssh_target(&cluster.nodes[0])).unwrap();
         let reason = query_master(&cluster, &[cluster.vip.address, Ipv4Addr::new(172, 16, 0, 41)], node.as_mut()).unwrap_err().to_string();
         assert_eq!(tcp_calls(&fake, "node1").len(), 2);
@@ -368,7 +373,8 @@ mod tests {
 
     #[test]
     fn a_node_that_forbids_forwarding_is_distinguished_from_a_silent_master() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let mut node = fake.connect(&crate::engine::fleet::ssh_target(&cluster.nodes[0])).unwrap();
         let mut query = || query_master(&cluster, &[cluster.vip.address], node.as_mut()).unwrap_err();
         assert!(matches!(query(), MasterQueryError::Failed(_)));
@@ -378,7 +384,8 @@ mod tests {
 
     #[test]
     fn configured_master_port_is_used() {
-        let (mut cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let mut cluster = reference_cluster();
+        let fake = FakeConnector::new();
         cluster.moosefs.master.insert("MATOCL_LISTEN_PORT".into(), "19421".into());
         fake.host("node1").serve_tcp(19421, serve_healthy_capture);
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
@@ -387,7 +394,8 @@ mod tests {
 
     #[test]
     fn another_node_queries_the_master_if_both_masters_are_unreachable() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         for node in ["node1", "node2"] {
             let error = RemoteError::Unreachable { node: node.into(), reason: "no route to host".into() };
             fake.host(node).set_down(Some(error));
@@ -406,7 +414,8 @@ mod tests {
 
     #[test]
     fn unassigned_vip_is_not_connected_to() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let nowhere = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             reference_facts(cluster, node, transport).map(|mut facts| {
                 facts.network.addresses.clear();
@@ -434,7 +443,8 @@ mod tests {
 
     #[test]
     fn report_is_built_when_all_nodes_are_down() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         for node in &cluster.nodes {
             fake.host(&node.name).set_down(Some(RemoteError::Unreachable { node: node.name.clone(), reason: "down".into() }));
         }
@@ -447,7 +457,8 @@ mod tests {
 
     #[test]
     fn garbage_on_the_port_is_a_reason_not_a_crash() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         fake.host("node1").serve_tcp(9421, |_| b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec());
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
         assert!(master_silence_reason(&report).contains("is over the limit"), "{}", master_silence_reason(&report));
@@ -455,7 +466,8 @@ mod tests {
 
     #[test]
     fn chunkserver_disks_are_queried_through_its_own_node() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let node = cluster.node("node3").unwrap();
         fake.host("node3").serve_tcp(9422, serve_healthy_capture);
         let mut transport = fake.connect(&crate::engine::fleet::ssh_target(node)).unwrap();
@@ -467,8 +479,10 @@ mod tests {
     /// For a changed host key, advice to check whether the machine is running would not help.
     #[test]
     fn remedy_matches_the_reason_why_a_node_is_unreachable() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
-        let (address, known_hosts) = ("172.16.0.45:22".to_owned(), "/root/.ssh/known_hosts".to_owned());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
+        let address = "172.16.0.45:22".to_owned();
+        let known_hosts = "/root/.ssh/known_hosts".to_owned();
         let changed = RemoteError::HostKeyChanged { node: "node5".into(), address, fingerprint: "SHA256:x".into(), known_hosts };
         fake.host("node5").set_down(Some(changed));
         let report = collect_cluster_report(&cluster, &fake, 8, &|cluster, node, transport| match node.name.as_str() {
@@ -483,7 +497,8 @@ mod tests {
     /// In an emergency, `status` is the first command that operators run.
     #[test]
     fn slow_node_is_named_once() {
-        let (cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let cluster = reference_cluster();
+        let fake = FakeConnector::new();
         let slow = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             if node.name == "node4" {
                 thread::sleep(Duration::from_millis(1500));

@@ -356,7 +356,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for (result, total_ms) in [(RunResult::Done, 1), (RunResult::RolledBack, 2)] {
             let mut operation = fake_operation(&FakeConnector::new());
-            (operation.journal_path, operation.run_id) = (dir.path().join("history.jsonl"), result.as_str().to_owned());
+            operation.journal_path = dir.path().join("history.jsonl");
+            operation.run_id = result.as_str().to_owned();
             operation.journal_start().unwrap();
             let receipt = SwitchoverTimings { total_ms, ..SwitchoverTimings::default() };
             operation.record_end(&RunRecord { receipt: Some(&receipt), ..RunRecord::new(result, &HostResults::new()) });

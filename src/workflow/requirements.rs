@@ -41,7 +41,8 @@ impl RequirementReport {
         let cluster = operation.cluster;
         let affected = plan.hosts.iter().filter(|host| host.actions().next().is_some() || host.first_refusal().is_some());
         let affected: BTreeSet<String> = affected.map(|host| host.node.clone()).collect();
-        let (mut unmet, mut clock_offsets) = (Vec::new(), BTreeMap::new());
+        let mut unmet = Vec::new();
+        let mut clock_offsets = BTreeMap::new();
         for (name, answer) in operation.fleet.query_hosts(&affected, |node, transport| probe_node(cluster, node, transport)) {
             let (Some(node), Some(facts)) = (cluster.node(&name), facts_of(state, &name)) else { continue };
             match answer {
@@ -116,7 +117,8 @@ fn probe_node(
 fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> [PortsBySource; 2] {
     let nodes_with_work =
         |step| plan.hosts.iter().filter(|host| host.has_work_in_step(step)).map(|host| &host.node).collect::<BTreeSet<_>>();
-    let (new, opening) = (nodes_with_work("packages"), nodes_with_work("firewall"));
+    let new = nodes_with_work("packages");
+    let opening = nodes_with_work("firewall");
     let [mut before, mut after] = [PortsBySource::new(), PortsBySource::new()];
     for source in cluster.nodes.iter().filter(|node| facts_of(state, &node.name).is_some()) {
         for (target, port) in requirements::port_destinations(cluster, source) {

@@ -34,8 +34,10 @@ pub fn check_resync_source(operation: &mut Operation, state: &ClusterState, plan
     let Some((replaced, survivor)) = find_replaced_and_survivor(cluster, state, plan) else { return Ok(None) };
     let votes = query_witness_votes(operation, survivor).unwrap_or_default();
     let facts = facts_of(state, &survivor.name);
-    let (drbd, has_older_data) = (facts.and_then(|f| f.drbd.resource(cluster)), facts.is_some_and(|f| f.ha_agent.has_older_data()));
-    let (replaced, survivor) = (&replaced.name, &survivor.name);
+    let drbd = facts.and_then(|f| f.drbd.resource(cluster));
+    let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
+    let replaced = &replaced.name;
+    let survivor = &survivor.name;
     let loss = match forced_failover::assess_forced_failover(survivor, replaced, drbd, has_older_data, &votes) {
         Ok(assessment) if assessment.older_data || assessment.force_level == ForceLevel::Seize => {
             return Err(Error::refused(format!(

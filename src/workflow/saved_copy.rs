@@ -47,7 +47,9 @@ pub fn parse_saved_copy(text: &str) -> Option<SavedMetadataCopy> {
     let mut files = Vec::new();
     for line in lines {
         let mut fields = line.strip_prefix("file=")?.splitn(3, ' ');
-        let (sum, bytes, name) = (fields.next()?, fields.next()?.parse().ok()?, fields.next()?);
+        let sum = fields.next()?;
+        let bytes = fields.next()?.parse().ok()?;
+        let name = fields.next()?;
         if !is_safe_name(name) || sum.len() != 64 || !sum.chars().all(|c| c.is_ascii_hexdigit()) {
             return None;
         }
@@ -156,7 +158,8 @@ mod tests {
 
     #[test]
     fn operator_lock_is_kept_alive_while_a_large_file_is_hashed() {
-        let (here, fake) = (tempfile::tempdir().unwrap(), FakeConnector::new());
+        let here = tempfile::tempdir().unwrap();
+        let fake = FakeConnector::new();
         let path = here.path().join("metadata.mfs");
         fs::write(&path, vec![7_u8; 20 << 20]).unwrap();
         let files = vec![("metadata.mfs".to_owned(), 20 << 20, file_sha256(&path).unwrap())];

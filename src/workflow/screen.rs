@@ -49,7 +49,8 @@ pub fn require_fullscreen_terminal(context: &CommandContext, feature: &str, one_
 
 /// Creates an SSH connector together with its passphrase prompt, which must be closed before full-screen mode begins.
 pub fn connector_with_closable_prompt(context: &CommandContext) -> (SshConnector, Arc<ClosablePrompt>) {
-    let (prompt, accept_new_host_keys) = (Arc::new(ClosablePrompt::default()), context.global.accept_new_host_keys);
+    let prompt = Arc::new(ClosablePrompt::default());
+    let accept_new_host_keys = context.global.accept_new_host_keys;
     let options = SshOptions { accept_new_host_keys, prompts: Arc::<ClosablePrompt>::clone(&prompt), ..SshOptions::default() };
     (SshConnector::new(options), prompt)
 }

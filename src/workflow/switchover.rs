@@ -110,7 +110,8 @@ pub fn perform_nested_switchover(
     skipped_checks: &'static [PreflightCheck],
     warm_wait: WarmWaitOptions,
 ) -> Result<()> {
-    let (to, change) = (Some(to.name.clone()), ChangeOptions { dry_run: false, yes: true });
+    let to = Some(to.name.clone());
+    let change = ChangeOptions { dry_run: false, yes: true };
     run_switchover(
         context,
         &SwitchoverRequest {
@@ -169,7 +170,8 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
         };
         print_preview(&operation, &preflight, &plan_switchover(&playbook, direction, &snapshot)?, false, document);
         if !context.is_json() {
-            let (from, to) = (&direction.from.name, &direction.to.name);
+            let from = &direction.from.name;
+            let to = &direction.to.name;
             report::print_data(&format!("switchover {from} → {to}: {forecast}\ndry run: nothing was changed"));
         }
         return ensure_preflight_passed(&operation, &preflight, &acceptable);
@@ -306,7 +308,8 @@ fn finish_when_already_active(
             execute::mark_switchover_finished(operation, node);
         }
     }
-    let (context, passed) = (operation.context, results.iter().all(|a| a.passed));
+    let context = operation.context;
+    let passed = results.iter().all(|a| a.passed);
     let result = match (passed, unfinished) {
         (false, _) => RunResult::Incomplete,
         (true, true) => RunResult::Done,
@@ -340,7 +343,8 @@ fn is_blocked_only_by_resync(preflight: &[CheckResult], accepted: &[CheckName]) 
 /// Waits on the active master until DRBD is in sync, and shows the progress.
 fn wait_for_resync(operation: &mut Operation, direction: SwitchoverDirection) -> Result<()> {
     let action = step::storage::drbd::wait_until_in_sync(direction.cluster, "synchronise");
-    let (monitor, interrupt) = (&operation.monitor, &operation.interrupt);
+    let monitor = &operation.monitor;
+    let interrupt = &operation.interrupt;
     let node = &direction.from.name;
     let progress = |progress| {
         monitor.show_event(&EngineEvent { node: node.clone(), kind: EngineEventKind::Progress { title: action.title.clone(), progress } })
@@ -368,7 +372,8 @@ fn switchover_report(
     direction: SwitchoverDirection,
     moved: &SwitchoverOutcome,
 ) -> RunReport {
-    let (color, SwitchoverOutcome { status: end, checks, timings: receipt, .. }) = (operation.context.color, moved);
+    let color = operation.context.color;
+    let SwitchoverOutcome { status: end, checks, timings: receipt, .. } = moved;
     let document = json!({
         "run": operation.run_id, "result": RunResult::from(*end), "from": direction.from.name, "to": direction.to.name, "seconds": operation.elapsed_seconds(),
         "checks": checks, "receipt": receipt,

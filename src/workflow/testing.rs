@@ -32,9 +32,11 @@ pub fn connected_fake_operation(nodes: &FakeConnector) -> Operation<'static> {
 /// Splits `requests` into MooseFS protocol frames and returns the framed replies. `respond` maps a command and its payload to the reply's
 /// payload.
 pub fn respond_to_frames(requests: &[u8], respond: impl Fn(u32, &[u8]) -> Vec<u8>) -> Vec<u8> {
-    let (mut rest, mut out) = (requests, Vec::new());
+    let mut rest = requests;
+    let mut out = Vec::new();
     while let [a, b, c, d, e, f, g, h, after @ ..] = rest {
-        let (command, length) = (u32::from_be_bytes([*a, *b, *c, *d]), u32::from_be_bytes([*e, *f, *g, *h]));
+        let command = u32::from_be_bytes([*a, *b, *c, *d]);
+        let length = u32::from_be_bytes([*e, *f, *g, *h]);
         let (payload, next) = after.split_at(length as usize);
         let data = respond(command, payload);
         out.extend((command + 1).to_be_bytes());

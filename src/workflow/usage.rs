@@ -134,7 +134,8 @@ impl<'a> UsageSampler<'a> {
         let results = self.fleet.query_hosts(&mounts.keys().cloned().collect(), |node, transport| {
             let mut found = Vec::new();
             for (at, mount) in mounts.get(&node.name).into_iter().flatten() {
-                let (probe, deadline) = (oplog::oplog_probe(mount), Instant::now() + retry_timeout);
+                let probe = oplog::oplog_probe(mount);
+                let deadline = Instant::now() + retry_timeout;
                 loop {
                     let outputs = survey::run_probes(node, transport, std::slice::from_ref(&probe), PROBE_TIMEOUT)?;
                     let Some(Ok(rows)) = outputs.get(&probe.name).map(|output| oplog::parse_oplog(&output.text)) else { break };

@@ -91,7 +91,8 @@ const NODES: [(&str, &str); 7] = [
 /// - `replaced DISK HOLDER`: `m1` is a new machine and `m2` does not serve; its DRBD disk state is DISK, and the witnesses name HOLDER.
 pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let words: Vec<&str> = scenario.split(' ').collect();
-    let (newer, labelled) = (words[0] == "newer", words[0] == "labelled");
+    let newer = words[0] == "newer";
+    let labelled = words[0] == "labelled";
     let survivor_disk_state = (words[0] == "replaced").then(|| words[1].to_owned());
     let holder = words.get(2).copied().unwrap_or("nobody").replace('-', " ");
     let volume = 536_870_912;
@@ -123,7 +124,8 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     for (node, address) in NODES {
         let host = fake.host(node);
         host.set_hold_result(Ok("held".to_owned()));
-        let (shared_state, serving) = (Arc::clone(&state), Arc::clone(&state));
+        let shared_state = Arc::clone(&state);
+        let serving = Arc::clone(&state);
         host.set_default_reply(FakeReply::from_fn(move |request| shared_state.lock().unwrap().handle_request(node, address, request)));
         host.on_command("mfs-ha votes", FakeReply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
         host.on(|request| request.argv.iter().any(|word| word == "probe-address"), FakeReply::ok("done\n"));
@@ -227,9 +229,11 @@ fn parse_survey_probes(request: &CommandRequest) -> Vec<(String, String)> {
 /// Returns the captured responses to the MooseFS protocol messages in `requests`, or no bytes at all if one of them was not captured.
 fn replay_captured_responses(requests: &[u8]) -> Vec<u8> {
     let capture: serde_json::Value = serde_json::from_str(CAPTURED_MESSAGES).unwrap();
-    let (mut rest, mut out) = (requests, Vec::new());
+    let mut rest = requests;
+    let mut out = Vec::new();
     while let [a, b, c, d, e, f, g, h, after @ ..] = rest {
-        let (command, length) = (u32::from_be_bytes([*a, *b, *c, *d]), u32::from_be_bytes([*e, *f, *g, *h]));
+        let command = u32::from_be_bytes([*a, *b, *c, *d]);
+        let length = u32::from_be_bytes([*e, *f, *g, *h]);
         let (payload, next) = after.split_at(length as usize);
         let hex: String = payload.iter().map(|b| format!("{b:02x}")).collect();
         let message = capture["messages"].as_array().unwrap().iter().find(|m| m["command"] == command && m["payload"] == hex);
@@ -247,7 +251,8 @@ fn add_label_to_storage_class(mut responses: Vec<u8>) -> Vec<u8> {
     let mut at = 0;
     while at < responses.len() {
         let number = |at: usize| u32::from_be_bytes(responses[at..at + 4].try_into().unwrap());
-        let (command, length) = (number(at), number(at + 4) as usize);
+        let command = number(at);
+        let length = number(at + 4) as usize;
         if command == 543 {
             let class = at + responses[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
             // After the class's counters and settings, each copy has four label groups and a number.
@@ -286,11 +291,13 @@ impl FakeClusterState {
         };
         let after = |word: &str| words.iter().position(|w| w == word).map(|at| &words[at + 1..]);
         if let Some([_, files @ ..]) = after("mfsctl-write") {
-            let (mut words, mut content) = (files, request.stdin.as_slice());
+            let mut words = files;
+            let mut content = request.stdin.as_slice();
             while let [path, mode, _, _, length, _, _, marks, rest @ ..] = words {
                 let (file_content, next) = content.split_at(length.parse().unwrap());
                 self.files.insert((node, path.clone()), (mode.trim_start_matches('0').to_owned(), file_content.to_vec()));
-                (words, content) = (&rest[marks.parse().unwrap()..], next);
+                words = &rest[marks.parse().unwrap()..];
+                content = next;
             }
         } else if words.iter().any(|word| word == HA_PROGRAM) {
             self.files.insert((node, HA_PROGRAM.to_owned()), ("755".to_owned(), request.stdin.clone()));
@@ -316,7 +323,8 @@ impl FakeClusterState {
 
     /// Returns what the probe `name` with this script prints on `node`. An unknown probe prints nothing.
     fn probe_output(&self, node: &'static str, address: &str, name: &str, script: &str) -> Vec<u8> {
-        let (master, active) = (node.starts_with('m'), self.active == Some(node));
+        let master = node.starts_with('m');
+        let active = self.active == Some(node);
         let runs = |process: &str| !self.stopped.contains(&(node, process.to_owned()));
         let text = match name {
             "files" => return self.files_probe_output(node, script),

@@ -17,7 +17,8 @@ pub fn simulate_reboots(host: &FakeHost, node: &'static str, variant: &str) {
     let mentions = |text: &'static str| move |request: &CommandRequest| request.argv.iter().any(|word| word.contains(text));
     let print = |text: String| fake_output(CommandExit::Code(0), text.into_bytes(), Vec::new());
     let boot_count = Arc::new(AtomicU32::new(1));
-    let (current_boot, drbd) = (Arc::clone(&boot_count), if variant == "no-drbd" { "" } else { "8.4.11" });
+    let current_boot = Arc::clone(&boot_count);
+    let drbd = if variant == "no-drbd" { "" } else { "8.4.11" };
     let own_id = (variant == "local").then(|| std::fs::read_to_string(mfsctl::fact::boot::BOOT_ID_FILE).unwrap());
     let print_boot_facts = move |_: &CommandRequest| {
         let id = own_id.clone().unwrap_or_else(|| current_boot.load(Ordering::Relaxed).to_string());

@@ -104,9 +104,11 @@ fn sigint_gives_exit_130_and_the_interrupted_document() {
 #[test]
 fn a_json_plan_says_what_the_table_says() {
     let action = regex::Regex::new(r"(?m)^  \+ [\w-]+: (.*?)( \(only if .*)?$").unwrap();
-    let (mut failures, mut compared_actions) = (String::new(), 0);
+    let mut failures = String::new();
+    let mut compared_actions = 0;
     for line in COMMAND_LINES.split("; ").map(|line| format!("{line} --dry-run")).filter(|line| accepts(line)) {
-        let (table, json) = (run(&line), run(&format!("{line} --format json")));
+        let table = run(&line);
+        let json = run(&format!("{line} --format json"));
         let document = document_of(&json).to_string();
         let titles: Vec<String> = action.captures_iter(&table).map(|found| found[1].replace('"', "\\\"")).collect();
         let missing: Vec<&String> = titles.iter().filter(|title| !document.contains(*title)).collect();

@@ -53,7 +53,8 @@ fn findings_with_tested_remedy() -> BTreeMap<String, String> {
 
 #[test]
 fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
-    let (followed, excused) = (findings_with_tested_remedy(), BTreeMap::from_iter(NOT_TRIED.iter().copied()));
+    let followed = findings_with_tested_remedy();
+    let excused = BTreeMap::from_iter(NOT_TRIED.iter().copied());
     let known: BTreeSet<&str> = catalogue::all_definitions().map(|e| e.id).collect();
     let mut problems: Vec<String> = followed
         .iter()
@@ -63,7 +64,8 @@ fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
         .map(|(id, place)| format!("{place}: there is no finding {id}"))
         .collect();
     for entry in catalogue::all_definitions() {
-        let (id, advised) = (entry.id, command::extract_remedy_command(entry.fix));
+        let id = entry.id;
+        let advised = command::extract_remedy_command(entry.fix);
         problems.extend(match (advised, followed.get(id), excused.get(id)) {
             (Some(command), None, None) => Some(format!("{id}: no scenario follows it: {command}")),
             (None, Some(path), _) => Some(format!("{id}: {path} follows it, but the catalogue names no command")),

@@ -27,9 +27,11 @@ fn cpu_seconds(cluster: &MooseFsSandbox) -> [f64; 2] {
 
 /// Measures for [`MEASUREMENT_PERIOD`] what percentage of one CPU mfsmaster and the client use.
 fn measure_cpu_percent(cluster: &MooseFsSandbox) -> [f64; 2] {
-    let (begin, before) = (Instant::now(), cpu_seconds(cluster));
+    let begin = Instant::now();
+    let before = cpu_seconds(cluster);
     thread::sleep(MEASUREMENT_PERIOD);
-    let (now, seconds) = (cpu_seconds(cluster), begin.elapsed().as_secs_f64());
+    let now = cpu_seconds(cluster);
+    let seconds = begin.elapsed().as_secs_f64();
     [0, 1].map(|at| 100.0 * (now[at] - before[at]) / seconds)
 }
 

@@ -187,7 +187,8 @@ fn the_same_command_finishes_an_interrupted_restore() {
     let restore = ["trash", "restore", "/db", "--to", "/back"];
     // The master is suspended until the command is dead. It then executes what it had been sent by that time.
     // No program is started on the mount meanwhile, because it would wait for the master that it is meant to wake.
-    let (master, watcher_started) = (cluster.dir().join("master.pid"), cluster.dir().join("looks"));
+    let master = cluster.dir().join("master.pid");
+    let watcher_started = cluster.dir().join("looks");
     let hold = format!(
         "m=$(cat {}); : >{}; until set -- back/*; [ -e $1 ]; do [ $SECONDS -lt 60 ]; done; cd /; kill -STOP $m; \
          (sleep 5; kill -CONT $m) >/dev/null 2>&1 &",

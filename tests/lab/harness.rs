@@ -203,7 +203,8 @@ impl LabWorld {
 
     /// Opens a TCP port at the address of the lab's bridge, for a server that the test provides.
     pub fn listen_at_gateway(&self, port: u16) -> TcpListener {
-        let (namespace, gateway) = (fs::File::open(self.lab().namespace_path()).unwrap(), self.lab().spec().gateway);
+        let namespace = fs::File::open(self.lab().namespace_path()).unwrap();
+        let gateway = self.lab().spec().gateway;
         let open = move || {
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
             TcpListener::bind((gateway, port)).unwrap()
@@ -234,7 +235,8 @@ impl LabWorld {
     /// Permanently removes the inventory's text from the first `from` up to, but not including, the first `to`.
     pub fn remove_from_inventory(&self, from: &str, to: &str) {
         let text = fs::read_to_string(&self.inventory_file).unwrap();
-        let (begin, end) = (text.find(from).unwrap(), text.find(to).unwrap());
+        let begin = text.find(from).unwrap();
+        let end = text.find(to).unwrap();
         fs::write(&self.inventory_file, format!("{}{}", &text[..begin], &text[end..])).unwrap();
     }
 
@@ -305,7 +307,8 @@ impl LabWorld {
     /// namespace.
     fn lab_network_command(&self, home: &Path, ssh_config: &str) -> Command {
         let lab = self.lab();
-        let (key, known) = (lab.ssh_key_path(), lab.known_hosts_path());
+        let key = lab.ssh_key_path();
+        let known = lab.known_hosts_path();
         let config = format!("Host *\n{ssh_config}  IdentityFile {}\n  UserKnownHostsFile {}\n", key.display(), known.display());
         fs::create_dir_all(home.join(".ssh")).unwrap();
         fs::write(home.join(".ssh/config"), config).unwrap();

@@ -54,7 +54,8 @@ echo half >/etc/mfs/.mfsctl.aB3xYz; printf 'MFSM NEW' | tee /data/drbd/mfs/metad
 fn the_remedy_accepts_the_host_key_of_a_reinstalled_machine() {
     let cluster = NamespaceCluster::boot(&[("", ""); 3], "/dev/sdb");
     let read = |name: &str| fs::read_to_string(cluster.home.path().join(name)).unwrap();
-    let (key, old) = (read("host.pub"), read("client.pub"));
+    let key = read("host.pub");
+    let old = read("client.pub");
     let known = format!("172.16.0.41 {key}172.16.0.42 {old}172.16.0.43 {old}");
     fs::write(cluster.home.path().join(".ssh/known_hosts"), known).unwrap();
     apply_remedy(&cluster, "master-unreachable");

@@ -81,7 +81,9 @@ fn provision_works_through_greetings_odd_shells_and_sudo() {
 cp /run/keys/client.pub /home/admin/.ssh/authorized_keys; chown -R admin /home/admin/.ssh
 printf 'echo Willkommen\\nexport LANG=de_DE.UTF-8 LANGUAGE=de\\n' >/home/admin/.profile; cp /home/admin/.profile /home/admin/.bashrc
 printf 'root ALL=(ALL) ALL\\nadmin ALL=(ALL) ALL\\n' >/etc/sudoers";
-    let (bash, fish, tcsh) = (login_shell_setup("/bin/bash"), login_shell_setup("/usr/bin/fish"), login_shell_setup("/usr/bin/tcsh"));
+    let bash = login_shell_setup("/bin/bash");
+    let fish = login_shell_setup("/usr/bin/fish");
+    let tcsh = login_shell_setup("/usr/bin/tcsh");
     let sudo = ", user: admin, sudo_password: geheim";
     let cluster = NamespaceCluster::boot(&[(&bash, ""), (&fish, ""), (&tcsh, ""), (admin, sudo)], "/dev/sdb");
     let first = cluster.run_ok(&["provision", "--only", "names", "--yes"]);

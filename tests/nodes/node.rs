@@ -77,7 +77,8 @@ impl NamespaceNode {
         command.args([name, address]).arg(staging_dir.path()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let log = Arc::new(Mutex::new(String::new()));
-        let (lines, log_writer) = (BufReader::new(child.stderr.take().unwrap()), Arc::clone(&log));
+        let lines = BufReader::new(child.stderr.take().unwrap());
+        let log_writer = Arc::clone(&log);
         thread::spawn(move || {
             for line in lines.split(b'\n').map_while(Result::ok) {
                 *log_writer.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
@@ -159,8 +160,10 @@ impl NamespaceCluster {
         let home = Self::create_home();
         let booted: Vec<NamespaceNode> = thread::scope(|scope| {
             let start = |((name, address, _), (setup_script, _)): (&(&str, &str, &str), &(&str, &str))| {
-                let (name, address, setup_script, keys) =
-                    ((*name).to_owned(), (*address).to_owned(), (*setup_script).to_owned(), home.path());
+                let name = (*name).to_owned();
+                let address = (*address).to_owned();
+                let setup_script = (*setup_script).to_owned();
+                let keys = home.path();
                 scope.spawn(move || NamespaceNode::boot(&name, &address, keys, &setup_script, ""))
             };
             let booting: Vec<_> = NODES.iter().zip(nodes).map(start).collect();

@@ -148,7 +148,8 @@ fn list_crate_roots() -> Vec<PathBuf> {
 fn render_survey_probes() -> Vec<NamedScript> {
     let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
     let cluster = inventory::load_inventory(Path::new("inventory/lab.yaml"), &options).unwrap().cluster;
-    let (mut roles, mut texts) = (BTreeSet::new(), BTreeSet::new());
+    let mut roles = BTreeSet::new();
+    let mut texts = BTreeSet::new();
     let probes = cluster.nodes.iter().filter(|node| roles.insert(&node.roles)).flat_map(|node| survey::node_probes(&cluster, node));
     let distinct = probes.filter(|probe| texts.insert(probe.script.clone()));
     // Real values cause these two: a quoted inner script, and a list with one element. Both stay enabled for the same lines in the source.

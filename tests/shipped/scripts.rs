@@ -27,7 +27,9 @@ fn all_scripts_pass_shellcheck() {
     for name in ["mfs-ha-vrrp", "mfs-maintenance"] {
         assert_script_is_clean(name, &read(name));
     }
-    let (apt, mounted, replace) = (read("apt-lists.sh"), read("mfs-mounted.sh"), read("replace.sh"));
+    let apt = read("apt-lists.sh");
+    let mounted = read("mfs-mounted.sh");
+    let replace = read("replace.sh");
     for file in std::fs::read_dir("playbooks/files").unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         match name.as_str() {

@@ -16,14 +16,16 @@ use crate::sshd::server::{SshdSandbox, run_with_timeout};
 fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing() {
     run_with_timeout(180, || {
         let server = SshdSandbox::start_default();
-        let (remote_dir, store_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let remote_dir = tempfile::tempdir().unwrap();
+        let store_dir = tempfile::tempdir().unwrap();
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata-dirs/m1.crash2");
         fs::copy(fixture.join("metadata.mfs.back"), remote_dir.path().join("metadata.mfs.back")).unwrap();
         let log: String = (100..300_000).map(|id| format!("{id}: 1795342930|WRITE({id},0,1,{},0):{id}\n", id * 7)).collect();
         fs::write(remote_dir.path().join("changelog.0.mfs"), &log).unwrap();
         let request = DownloadSpec { dir: remote_dir.path().display().to_string(), id: None, min_version: Some(300_000) };
         let store = BackupStore::open(store_dir.path()).unwrap();
-        let (connector, target) = (server.connector(), server.target());
+        let connector = server.connector();
+        let target = server.target();
         let mut connect = || connector.connect(&target).map_err(|e| e.to_string());
 
         let mut pieces = 0;

@@ -156,7 +156,8 @@ fn a_stream_is_delivered_live_and_leaves_no_process_behind() {
         ] {
             let mut node = server.connector().connect(&target).unwrap();
             let started = Instant::now();
-            let (mut text, mut pieces) = (Vec::new(), 0);
+            let mut text = Vec::new();
+            let mut pieces = 0;
             let end = node.stream(&endless_printer(marker), &mut |piece| {
                 pieces += usize::from(!piece.is_empty());
                 text.extend_from_slice(piece);
@@ -393,7 +394,8 @@ fn tcp_goes_through_a_node_that_forbids_forwarding() {
 fn a_tunnel_through_a_command_ends_with_the_ssh_connection() {
     run_with_timeout(30, || {
         let server = SshdSandbox::start(&SshdSetup { config: "AllowTcpForwarding no", ..SshdSetup::default() });
-        let (mut node, mut other) = (server.connect(), server.connect());
+        let mut node = server.connect();
+        let mut other = server.connect();
         let pid = node.run(&CommandRequest::script(&format!("{FIND_SESSION_SSHD}; echo $p"))).unwrap().stdout_text();
         let mut stream = node.open_tcp("127.0.0.1", start_echo_server(), Duration::from_secs(5)).unwrap();
         assert_ne!(grep_process_list(&mut other, "/dev/tcp/"), "0\n");

@@ -99,8 +99,12 @@ fn ctrl_c_reaches_a_command_that_prints_without_end() {
         let server = SshdSandbox::start_default();
         write_inventory(&server, "root", "ed25519");
         let mut child = spawn_on_terminal(&server, &format!("{} ssh node1 -- yes; echo over", env!("CARGO_BIN_EXE_mfsctl")));
-        let (mut keys, mut screen) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-        let (mut last, mut piece, mut since, mut pressed) = (Vec::new(), [0; 4096], None, false);
+        let mut keys = child.stdin.take().unwrap();
+        let mut screen = child.stdout.take().unwrap();
+        let mut last = Vec::new();
+        let mut piece = [0; 4096];
+        let mut since = None;
+        let mut pressed = false;
         loop {
             // Reads more slowly than the node prints, as terminals do, so that output is always pending.
             std::thread::sleep(Duration::from_millis(1));
@@ -130,8 +134,10 @@ fn ctrl_c_at_a_prompt_stops_prompting_and_restores_the_terminal() {
         let server = SshdSandbox::start_default();
         write_inventory(&server, "root", "locked");
         let mut child = spawn_on_terminal(&server, &format!("tty; {} client mount --yes; stty -a", env!("CARGO_BIN_EXE_mfsctl")));
-        let (mut keys, mut screen) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-        let (mut printed, mut piece) = (String::new(), [0; 4096]);
+        let mut keys = child.stdin.take().unwrap();
+        let mut screen = child.stdout.take().unwrap();
+        let mut printed = String::new();
+        let mut piece = [0; 4096];
         while !printed.contains("passphrase of ") {
             let count = screen.read(&mut piece).unwrap();
             assert!(count > 0, "{printed}");

@@ -58,7 +58,8 @@ fn a_server_that_hangs_up_after_the_login_is_reported() {
 fn a_connection_that_ends_while_idle_is_noticed() {
     run_with_timeout(20, || {
         let server = SshdSandbox::start_default();
-        let (mut idle, mut other) = (server.connect(), server.connect());
+        let mut idle = server.connect();
+        let mut other = server.connect();
         let pid = idle.run(&CommandRequest::script(&format!("{FIND_SESSION_SSHD}; echo $p"))).unwrap().stdout_text();
         idle.keep_alive().unwrap();
         other.run(&CommandRequest::new(["kill", pid.trim()])).unwrap();
@@ -92,7 +93,8 @@ fn a_command_whose_operator_died_ends_at_its_deadline() {
 
 /// Returns a connector that sends a keepalive every 2 seconds and gives up after 4 seconds of silence.
 fn short_timeout_connector(server: &SshdSandbox) -> SshConnector {
-    let (keepalive, silence) = (Duration::from_secs(2), Duration::from_secs(4));
+    let keepalive = Duration::from_secs(2);
+    let silence = Duration::from_secs(4);
     SshConnector::new(SshOptions { keepalive_interval: keepalive, silence_timeout: silence, ..server.options() })
 }
 

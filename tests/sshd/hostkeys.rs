@@ -138,7 +138,8 @@ fn a_server_with_a_certificate_is_verified_by_its_plain_key() {
             let dir = tempfile::tempdir().unwrap();
             let public = dir.path().join("host.pub");
             fs::copy(key_path(&format!("{name}.pub")), &public).unwrap();
-            let (authority, public) = (key_path("other").display().to_string(), public.display().to_string());
+            let authority = key_path("other").display().to_string();
+            let public = public.display().to_string();
             run_tool(&["ssh-keygen", "-q", "-s", &authority, "-I", "host", "-h", &public]);
             let config = format!("HostCertificate {}", dir.path().join("host-cert.pub").display());
             let server = SshdSandbox::start(&SshdSetup { config: &config, host_keys: &[name], ..SshdSetup::default() });

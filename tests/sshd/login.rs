@@ -236,7 +236,8 @@ fn a_server_may_want_a_key_and_a_password() {
             let server = SshdSandbox::start(&SshdSetup { config: &config, ..SshdSetup::default() });
             let identities = vec![key_path("other"), key_path("ed25519"), key_path("rsa")];
             assert_login_works(&server.connector(), &ConnectionTarget { identities, password: Some(PASSWORD.into()), ..server.target() });
-            let (agent, prompts) = (TestSshAgent::start_with_keys(&["ed25519", "rsa"]), ScriptedPrompt::new(&[PASSWORD]));
+            let agent = TestSshAgent::start_with_keys(&["ed25519", "rsa"]);
+            let prompts = ScriptedPrompt::new(&[PASSWORD]);
             let options = SshOptions { agent: Some(agent.socket.clone()), prompts: prompts.clone(), ..server.options() };
             assert_login_works(&SshConnector::new(options), &ConnectionTarget { identities: Vec::new(), ..server.target() });
             assert_eq!(prompts.prompt_count(), 1, "{second}");

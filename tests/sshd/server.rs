@@ -208,7 +208,8 @@ impl SshdSandbox {
         command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", &script]);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let log = Arc::new(Mutex::new(String::new()));
-        let (lines, log_writer) = (BufReader::new(child.stderr.take().unwrap()), Arc::clone(&log));
+        let lines = BufReader::new(child.stderr.take().unwrap());
+        let log_writer = Arc::clone(&log);
         thread::spawn(move || {
             for line in lines.split(b'\n').map_while(Result::ok) {
                 *log_writer.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));

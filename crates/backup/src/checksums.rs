@@ -27,7 +27,8 @@ pub fn file_sha256_with_keepalive(path: &Path, keep_alive: &mut dyn FnMut()) -> 
 pub(super) fn build_checksum_list(dir: &Path) -> Result<String, ArchiveError> {
     let mut sums = BTreeMap::new();
     for entry in list_directory(dir)? {
-        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
+        let path = entry.path();
+        let name = entry.file_name().to_string_lossy().into_owned();
         if name != CHECKSUMS_FILE {
             sums.insert(name, file_sha256(&path).map_err(io_error_at(&path))?);
         }

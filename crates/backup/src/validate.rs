@@ -49,7 +49,8 @@ pub fn validate_and_trim_copy(spec: &DownloadSpec, copy_dir: &Path) -> std::io::
             let torn = std::fs::OpenOptions::new().write(true).open(copy_dir.join(&file.name))?;
             torn.set_len(log.valid_length)?;
             torn.sync_all()?;
-            (file.size, log.tail) = (log.valid_length, ChangelogTail::Clean);
+            file.size = log.valid_length;
+            log.tail = ChangelogTail::Clean;
         }
     }
     let Some((_, best)) = metadata::best_restore_source(std::slice::from_ref(&local_dir), spec.id) else {

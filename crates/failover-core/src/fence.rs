@@ -81,7 +81,9 @@ impl FailoverCore {
         if self.persistent.held_votes.is_some_and(|votes| votes != fence.token) {
             return self.answer_fence(true);
         }
-        let (token, retry_due, remaining) = (fence.token, fence.retry_due, fence.deadline.saturating_sub(now));
+        let token = fence.token;
+        let retry_due = fence.retry_due;
+        let remaining = fence.deadline.saturating_sub(now);
         fence.retry_due = false;
         let may_repeat = self.observed.is_primary() || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
         if self.observed.is_primary() && remaining == 0 {
@@ -95,7 +97,8 @@ impl FailoverCore {
     /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
     pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
         let (granted, refused) = if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
-        let (is_failed_disk_redundant, is_seizing) = (self.is_failed_disk_redundant(), self.is_query_pending(QueryPurpose::Seize, token));
+        let is_failed_disk_redundant = self.is_failed_disk_redundant();
+        let is_seizing = self.is_query_pending(QueryPurpose::Seize, token);
         // Votes that this node holds were not released at the deadline, so their confirmation still counts.
         let is_held = self.persistent.held_votes == Some(token);
         let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && (is_held || !fence.expired)) else {
@@ -150,7 +153,8 @@ impl FailoverCore {
     /// next tick refuses the fence request and self-fences.
     fn expire_fence(&mut self) {
         let Some(fence) = &mut self.pending_fence else { return };
-        let (token, already_expired) = (fence.token, core::mem::replace(&mut fence.expired, true));
+        let token = fence.token;
+        let already_expired = core::mem::replace(&mut fence.expired, true);
         if already_expired {
             self.answer_fence(false);
             self.emit(CoreAction::SelfFence(RebootCause::QuorumTimeout));

@@ -13,7 +13,8 @@ impl FailoverCore {
     pub(crate) fn update_health(&mut self) {
         // The health is frozen during a pause, so that keepalived neither elects nor drops a node for a condition that exists only then.
         if self.is_paused() {
-            (self.failed_checks, self.passed_checks) = (0, 0);
+            self.failed_checks = 0;
+            self.passed_checks = 0;
             return;
         }
         let wrong = self.health_problem();

@@ -163,7 +163,8 @@ impl FailoverCore {
     /// Sets the time and the observation to which queries such as [`Self::health_problem`], [`Self::is_serving`] and
     /// [`Self::has_right_to_serve`] refer. Decides nothing.
     pub fn set_observation(&mut self, now: Millis, observed: &NodeObservation) {
-        (self.now, self.observed) = (now, *observed);
+        self.now = now;
+        self.observed = *observed;
     }
 
     /// Processes one event, given the current uptime and observation of the node, and appends the resulting actions to `actions`.

@@ -72,14 +72,15 @@ impl FailoverCore {
 
     /// Executes an operator's command if the node's state allows it. Otherwise reports a refusal and changes nothing.
     pub(crate) fn on_operator_command(&mut self, command: OperatorCommand) {
-        let (now, observed) = (self.now, self.observed);
+        let now = self.now;
+        let observed = self.observed;
         if let Err(reason) = self.check_operator_command(now, &observed, command) {
             return self.emit(CoreAction::Report(StatusEvent::CommandRefused(reason)));
         }
         match command {
             OperatorCommand::BeginSwitchover(duration) => {
-                (self.runtime.yield_until, self.runtime.keep_serving_until) =
-                    (now + duration, now + duration + self.timeouts.reelection_timeout());
+                self.runtime.yield_until = now + duration;
+                self.runtime.keep_serving_until = now + duration + self.timeouts.reelection_timeout();
                 self.set_healthy(false);
             }
             OperatorCommand::CommitSwitchover => {
@@ -121,8 +122,11 @@ impl FailoverCore {
             OperatorCommand::DiscardRolledBackDisk => self.start_rollback_repair(FailoverStep::FullResync, 0),
             OperatorCommand::KeepRolledBackDisk => self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0),
             OperatorCommand::ForceWithoutWitnesses => {
-                (self.fence_refused_until, self.runtime.fault, self.persistent.votes_forced) = (0, None, true);
-                (self.persistent.data_uncertain, self.runtime.forced_votes_until) = (false, now + FORCED_VOTES_VALIDITY_MS);
+                self.fence_refused_until = 0;
+                self.runtime.fault = None;
+                self.persistent.votes_forced = true;
+                self.persistent.data_uncertain = false;
+                self.runtime.forced_votes_until = now + FORCED_VOTES_VALIDITY_MS;
                 let token = self.token_for_claim();
                 self.record_votes(token);
                 if self.pending_fence.is_some() {
@@ -130,7 +134,8 @@ impl FailoverCore {
                 }
             }
             OperatorCommand::AcceptDataLoss | OperatorCommand::MetadataRestored => {
-                (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
+                self.persistent.data_outdated = false;
+                self.persistent.data_uncertain = false;
                 self.emit(CoreAction::PersistState);
                 if observed.has_diskless_peer() {
                     self.seize_votes();
@@ -154,11 +159,13 @@ impl FailoverCore {
     }
     /// Ends the current fault, and lets the backoff of faults start from its beginning.
     fn clear_faults(&mut self) {
-        (self.runtime.fault, self.runtime.fault_history) = (None, (0, 0));
+        self.runtime.fault = None;
+        self.runtime.fault_history = (0, 0);
     }
     /// Clears any fault or cached refusal, and takes the witnesses' votes even if the peer holds them.
     fn seize_votes(&mut self) {
-        (self.fence_refused_until, self.runtime.fault) = (0, None);
+        self.fence_refused_until = 0;
+        self.runtime.fault = None;
         let token = self.token_for_claim();
         self.schedule_vote_cleanup();
         self.query_witnesses(QueryPurpose::Seize, WitnessVerb::Seize, token, 0, self.timeouts.witness);
@@ -228,7 +235,9 @@ mod tests {
 
     #[test]
     fn a_refusal_names_its_reason_and_changes_nothing() {
-        let (active, standby, alone) = (in_sync(DrbdRole::Primary), in_sync(DrbdRole::Secondary), without_peer(DrbdRole::Primary));
+        let active = in_sync(DrbdRole::Primary);
+        let standby = in_sync(DrbdRole::Secondary);
+        let alone = without_peer(DrbdRole::Primary);
         for (observed, command, reason) in [
             (standby, BEGIN_SWITCHOVER, RefusalReason::NotPrimary),
             (alone, BEGIN_SWITCHOVER, RefusalReason::NotInSync),
@@ -247,11 +256,13 @@ mod tests {
 
     #[test]
     fn a_hold_forbids_a_stop_but_a_manual_step_does_not() {
-        let (mut core, active) = (FailoverCore::default(), in_sync(DrbdRole::Primary));
+        let mut core = FailoverCore::default();
+        let active = in_sync(DrbdRole::Primary);
         core.runtime.hold_until = NOW + 1;
         assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::Paused);
         assert_refused(&mut core, active, OperatorCommand::StayDown, RefusalReason::Paused);
-        (core.runtime.hold_until, core.externally_controlled) = (NOW, true);
+        core.runtime.hold_until = NOW;
+        core.externally_controlled = true;
         assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::Busy);
         assert_eq!(send(&mut core, active, CoreEvent::Operator(OperatorCommand::StayDown)), [CoreAction::PersistState]);
         core.externally_controlled = false;
@@ -263,7 +274,8 @@ mod tests {
         for command in [OperatorCommand::ClearFault, OperatorCommand::ClearStayDown] {
             let mut core = FailoverCore::default();
             core.persistent.stay_down = true;
-            (core.runtime.fault, core.runtime.fault_history) = (Some((NOW + 1, FaultCategory::Other)), (3, NOW));
+            core.runtime.fault = Some((NOW + 1, FaultCategory::Other));
+            core.runtime.fault_history = (3, NOW);
             send(&mut core, in_sync(DrbdRole::Secondary), CoreEvent::Operator(command));
             assert_eq!((core.runtime.fault, core.runtime.fault_history), (None, (0, 0)));
         }

@@ -68,7 +68,8 @@ impl FailoverCore {
     /// In sync, it releases the votes. If only this node has the newest data, it claims them. Without the peer, it also reconnects a
     /// `StandAlone` resource, and periodically checks the quorum or refreshes the held votes.
     pub(crate) fn monitor_peer(&mut self) {
-        let (now, observed) = (self.now, self.observed);
+        let now = self.now;
+        let observed = self.observed;
         self.track_data_state();
         self.runtime.drbd_was_up = true;
         // Once DRBD has left `StandAlone`, the answer would be about an earlier disconnection.
@@ -86,9 +87,12 @@ impl FailoverCore {
             if core::mem::take(&mut self.peer.was_drbd_down) || self.runtime.peer_lost_at.is_some() {
                 self.repeat_checkpoint_report();
             }
-            (self.peer.contested_checks, self.peer.was_in_sync) = (0, observed.is_in_sync());
+            self.peer.contested_checks = 0;
+            self.peer.was_in_sync = observed.is_in_sync();
             self.peer.reconnect_attempts = None;
-            (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
+            self.peer.was_connected = true;
+            self.runtime.peer_lost_at = None;
+            self.runtime.last_quorum_check = None;
             if core::mem::take(&mut self.persistent.votes_forced) {
                 // The operator declared the peer dead, which is no longer true.
                 self.emit(CoreAction::PersistState);
@@ -122,8 +126,9 @@ impl FailoverCore {
         }
         if self.peer.was_connected {
             // These queries are postponed, because the claim for DRBD's fence request matters most and does not wait for them.
-            (self.peer.quorum_grace_until, self.peer.next_quorum_check_at, self.peer.next_vote_refresh_at) =
-                (now + QUORUM_GRACE_MS, now + 12_000, now + 15_000);
+            self.peer.quorum_grace_until = now + QUORUM_GRACE_MS;
+            self.peer.next_quorum_check_at = now + 12_000;
+            self.peer.next_vote_refresh_at = now + 15_000;
         }
         self.peer.was_connected = false;
         if (observed.is_peer_known_stale() && (observed.is_primary() || observed.disk == DrbdDiskState::Diskless))
@@ -165,7 +170,8 @@ impl FailoverCore {
     /// Records that this Primary continued with an outdated peer while no witness knows it, until both are in sync again. mfsctl needs to
     /// know this too, so that it does not create a new volume here to which the older data would be copied.
     pub(crate) fn track_newest_without_votes(&mut self) {
-        let (observed, persistent) = (self.observed, &mut self.persistent);
+        let observed = self.observed;
+        let persistent = &mut self.persistent;
         let is_peer_outdated =
             observed.is_primary() && (observed.disk, observed.peer_disk) == (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
         let is_newest =
@@ -293,7 +299,8 @@ impl FailoverCore {
         let uncertain = (self.persistent.data_uncertain || (failed_from(LocalDataState::Unreplicated) && is_first_observation))
             && !observed.is_in_sync();
         if (outdated, uncertain) != (self.persistent.data_outdated, self.persistent.data_uncertain) {
-            (self.persistent.data_outdated, self.persistent.data_uncertain) = (outdated, uncertain);
+            self.persistent.data_outdated = outdated;
+            self.persistent.data_uncertain = uncertain;
             self.emit(CoreAction::PersistState);
         }
     }
@@ -354,7 +361,9 @@ mod tests {
     /// Runs a standby without votes for 15 minutes, and returns the seconds at which it reconnects. DRBD is `StandAlone` except at the
     /// second `connecting_at`. A request for the cause is answered after `delay` seconds, with `cause_at` the second of the request.
     fn reconnect_times(delay: u64, connecting_at: Option<u64>, cause_at: impl Fn(u64) -> Option<StandAloneCause>) -> Vec<u64> {
-        let (mut core, mut requested_at, mut times) = (FailoverCore::default(), None, Vec::new());
+        let mut core = FailoverCore::default();
+        let mut requested_at = None;
+        let mut times = Vec::new();
         for second in 0..900 {
             let link = if connecting_at == Some(second) { DrbdLinkState::Connecting } else { DrbdLinkState::StandAlone };
             let observed = NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, link, ..NodeObservation::default() };

@@ -116,7 +116,8 @@ impl FailoverCore {
             RequestedRole::Master => {
                 let is_active = self.observed.is_primary() && self.observed.mounted && self.observed.master_listening;
                 if !is_active && !self.has_unpropagated_fault() {
-                    (self.promotion_started_at, self.promotion_authorised) = (self.now, false);
+                    self.promotion_started_at = self.now;
+                    self.promotion_authorised = false;
                     self.job = Some(RoleJob::Promote(FailoverStep::PromoteDrbd, false));
                     self.advance_promotion();
                 }
@@ -292,7 +293,8 @@ impl FailoverCore {
                     self.job = Some(RoleJob::Restart(FailoverStep::StartMaster));
                     return self.emit(CoreAction::RunStep(FailoverStep::StartMaster));
                 }
-                (self.job, self.runtime.restarting_until) = (None, 0);
+                self.job = None;
+                self.runtime.restarting_until = 0;
                 self.master_was_running = succeeded;
                 if !succeeded {
                     self.set_fault(FaultCategory::Other, FaultCause::RestartFailed);

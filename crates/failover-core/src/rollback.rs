@@ -162,7 +162,8 @@ impl FailoverCore {
         let has_waited = self.now >= BOOT_WAIT_MS && !self.is_reading_disk_first_time() && !self.is_rollback_check_pending();
         let may_come_up = self.has_passed_rollback_check() || (has_waited && self.persistent.rolled_back_offset.is_none());
         if may_come_up && !self.runtime.drbd_was_up && self.now >= self.checkpoints.next_up_attempt_at {
-            (self.checkpoints.next_up_attempt_at, self.checkpoints.is_up_due_after_repair) = (self.now + 30_000, false);
+            self.checkpoints.next_up_attempt_at = self.now + 30_000;
+            self.checkpoints.is_up_due_after_repair = false;
             self.emit(CoreAction::RunStep(FailoverStep::DrbdUp));
         }
     }
@@ -171,11 +172,13 @@ impl FailoverCore {
     /// standby whose disk has turned out to be rolled back.
     pub(crate) fn advance_checkpoint(&mut self) {
         self.advance_candidate();
-        let (now, observed) = (self.now, self.observed);
+        let now = self.now;
+        let observed = self.observed;
         let check = &mut self.runtime.rollback_check;
         check.was_primary_unconfirmed |= observed.is_primary() && !check.confirmed;
         check.system_rolled_back &= self.persistent.data_uncertain;
-        let (latest, is_rolled_back) = (self.persistent.checkpoint, self.persistent.rolled_back_offset.is_some());
+        let latest = self.persistent.checkpoint;
+        let is_rolled_back = self.persistent.rolled_back_offset.is_some();
         let tracker = &mut self.checkpoints;
         // The next checkpoint waits for the confirmation. Otherwise a rolled-back node that reaches nobody would catch up with its old
         // sequence, and the evidence would be lost.
@@ -188,7 +191,8 @@ impl FailoverCore {
             Some(_) => may_advance && observed.role != DrbdRole::Unknown && now >= tracker.next_checkpoint_at,
         };
         if is_read_due && tracker.pending_read.is_none() && tracker.candidate.is_none() {
-            (tracker.pending_read, tracker.next_checkpoint_at) = (Some(observed), now + RETRY_INTERVAL_MS);
+            tracker.pending_read = Some(observed);
+            tracker.next_checkpoint_at = now + RETRY_INTERVAL_MS;
             self.emit(CoreAction::ReadDiskPosition);
         }
         self.report_checkpoint();
@@ -207,7 +211,9 @@ impl FailoverCore {
             self.observed.is_in_sync() && self.checkpoints.is_own_checkpoint && self.checkpoints.reported_sequence.is_none();
         let can_query = (is_peer_enough || !self.has_pending_query()) && self.pending_fence.is_none();
         let can_ask_witnesses = self.witnesses.members() != 0 && !self.has_pending_query();
-        let (is_reading_first_time, report, tracker) = (self.is_reading_disk_first_time(), self.own_report(), &mut self.checkpoints);
+        let is_reading_first_time = self.is_reading_disk_first_time();
+        let report = self.own_report();
+        let tracker = &mut self.checkpoints;
         let is_needed = !tracker.is_confirmed || self.persistent.rolled_back_offset.is_some();
         let is_pending = tracker.peer_progress == ReportProgress::Pending || tracker.witness_progress == ReportProgress::Pending;
         if !is_needed || is_pending || !can_query || self.now < tracker.next_report_at || is_reading_first_time {
@@ -222,7 +228,8 @@ impl FailoverCore {
         };
 
         let asks_witnesses = can_ask_witnesses && !tracker.is_confirmed;
-        (tracker.peer_progress, tracker.reported_sequence) = (ReportProgress::Pending, Some(report.checkpoint.sequence));
+        tracker.peer_progress = ReportProgress::Pending;
+        tracker.reported_sequence = Some(report.checkpoint.sequence);
         tracker.witness_progress = if asks_witnesses { ReportProgress::Pending } else { ReportProgress::Unanswered };
         let compares_journals = self.can_repair_rollback(&self.observed);
         self.emit(CoreAction::QueryPeer { report, compares_journals, timeout: REPORT_TIMEOUT_MS });
@@ -234,7 +241,9 @@ impl FailoverCore {
     /// restored with its memory.
     pub(crate) fn repeat_checkpoint_report(&mut self) {
         let tracker = &mut self.checkpoints;
-        (tracker.is_confirmed, tracker.reported_sequence, tracker.next_report_at) = (false, None, 0);
+        tracker.is_confirmed = false;
+        tracker.reported_sequence = None;
+        tracker.next_report_at = 0;
     }
     /// Takes the checkpoint that the HA agent started with as saved, and returns whether this is the first event since that start.
     pub(crate) fn initialise_checkpoints(&mut self) -> bool {
@@ -297,14 +306,17 @@ impl FailoverCore {
         }
         let Some(saved) = tracker.saved.filter(|saved| Some(saved.sequence) == tracker.reported_sequence) else { return };
         let retry_interval = if self.observed.is_in_sync() { IN_SYNC_RETRY_INTERVAL_MS } else { RETRY_INTERVAL_MS };
-        (tracker.has_finished_report, tracker.next_report_at) = (true, self.now + retry_interval);
+        tracker.has_finished_report = true;
+        tracker.next_report_at = self.now + retry_interval;
         if progress.contains(&ReportProgress::Answered) && !self.checkpoint_unreadable {
             let check = &mut self.runtime.rollback_check;
-            (tracker.is_confirmed, check.confirmed) = (true, true);
+            tracker.is_confirmed = true;
+            check.confirmed = true;
             // A checkpoint keeps the position of its predecessor if the disk could not be read, and that may come from a snapshot.
             let is_behind_disk = check.trusted_position.is_some_and(|trusted| saved.position.is_behind(trusted));
             if tracker.is_own_checkpoint && !is_behind_disk {
-                (check.trusted_position, check.was_primary_unconfirmed) = (Some(saved.position), false);
+                check.trusted_position = Some(saved.position);
+                check.was_primary_unconfirmed = false;
             }
         }
     }
@@ -313,7 +325,8 @@ impl FailoverCore {
     /// each later one is a candidate for the next checkpoint.
     pub(crate) fn on_disk_position_read(&mut self, position: Option<DiskPosition>) {
         let Some(at_start) = self.checkpoints.pending_read.take() else { return };
-        let (observed, latest) = (self.observed, self.persistent.checkpoint);
+        let observed = self.observed;
+        let latest = self.persistent.checkpoint;
         // The target of a resync holds a mixture of old and new blocks, which has no position.
         let is_resync_target = at_start.is_resync_target() || observed.is_resync_target();
         if self.runtime.rollback_check.trusted_position.is_none() {
@@ -334,12 +347,16 @@ impl FailoverCore {
         let is_authoritative = observed.is_primary() && self.has_right_to_serve() && self.is_data_known_newest();
         let position = position
             .filter(|_| !is_resync_target && observed.disk == DrbdDiskState::UpToDate && (observed.is_in_sync() || is_authoritative));
-        let (was_connected, was_in_sync, due_at) = (at_start.is_connected(), observed.is_in_sync(), self.now + CANDIDATE_DELAY_MS);
+        let was_connected = at_start.is_connected();
+        let was_in_sync = observed.is_in_sync();
+        let due_at = self.now + CANDIDATE_DELAY_MS;
         self.checkpoints.candidate = Some(CheckpointCandidate { position, was_connected, was_in_sync, due_at });
     }
     /// Drops the candidate for the next checkpoint if the peer was lost or has returned, and otherwise saves it when its time is over.
     fn advance_candidate(&mut self) {
-        let (now, observed, latest) = (self.now, self.observed, self.persistent.checkpoint);
+        let now = self.now;
+        let observed = self.observed;
+        let latest = self.persistent.checkpoint;
         let is_disturbed =
             self.persistent.rolled_back_offset.is_some() || self.pending_fence.is_some() || self.checkpoints.saved != Some(latest);
         self.checkpoints.candidate.take_if(|candidate| is_disturbed || candidate.was_connected != observed.is_connected());
@@ -354,7 +371,8 @@ impl FailoverCore {
             next.position = position;
             next.replicated_offset = if was_in_sync && observed.is_in_sync() { position.offset } else { earlier_offset };
         }
-        (self.persistent.checkpoint, self.checkpoints.is_own_checkpoint) = (next, true);
+        self.persistent.checkpoint = next;
+        self.checkpoints.is_own_checkpoint = true;
         let is_shutdown_waiting = self.checkpoints.final_sequence > Some(next.sequence);
         self.checkpoints.next_checkpoint_at = if is_shutdown_waiting { now } else { now + READ_INTERVAL_MS };
         self.emit(CoreAction::PersistState);
@@ -364,7 +382,8 @@ impl FailoverCore {
     /// lacks, the system disk was rolled back: this node takes that checkpoint as its latest, and examines its DRBD disk against it.
     pub(crate) fn compare_with_known_report(&mut self, known: MasterReport) {
         self.checkpoints.known_witness_epoch = self.checkpoints.known_witness_epoch.max(known.witness_epoch);
-        let (own, known) = (self.persistent.checkpoint, known.checkpoint);
+        let own = self.persistent.checkpoint;
+        let known = known.checkpoint;
         if self.checkpoint_unreadable {
             if let Some(disk) = self.checkpoints.unattached_position.filter(|disk| disk.is_behind(known.position)) {
                 self.mark_disk_rolled_back(disk.offset);
@@ -376,7 +395,9 @@ impl FailoverCore {
         }
         // The sequence is raised if both have the same, because some nodes may have stored one and some the other.
         let adopted = Checkpoint { sequence: known.sequence.max(own.sequence + 1), ..known };
-        (self.persistent.checkpoint, self.checkpoints.saved, self.checkpoints.is_own_checkpoint) = (adopted, Some(adopted), false);
+        self.persistent.checkpoint = adopted;
+        self.checkpoints.saved = Some(adopted);
+        self.checkpoints.is_own_checkpoint = false;
         self.repeat_checkpoint_report();
         self.emit(CoreAction::PersistState);
         let trusted = self.runtime.rollback_check.trusted_position;
@@ -386,7 +407,9 @@ impl FailoverCore {
             return;
         }
         // The votes and the markers on the system disk describe a past situation.
-        (self.persistent.held_votes, self.persistent.votes_forced, self.persistent.data_uncertain) = (None, false, true);
+        self.persistent.held_votes = None;
+        self.persistent.votes_forced = false;
+        self.persistent.data_uncertain = true;
         if !core::mem::replace(&mut self.runtime.rollback_check.system_rolled_back, true) {
             self.emit(CoreAction::Report(StatusEvent::SystemRolledBack));
         }
@@ -420,7 +443,9 @@ impl FailoverCore {
         if self.persistent.rolled_back_offset.is_none() {
             let may_have_changed = self.runtime.rollback_check.was_primary_unconfirmed && offset != DISPUTED_OFFSET;
             let offset = if may_have_changed { UNKNOWN_OFFSET } else { offset };
-            (self.persistent.rolled_back_offset, self.persistent.held_votes, self.persistent.votes_forced) = (Some(offset), None, false);
+            self.persistent.rolled_back_offset = Some(offset);
+            self.persistent.held_votes = None;
+            self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
             self.emit(CoreAction::Report(StatusEvent::DiskRolledBack));
         }
@@ -447,13 +472,18 @@ impl FailoverCore {
         let Checkpoint { sequence, position, .. } = self.persistent.checkpoint;
         let position = DiskPosition { offset, ..position };
         self.persistent.checkpoint = Checkpoint { sequence: sequence + SEQUENCE_GAP_AFTER_REPAIR, position, replicated_offset: offset };
-        (self.persistent.rolled_back_offset, self.checkpoints.unattached_position) = (None, None);
+        self.persistent.rolled_back_offset = None;
+        self.checkpoints.unattached_position = None;
         if step == FailoverStep::KeepRolledBackDisk {
-            (self.persistent.data_outdated, self.persistent.data_uncertain) = (false, false);
+            self.persistent.data_outdated = false;
+            self.persistent.data_uncertain = false;
         }
         let check = &mut self.runtime.rollback_check;
-        (check.trusted_position, check.was_primary_unconfirmed) = (Some(DiskPosition::default()), false);
-        (self.runtime.drbd_was_up, self.checkpoints.next_up_attempt_at, self.checkpoints.is_up_due_after_repair) = (false, 0, true);
+        check.trusted_position = Some(DiskPosition::default());
+        check.was_primary_unconfirmed = false;
+        self.runtime.drbd_was_up = false;
+        self.checkpoints.next_up_attempt_at = 0;
+        self.checkpoints.is_up_due_after_repair = true;
         self.emit(CoreAction::PersistState);
     }
 }

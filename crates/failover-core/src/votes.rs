@@ -276,7 +276,8 @@ impl FailoverCore {
 
     /// Records and persists that this node holds the votes for `token`.
     pub(crate) fn record_votes(&mut self, token: VoteToken) {
-        (self.persistent.held_votes, self.runtime.votes_lost_to_peer) = (Some(token), false);
+        self.persistent.held_votes = Some(token);
+        self.runtime.votes_lost_to_peer = false;
         self.on_held_votes_checked(true, false);
         self.copy_revisions_to_persistent_state();
         self.emit(CoreAction::PersistState);
@@ -361,6 +362,7 @@ impl FailoverCore {
     }
     /// Notes that leftover votes may exist, and makes the next cleanup due within five seconds.
     pub(crate) fn schedule_vote_cleanup(&mut self) {
-        (self.votes.is_clean, self.votes.next_cleanup_at) = (false, self.votes.next_cleanup_at.min(self.now + 5_000));
+        self.votes.is_clean = false;
+        self.votes.next_cleanup_at = self.votes.next_cleanup_at.min(self.now + 5_000);
     }
 }

@@ -104,7 +104,8 @@ impl FailoverCore {
     /// Puts the remembered revisions into the persistent state. The caller persists it.
     pub(crate) fn copy_revisions_to_persistent_state(&mut self) {
         let memory = &mut self.witness_memory;
-        (memory.has_unsaved_revisions, memory.next_save_at) = (false, self.now + REVISION_SAVE_INTERVAL_MS);
+        memory.has_unsaved_revisions = false;
+        memory.next_save_at = self.now + REVISION_SAVE_INTERVAL_MS;
         for (index, revision) in memory.revisions.iter().enumerate() {
             raise_revision(&mut self.persistent.witness_revisions, index, *revision);
         }

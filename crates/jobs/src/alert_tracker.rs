@@ -108,10 +108,12 @@ impl TrackedProblem {
 
     /// Counts a check that has not found the problem, and returns whether it is resolved now.
     fn count_absence(&mut self) -> bool {
-        (self.checks_until_alert, self.clean_checks) = (CONFIRMATION_CHECKS, self.clean_checks.saturating_add(1));
+        self.checks_until_alert = CONFIRMATION_CHECKS;
+        self.clean_checks = self.clean_checks.saturating_add(1);
         let is_resolved = self.is_reported && self.clean_checks >= if self.was_resolved { FLAPPING_CHECKS } else { CONFIRMATION_CHECKS };
         if is_resolved {
-            (self.is_reported, self.was_resolved) = (false, true);
+            self.is_reported = false;
+            self.was_resolved = true;
         }
         is_resolved
     }
@@ -124,7 +126,8 @@ impl TrackedProblem {
 impl AlertTracker {
     /// Records one health check, and returns what is to be sent.
     pub fn update(&mut self, observation: HealthObservation, now: i64) -> Vec<HealthNotification> {
-        let (before, mut found) = (self.problems.clone(), BTreeMap::new());
+        let before = self.problems.clone();
+        let mut found = BTreeMap::new();
         for (subject, problem) in observation.problems {
             let key = format!("{} {subject} {}", problem.kind.id(), problem.item);
             found.insert(key.clone(), problem.clone());
@@ -168,7 +171,8 @@ mod tests {
     /// Plays one check for each character: `x` finds a problem on two nodes, `e` finds it explained, `?` cannot tell, and `.` finds none.
     /// Returns the number of each check that sends something, negative for a resolution.
     fn play(checks: &str) -> Vec<i64> {
-        let (mut tracker, mut sent) = (AlertTracker::default(), Vec::new());
+        let mut tracker = AlertTracker::default();
+        let mut sent = Vec::new();
         for (number, check) in (1..).zip(checks.chars()) {
             let mut observation = HealthObservation::default();
             for node in ["a", "b"] {

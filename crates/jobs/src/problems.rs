@@ -163,8 +163,8 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
     if let Some(error) = record.error.as_ref().filter(|_| record.failures >= MIN_REPORTED_FAILURES) {
         return Some(problem(failed, format!("has failed: {error}")));
     }
-    let (age, period) =
-        (now.saturating_sub(record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time)), job.schedule.period());
+    let age = now.saturating_sub(record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time));
+    let period = job.schedule.period();
     let is_late = age > period + (period / 4).max(MIN_LATENESS_SECONDS);
     is_late.then(|| problem(overdue, format!("({}) has not succeeded for {:.1} hours", job.schedule, age as f64 / 3600.0)))
 }

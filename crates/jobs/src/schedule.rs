@@ -114,7 +114,8 @@ fn parse_interval(text: &str) -> Option<i64> {
 
 fn parse_time_of_day(text: &str) -> Option<i64> {
     let (hour, minute) = text.split_once(':').filter(|(_, minute)| minute.len() == 2)?;
-    let (hour, minute) = (hour.parse::<u8>().ok()?, minute.parse::<u8>().ok()?);
+    let hour = hour.parse::<u8>().ok()?;
+    let minute = minute.parse::<u8>().ok()?;
     (hour < 24 && minute < 60).then(|| i64::from(hour) * HOUR + i64::from(minute) * MINUTE)
 }
 

@@ -58,7 +58,8 @@ mod tests {
     #[test]
     fn the_later_change_wins_even_if_its_clock_is_behind() {
         let job = Job { name: "heartbeat".into(), schedule: Schedule::HOURLY, runner: JobRunner::ActiveMaster, task: JobTask::Heartbeat };
-        let (mut first, mut second) = (JobsState::default(), JobsState::default());
+        let mut first = JobsState::default();
+        let mut second = JobsState::default();
         first.edit_record(&job, 5000).failures = 1;
         second.register_jobs(std::slice::from_ref(&job), 9000);
         second.merge(first.clone());

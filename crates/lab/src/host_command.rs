@@ -117,7 +117,8 @@ impl HostCommand {
         let status = wait_with_timeout(&mut child, self.timeout).map_err(LabError::io_context(self.command_line.clone()))?;
         // A process that it left behind may keep the pipes open, so the wait for the output is limited.
         let take = |from: mpsc::Receiver<Vec<u8>>| from.recv_timeout(Duration::from_secs(2)).unwrap_or_default();
-        let (stdout, stderr) = (take(stdout), take(stderr));
+        let stdout = take(stdout);
+        let stderr = take(stderr);
         let Some(status) = status else {
             let detail = String::from_utf8_lossy(&stderr).into_owned();
             return Err(LabError::Timeout { what: self.command_line, seconds: self.timeout.as_secs(), detail });

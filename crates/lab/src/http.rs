@@ -30,7 +30,8 @@ pub fn serve_directory(listener: &TcpListener, root: &Path) -> io::Result<()> {
             std::thread::sleep(Duration::from_millis(20));
             continue;
         };
-        let (root, open_connections) = (Arc::clone(&root), Arc::clone(&open_connections));
+        let root = Arc::clone(&root);
+        let open_connections = Arc::clone(&open_connections);
         open_connections.fetch_add(1, Ordering::AcqRel);
         std::thread::spawn(move || {
             let _ = handle_connection(&stream, &root);
@@ -85,7 +86,9 @@ impl FileRequest {
     fn parse(head: &str) -> Option<Self> {
         let mut lines = head.lines();
         let mut words = lines.next()?.split(' ');
-        let (method, target, version) = (words.next()?.to_owned(), words.next()?.to_owned(), words.next()?);
+        let method = words.next()?.to_owned();
+        let target = words.next()?.to_owned();
+        let version = words.next()?;
         let mut request = Self { method, target, keep_alive: version == "HTTP/1.1", if_modified_since: None };
         for (name, value) in lines.filter_map(|l| l.split_once(':')) {
             let value = value.trim().to_owned();

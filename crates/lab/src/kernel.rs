@@ -108,7 +108,8 @@ fn inspect_kernel(dir: &Path, module_listing: Option<&str>) -> Result<UmlKernel>
 /// Downloads the kernel, its modules and its C library into `dir`, and patches the executable to use that library once the directory has
 /// been renamed to `final_dir`.
 fn download_kernel(suite: DebianSuite, dir: &Path, final_dir: &Path, progress: ProgressCallback<'_>) -> Result<()> {
-    let (work, tree) = (dir.join("work"), dir.join("work/tree"));
+    let work = dir.join("work");
+    let tree = dir.join("work/tree");
     fs::create_dir_all(&tree).map_err(LabError::io(&tree))?;
     let status = work.join("status");
     fs::write(&status, "").map_err(LabError::io(&status))?;

@@ -70,7 +70,8 @@ pub(super) fn apply_quirks(lab: &Lab) -> Result<()> {
 fn node_quirks(spec: &LabSpec, node: &LabNodeSpec) -> Vec<String> {
     let same_role: Vec<&str> = spec.nodes.iter().filter(|n| n.is_master() == node.is_master()).map(|n| n.name.as_str()).collect();
     let index = same_role.iter().position(|n| *n == node.name).unwrap_or_default();
-    let (last, diskless) = (index + 1 == same_role.len(), node.disks.is_empty());
+    let last = index + 1 == same_role.len();
+    let diskless = node.disks.is_empty();
     let mapped =
         node.disks.iter().zip('b'..).find_map(|(d, c)| Some(format!("mapper=ubd{c}:{}", d.device.strip_prefix(DEVICE_MAPPER_PREFIX)?)));
     let master = node.is_master();

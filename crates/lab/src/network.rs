@@ -114,7 +114,8 @@ fn render_nft_ruleset(spec: &LabSpec, faults: &NetworkFaults) -> String {
     text += &format!("table bridge {NFT_TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; policy accept;\n");
     for (a, b) in &faults.pairs {
         if let (Some(a), Some(b)) = (spec.node(a), spec.node(b)) {
-            let (a, b) = (tap_name(a.address), tap_name(b.address));
+            let a = tap_name(a.address);
+            let b = tap_name(b.address);
             text += &format!("  iifname \"{a}\" oifname \"{b}\" drop\n  iifname \"{b}\" oifname \"{a}\" drop\n");
         }
     }

@@ -27,7 +27,8 @@ impl ExtraPackages {
         if paths.is_empty() {
             return Err(invalid("contains no .deb file".into()));
         }
-        let (mut files, mut hasher) = (Vec::new(), Sha256::new());
+        let mut files = Vec::new();
+        let mut hasher = Sha256::new();
         for path in paths {
             let name = repository_file_name(&path)
                 .map_err(|reason| invalid(format!("{}: {reason}", path.file_name().unwrap_or_default().display())))?;
@@ -74,7 +75,8 @@ mod tests {
 
     #[test]
     fn packages_are_identified_by_content_not_file_name() {
-        let (dir, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let to = tempfile::tempdir().unwrap();
         build_test_package(dir.path(), "some file.deb", "all");
         fs::write(dir.path().join("notes.txt"), "").unwrap();
         let packages = ExtraPackages::read(dir.path()).unwrap();

@@ -230,7 +230,8 @@ mod tests {
                 leader: Some((leader, network.into())),
             })
         };
-        let (elsewhere, there) = (found("/run/netns/none"), found("/proc/self/ns/net"));
+        let elsewhere = found("/run/netns/none");
+        let there = found("/proc/self/ns/net");
         send_signal(member, Signal::KILL);
         assert_eq!((elsewhere, there), (vec![], vec![member]));
     }
@@ -240,7 +241,8 @@ mod tests {
         let word = format!("lab-mark-{}", std::process::id());
         // The shell blocks in a builtin, because a forked child would briefly have the same command line.
         let spawn = |name: &str| Command::new("sh").args(["-c", "read -r _", name]).stdin(std::process::Stdio::piped()).spawn().unwrap();
-        let (mut marked, mut other) = (spawn(&format!("{word}=1")), spawn("other"));
+        let mut marked = spawn(&format!("{word}=1"));
+        let mut other = spawn("other");
         let program = fs::read_link(format!("/proc/{}/exe", marked.id())).unwrap();
         let filter = ProcessFilter {
             program_prefix: program.file_name().unwrap().to_string_lossy().into_owned(),

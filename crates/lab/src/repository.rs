@@ -80,7 +80,8 @@ pub fn ensure_extended_repository(
 /// Downloads the package sets with the dependencies that the image lacks, adds the second MooseFS release, and indexes and signs the result
 /// in `dir`.
 fn build_repository(dir: &Path, suite: DebianSuite, sets: &str, image: &DiskImage, progress: ProgressCallback<'_>) -> Result<()> {
-    let (work, debian_root) = (dir.join("work"), dir.join(PUBLIC_DIR).join("debian"));
+    let work = dir.join("work");
+    let debian_root = dir.join(PUBLIC_DIR).join("debian");
     let pool = debian_root.join("pool");
     fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
     let config = debian::write_private_apt_config(&work, &image.dpkg_status, suite)?;
@@ -129,7 +130,8 @@ fn move_packages_to_pool(archives: &Path, pool: &Path) -> Result<()> {
 fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
     fs::create_dir_all(next).map_err(LabError::io(next))?;
     for entry in fs::read_dir(pool).map_err(LabError::io(pool))?.flatten() {
-        let (name, from) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let from = entry.path();
         if !name.starts_with("moosefs-") {
             continue;
         }
@@ -140,7 +142,8 @@ fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
         let (text, version) = bump_control_version(&text);
         fs::write(&control, text).map_err(LabError::io(&control))?;
         let mut parts = name.splitn(3, '_');
-        let (package, arch) = (parts.next().unwrap_or_default(), parts.nth(1).unwrap_or_default());
+        let package = parts.next().unwrap_or_default();
+        let arch = parts.nth(1).unwrap_or_default();
         let to = next.join(format!("{package}_{version}_{arch}"));
         HostCommand::new("dpkg-deb")
             .args(["--root-owner-group", "-Zgzip", "-z1", "-b"])

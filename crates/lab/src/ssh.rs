@@ -75,7 +75,8 @@ impl Lab {
 
     /// Waits until the node's SSH server sends its banner.
     pub fn wait_for_ssh(&self, node: &str, timeout: Duration) -> Result<()> {
-        let (address, started) = (self.node_spec(node)?.address, Instant::now());
+        let address = self.node_spec(node)?.address;
+        let started = Instant::now();
         namespace::run_in_namespace(&self.namespace_path(), || {
             loop {
                 let Err(reason) = probe_ssh_banner(address, Duration::from_secs(5)) else { return Ok(()) };

@@ -49,7 +49,8 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
     options.spec.validate()?;
     host::check_host()?;
     let packages = options.packages.as_deref().map(ExtraPackages::read).transpose()?;
-    let (progress, name) = (options.progress, options.spec.name.clone());
+    let progress = options.progress;
+    let name = options.spec.name.clone();
     let _lock = lock_lab(dirs, &name, FlockOperation::LockExclusive, progress)?;
     if let Some(note) = host::raise_max_map_count() {
         progress(LabEvent::Note(&note));
@@ -90,7 +91,9 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
 /// Prepares a new lab: builds or reuses the kernel, the image and the repository, and creates the lab's directory. Neither saves the record
 /// nor boots anything.
 fn create_lab(dirs: &LabDirs, options: &LabUpOptions<'_>, packages: Option<&ExtraPackages>) -> Result<Lab> {
-    let (suite, lived_in, progress) = (options.suite.unwrap_or_default(), options.variant.lived_in, options.progress);
+    let suite = options.suite.unwrap_or_default();
+    let lived_in = options.variant.lived_in;
+    let progress = options.progress;
     let spec = options.spec.clone();
     lived_in::check_mapper_disks(&spec, lived_in)?;
     if let Some(note) = host::low_memory_warning(&spec) {

@@ -24,7 +24,8 @@ pub fn spawn_sharing_directory(argv: &[&str], input: BorrowedFd, output: Borrowe
     let arguments = argv.iter().map(|argument| CString::new(*argument)).collect::<Result<Vec<_>, _>>()?;
     let program = arguments.first().ok_or(io::ErrorKind::InvalidInput)?.as_ptr();
     let pointers: Vec<*const c_char> = arguments.iter().map(|argument| argument.as_ptr()).chain([std::ptr::null()]).collect();
-    let (flags, none) = (c_long::from(libc::CLONE_FS | libc::SIGCHLD), c_long::default());
+    let flags = c_long::from(libc::CLONE_FS | libc::SIGCHLD);
+    let none = c_long::default();
     // SAFETY: Without CLONE_VM and without a new stack, `clone` copies the address space as `fork` does. Other threads may have held locks
     // at that moment, so the child allocates nothing and calls only async-signal-safe functions. It never returns from this block.
     // `pointers` ends with a null pointer, and the strings to which it points outlive the call.
@@ -50,7 +51,8 @@ mod tests {
 
     #[test]
     fn the_child_follows_a_later_change_of_directory() {
-        let ((input, mut to_child), (from_child, output)) = (io::pipe().unwrap(), io::pipe().unwrap());
+        let (input, mut to_child) = io::pipe().unwrap();
+        let (from_child, output) = io::pipe().unwrap();
         spawn_sharing_directory(&["/bin/sh", "-c", "read -r line; exec /bin/pwd -P"], input.as_fd(), output.as_fd()).unwrap();
         drop(output);
         std::env::set_current_dir("/proc").unwrap();

@@ -167,8 +167,9 @@ impl MasterClient {
     pub fn query_report<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<MasterReport, ProtocolError> {
         let (version, version_text) = version::query_version(stream)?;
         let chunkservers_request = chunkservers::chunkservers_request_for(version);
-        let (exports_request, quotas_request, classes_request) =
-            (exports::exports_request_for(version), quotas::quotas_request_for(version), classes::classes_request_for(version));
+        let exports_request = exports::exports_request_for(version);
+        let quotas_request = quotas::quotas_request_for(version);
+        let classes_request = classes::classes_request_for(version);
         let always = [info::REQUEST, chunkservers_request, matrix::REQUEST, sessions::REQUEST, metaloggers::REQUEST];
         let mut batch = Vec::new();
         for request in always
@@ -570,7 +571,8 @@ mod tests {
         for (version, form, umask) in
             [(ReleaseVersion::new(3, 0, 97), 2, 2), (ReleaseVersion::new(3, 0, 71), 1, 0), (ReleaseVersion::new(2, 0, 91), 1, 0)]
         {
-            let (mut old, mut rest) = (Vec::<u8>::new(), newest.as_slice());
+            let mut old = Vec::<u8>::new();
+            let mut rest = newest.as_slice();
             while !rest.is_empty() {
                 let path = 12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
                 old.extend(&rest[..path + 6 + umask]);
@@ -583,7 +585,8 @@ mod tests {
     }
 
     fn format_export_like_mfscli(e: &ExportEntry) -> String {
-        let (meta, may) = (e.path == ".", e.options);
+        let meta = e.path == ".";
+        let may = e.options;
         let dash = |word: String| if meta { "-".to_owned() } else { word };
         [
             e.from.to_string(),
@@ -610,7 +613,9 @@ mod tests {
             for state in STATES {
                 for line in read_mfscli_rows(version, &format!("{state}.HD.txt")) {
                     let mut place = line[1].splitn(3, ':');
-                    let (ip, _, path) = (place.next().unwrap(), place.next().unwrap(), place.next().unwrap());
+                    let ip = place.next().unwrap();
+                    let _ = place.next().unwrap();
+                    let path = place.next().unwrap();
                     let mut replay = ReplayPeer::for_chunkserver(version, state, ip);
                     if replay.messages.is_empty() {
                         continue; // not every chunkserver's answer was kept in every state
@@ -920,10 +925,12 @@ mod tests {
             let counters = description + 1 + usize::from(bytes[description]);
             let modes = |class: u8, keep: u8| {
                 let mut bytes = bytes.clone();
-                (bytes[counters + 158], bytes[counters + 185]) = (class, keep);
+                bytes[counters + 158] = class;
+                bytes[counters + 185] = keep;
                 classes::decode_classes(ReleaseVersion::new(4, 59, 2), &bytes).unwrap()[0].modes
             };
-            let (standard, strict) = (LabelMode::Standard, LabelMode::Strict);
+            let standard = LabelMode::Standard;
+            let strict = LabelMode::Strict;
             let keep = [modes(1, 0xFF), modes(2, 0xFF), modes(1, 2), modes(2, 0)].map(|modes| modes[0]);
             assert_eq!(keep, [standard, strict, strict, LabelMode::Loose]);
             assert_eq!(modes(2, 0)[1..], [strict; 3], "what is created, archived and deleted has that of the class");

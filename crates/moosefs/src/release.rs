@@ -70,7 +70,8 @@ mod tests {
             ("4.57.0-1", "4.59.2-1", true, true),
             ("4.59.2-1", "4.56.5-1", true, true),
         ] {
-            let (old, new) = (parse_package_version(own).unwrap(), parse_package_version(later).unwrap());
+            let old = parse_package_version(own).unwrap();
+            let new = parse_package_version(later).unwrap();
             assert_eq!((can_read_metadata_of(old, new), can_take_over_from(old, new)), (reads, follows), "{own} {later}");
         }
     }

@@ -98,7 +98,8 @@ fn probe_addresses(link: &LinkAddr, mac: MacAddress, addresses: &[Ipv4Addr]) -> 
 
 /// Receives ARP packets for [`PROBE_INTERVAL`], and adds each sender that uses one of `addresses` to `claims`.
 fn collect_claims(socket: &OwnedFd, addresses: &[Ipv4Addr], claims: &mut BTreeSet<(Ipv4Addr, MacAddress)>) -> std::io::Result<()> {
-    let (began, mut frame) = (Instant::now(), [0; 64]);
+    let began = Instant::now();
+    let mut frame = [0; 64];
     while let Some(left) = PROBE_INTERVAL.checked_sub(began.elapsed()).filter(|left| !left.is_zero()) {
         set_socket_timeout(socket, Timeout::Recv, Some(left))?;
         match recv(socket, &mut frame, RecvFlags::empty()) {

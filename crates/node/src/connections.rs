@@ -40,7 +40,8 @@ impl ConnectionTracker {
         }
         let (due, interval) = *self.schedule.get_or_insert((tick.now + FIRST_INTERVAL_SECONDS, FIRST_INTERVAL_SECONDS));
         if tick.now >= due {
-            let (interval, settings) = ((interval * 2).min(MAX_INTERVAL_SECONDS), Arc::clone(tick.settings));
+            let interval = (interval * 2).min(MAX_INTERVAL_SECONDS);
+            let settings = Arc::clone(tick.settings);
             self.schedule = Some((tick.now + interval, interval));
             self.record_task.spawn_if_idle(move || record_connections(&settings));
         }

@@ -64,7 +64,8 @@ impl KernelLog {
     fn read_reports(&mut self, settings: &HaSettings) -> Vec<KernelReport> {
         // More lines than this are left for the next call, so that a flood does not hold up the agent.
         const MAX_READS: usize = 100_000;
-        let (mut reports, mut buffer) = (Vec::new(), [0; 8192]);
+        let mut reports = Vec::new();
+        let mut buffer = [0; 8192];
         for _ in 0..MAX_READS {
             match self.0.read(&mut buffer) {
                 Ok(count @ 1..) => {

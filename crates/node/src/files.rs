@@ -59,7 +59,8 @@ fn unique_temp_path(path: &Path) -> PathBuf {
 /// If there is no space for a second file, the existing one is overwritten in place. That lets an unhealthy master step down even when
 /// `/run` is full.
 pub fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
-    let (temp_path, text) = (unique_temp_path(path), format!("{text}\n"));
+    let temp_path = unique_temp_path(path);
+    let text = format!("{text}\n");
     fs::write(&temp_path, &text).and_then(|()| fs::rename(&temp_path, path)).or_else(|_| {
         let _ = fs::remove_file(&temp_path);
         let mut file = fs::OpenOptions::new().write(true).open(path)?;
@@ -101,7 +102,8 @@ pub fn acquire_lock_file(path: &Path, timeout: Duration) -> Option<File> {
 
 /// Takes an exclusive `flock` on an open file. Returns false if that does not succeed within `timeout`.
 pub fn try_lock_within(file: &File, timeout: Duration) -> bool {
-    let (begin, mut delay) = (Instant::now(), Duration::from_millis(1));
+    let begin = Instant::now();
+    let mut delay = Duration::from_millis(1);
     while flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
         if begin.elapsed() >= timeout {
             return false;

@@ -147,11 +147,13 @@ impl LocalMachine {
     /// nothing since. A failed query yields the state of a resource that is not up.
     fn drbd_state_not_older_than(&mut self, max_age: Millis, settings: &HaSettings) -> DrbdResourceState {
         // The order matters: a stream that starts signals an event before it is marked as listening.
-        let (is_listening, has_event) = (self.receives_drbd_events(), self.has_pending_drbd_event());
+        let is_listening = self.receives_drbd_events();
+        let has_event = self.has_pending_drbd_event();
         if let Some(stream) = self.drbd_events.as_ref().filter(|_| has_event) {
             stream.clear_pending_event();
         }
-        let (now, proc_drbd) = (uptime_ms(), self.read_proc_file("drbd"));
+        let now = uptime_ms();
+        let proc_drbd = self.read_proc_file("drbd");
         self.proc_drbd_state = drbd::parse_drbd8_state(&proc_drbd, &settings.minor);
         self.cached_drbd9_state = self.cached_drbd9_state.take().filter(|(at, _)| is_listening && !has_event && now < at + max_age);
         if !drbd::is_drbd9(&proc_drbd) {
@@ -337,7 +339,8 @@ mod tests {
         for place in ["fs/cgroup/system.slice", "fs/cgroup/systemd/system.slice"] {
             let dir = tempfile::tempdir().unwrap();
             let settings = HaSettings::parse(&format!("NODE=m1 PEER=m2 VIP=127.0.0.9 SYS={}", dir.path().display())).unwrap();
-            let (group, process) = (dir.path().join(place).join(MASTER_UNIT), dir.path().join("12"));
+            let group = dir.path().join(place).join(MASTER_UNIT);
+            let process = dir.path().join("12");
             [&group, &process].iter().for_each(|made| fs::create_dir_all(made).unwrap());
             fs::write(process.join("comm"), "mfsmaster\n").unwrap();
             fs::write(process.join("cgroup"), format!("0::/other.slice/{MASTER_UNIT}\n")).unwrap();

@@ -165,7 +165,8 @@ impl MaintenanceLimit {
     fn is_left_to_active_master(&self) -> bool {
         let was_off = self.boot_id.as_ref().zip(files::read_first_line(Path::new(BOOT_ID_PATH))).is_some_and(|(then, now)| *then != now);
         let serves = || neighbours::list_local_addresses().iter().any(|local| local.address == self.master.host);
-        let (address, port) = (*self.server.ip(), self.server.port());
+        let address = *self.server.ip();
+        let port = self.server.port();
         let is_known = || {
             self.query_master(MasterClient::query_chunkservers)
                 .iter()

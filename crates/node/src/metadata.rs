@@ -89,7 +89,9 @@ pub fn prepare_metadata_for_start(
     let has_write_locks =
         || locks::find_writes_in_progress(data_dir, plan.changes.next_id).is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty());
     let recovers = clean_metadata.as_ref().is_none_or(|clean_metadata| clean_metadata.version < plan.changes.next_id) || has_write_locks();
-    let (mut emergency_files, mut fatal_version, mut refused) = (Vec::new(), None, None);
+    let mut emergency_files = Vec::new();
+    let mut fatal_version = None;
+    let mut refused = None;
     if recovers {
         emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
         if emergency_files.is_empty() && best.version.is_multiple_of(FATAL_DIVISOR) && plan.changes.next_id > best.version + 1 {

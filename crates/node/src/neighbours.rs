@@ -81,7 +81,8 @@ fn send_announcement(settings: &HaSettings, address: &str, query_routers: bool) 
     let node_address = || addresses.iter().find(|local| local.address == settings.address);
     let name = settings.interface.as_ref().or_else(|| node_address().map(|local| &local.interface))?;
     let link = getifaddrs().ok()?.filter(|entry| entry.interface_name == *name).find_map(|entry| entry.address?.as_link_addr().copied())?;
-    let (vip, mac) = (address.parse::<Ipv4Addr>().ok()?, link.addr().filter(|_| link.halen() == BROADCAST_MAC.len())?);
+    let vip = address.parse::<Ipv4Addr>().ok()?;
+    let mac = link.addr().filter(|_| link.halen() == BROADCAST_MAC.len())?;
     // A packet socket without a protocol receives nothing.
     let packet_socket = socket(AddressFamily::PACKET, SocketType::RAW, None).ok()?;
     send_frame(&packet_socket, &link, &build_arp_frame(ArpOperation::Reply, mac, vip, vip));
@@ -155,7 +156,8 @@ mod tests {
 
     #[test]
     fn arp_request_has_expected_layout() {
-        let (vip, router) = (Ipv4Addr::new(10, 0, 0, 9), Ipv4Addr::new(10, 0, 0, 254));
+        let vip = Ipv4Addr::new(10, 0, 0, 9);
+        let router = Ipv4Addr::new(10, 0, 0, 254);
         let mac = [2, 0, 0, 0, 0, 1];
         let sent = build_arp_frame(ArpOperation::Request, mac, vip, router);
         assert_eq!((sent.len(), &sent[..6], &sent[12..14], sent[21]), (42, &BROADCAST_MAC[..], &[8, 6][..], 1));

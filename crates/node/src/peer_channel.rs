@@ -146,7 +146,8 @@ pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Opti
 pub fn serve_peer(settings: &HaSettings, source: &impl ResyncSource) {
     let Some((own_address, peer_address)) = channel_addresses(settings) else { return };
     let listener = bind_with_retries(SocketAddr::new(own_address, settings.witness_port));
-    let (path, mut was_failing) = (settings.var_dir.join(PEER_REPORT_FILE), false);
+    let path = settings.var_dir.join(PEER_REPORT_FILE);
+    let mut was_failing = false;
     loop {
         match listener.accept() {
             Ok((stream, from)) if from.ip() == peer_address => {
@@ -185,7 +186,8 @@ fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, sourc
         let mut channel = LineChannel::new(stream, Instant::now() + SERVER_TIMEOUT)?;
         let nonce = files::read_first_line(&settings.proc.join("sys/kernel/random/uuid"))?;
         channel.send(&nonce)?;
-        let (mut transcript, line) = (Transcript::new(&settings.witness_secret, &nonce), channel.receive()?);
+        let mut transcript = Transcript::new(&settings.witness_secret, &nonce);
+        let line = channel.receive()?;
         let request = transcript.open(&line)?;
         if let [verb, resource, node] = request[..]
             && resource == settings.resource

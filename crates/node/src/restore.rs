@@ -50,7 +50,8 @@ pub fn run_metadata_command(args: &[String]) -> ExitCode {
 
 /// Parses the arguments of a `metadata` command, runs it, and returns the report that mfsctl reads.
 fn dispatch_metadata_command(args: &[&str]) -> RestoreResult<String> {
-    let (path, no_report) = (Path::new::<str>, |()| String::new());
+    let path = Path::new::<str>;
+    let no_report = |()| String::new();
     let programs = SystemTools::with_system_path();
     match *args {
         ["gather", dir] => gather::run_gather(&programs, &resolve_source_path(dir)?).map(no_report),
@@ -63,7 +64,8 @@ fn dispatch_metadata_command(args: &[&str]) -> RestoreResult<String> {
         ["finish", home, run, how] => records::record_restore_end(path(home), run, how).map(no_report),
         ["forget", home, run] => records::remove_rehearsal(path(home), run).map(no_report),
         ["keep", work, from, name, how] => {
-            let (from, how) = (resolve_source_path(from)?, how.parse()?);
+            let from = resolve_source_path(from)?;
+            let how = how.parse()?;
             with_work_directory_lock(work, |work| Ok(preserve::preserve_copy(work, &from, name, how)?.render_report()))
         }
         ["receive", work, name, bytes] => {

@@ -104,7 +104,10 @@ fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
         job.ok_or_else(|| JobError::Failed("this node does not run such a job in its current role: see `mfs-jobs list`".to_owned()))?;
     let lock = files::acquire_lock_file(&context.run_dir.join(format!("job-{name}.lock")), Duration::ZERO);
     let _lock = lock.ok_or_else(|| JobError::Postponed("it is already running".to_owned()))?;
-    context.update_record(job, |record| (record.attempts, record.last_attempt_at) = (record.attempts.saturating_add(1), unix_time()))?;
+    context.update_record(job, |record| {
+        record.attempts = record.attempts.saturating_add(1);
+        record.last_attempt_at = unix_time();
+    })?;
 
     let started_at = Instant::now();
     let outcome = run_task(context, job).map(|result| {
@@ -115,12 +118,16 @@ fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
     context.update_record(job, |record| match &outcome {
         Ok(result) => {
             record.last_success = Some(result.clone());
-            (record.attempts, record.failures, record.error, record.resume_at) = (0, 0, None, 0);
+            record.attempts = 0;
+            record.failures = 0;
+            record.error = None;
+            record.resume_at = 0;
         }
         Err(JobError::Postponed(_)) => record.attempts = record.attempts.saturating_sub(1),
         Err(JobError::Failed(reason)) => {
             record.error = Some(files::to_single_line(reason).chars().take(500).collect());
-            (record.failures, record.last_attempt_at) = (record.failures.saturating_add(1), unix_time());
+            record.failures = record.failures.saturating_add(1);
+            record.last_attempt_at = unix_time();
         }
     })?;
 

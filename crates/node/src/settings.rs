@@ -190,7 +190,9 @@ impl HaSettings {
 /// `'it'\''s'`, also across several lines.
 pub fn parse_shell_assignments(text: &str) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
-    let (mut word, mut open_quote, mut characters) = (String::new(), None, text.chars().chain(['\n']));
+    let mut word = String::new();
+    let mut open_quote = None;
+    let mut characters = text.chars().chain(['\n']);
     while let Some(character) = characters.next() {
         match (character, open_quote) {
             (' ' | '\t' | '\n', None) => {

@@ -99,7 +99,8 @@ impl SpaceMonitor {
         if trim_due {
             self.next_trim_at = tick.now + 600;
         }
-        let (settings, task) = (Arc::clone(tick.settings), self.housekeeping_task.clone());
+        let settings = Arc::clone(tick.settings);
+        let task = self.housekeeping_task.clone();
         self.check_task.spawn_if_idle(move || {
             if let Some(space) = check_volume_space(&settings)
                 && housekeeping_due
@@ -200,8 +201,9 @@ pub fn prepare_space_for_start(settings: &HaSettings) -> bool {
 /// if nothing else is left. Returns `None` if the volume cannot be measured.
 fn check_volume_space(settings: &HaSettings) -> Option<VolumeSpace> {
     let space = measure_volume(Path::new(&settings.mount_point))?;
-    let (thresholds, reserve, status_file) =
-        (SpaceThresholds::for_volume(space, settings), settings.agent_directory().join(RESERVE_FILE), settings.run_dir.join("space"));
+    let thresholds = SpaceThresholds::for_volume(space, settings);
+    let reserve = settings.agent_directory().join(RESERVE_FILE);
+    let status_file = settings.run_dir.join("space");
     let before = files::read_first_line(&status_file).unwrap_or_default();
     let previous_level = before.split(' ').next().unwrap_or_default();
     let has_reserve = reserve.exists();

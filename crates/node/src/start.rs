@@ -95,7 +95,9 @@ const RECOVERY_FALLBACK_MARKER: &str = "start-option=-a";
 /// Checks the mount, the DRBD role and the configuration, and then prepares the files on the volume. Returns whether mfsmaster needs `-a`
 /// to replay its changelogs.
 fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
-    let (mut machine, data, point) = (LocalMachine::new(&settings.proc), &settings.data_path, &settings.mount_point);
+    let mut machine = LocalMachine::new(&settings.proc);
+    let data = &settings.data_path;
+    let point = &settings.mount_point;
     let mounts = machine.read_mount_table();
     let mounted_device = find_mount_source(&mounts, point);
     if mounted_device != Some(&settings.device) {
@@ -163,7 +165,8 @@ fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
 /// With a configuration that lacks it, as packages ship it, mfsmaster would serve the packages' own directory. That is an empty file
 /// system, for which metaloggers give up their copies.
 pub fn check_configured_data_path(settings: &HaSettings) -> Result<(), String> {
-    let (cfg, data) = (&settings.master_cfg, &settings.data_path);
+    let cfg = &settings.master_cfg;
+    let data = &settings.data_path;
     files::read_optional(cfg).map_err(|e| format!("cannot read {}: {e}", cfg.display()))?;
     let configured = config::read_config_value(cfg, "DATA_PATH");
     if configured.as_ref().is_some_and(|configured| config::is_same_file(Path::new(configured), data)) {
@@ -234,7 +237,8 @@ fn find_nonexistent_chunks(
         let queries: Vec<_> = servers
             .iter()
             .map(|server| {
-                let (request, chunks) = (&request, &chunks);
+                let request = &request;
+                let chunks = &chunks;
                 (
                     server,
                     scope.spawn(move || witness_client::query_new_chunks((*server, *port).into(), CHUNK_QUERY_TIMEOUT, request, chunks)),

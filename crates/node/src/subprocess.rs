@@ -63,7 +63,8 @@ pub fn run_with_timeout(timeout: Duration, command: &mut Command) -> Result<Stri
 /// # Errors
 /// The program could not be started, failed, or did not end.
 pub fn run_cancellable(timeout: Duration, command: &mut Command, cancelled: impl Fn() -> bool) -> Result<String, ProgramError> {
-    let (program, begin) = (command.get_program().to_string_lossy().into_owned(), Instant::now());
+    let program = command.get_program().to_string_lossy().into_owned();
+    let begin = Instant::now();
     match run_while(command, || begin.elapsed() < timeout && !cancelled()) {
         Ok(ProgramOutcome { status: Some(status), output }) if status.success() => Ok(output),
         Ok(ProgramOutcome { status: Some(status), output }) if output.is_empty() => Err(ProgramError::FailedSilently { program, status }),
@@ -87,7 +88,9 @@ pub fn run_while(command: &mut Command, mut should_continue: impl FnMut() -> boo
     let Some(mut child) = spawn_while(command, &mut should_continue)? else {
         return Ok(ProgramOutcome { status: None, output: String::new() });
     };
-    let (mut captured, mut terminated_at, mut delay) = (Vec::new(), None::<Instant>, Duration::from_micros(250));
+    let mut captured = Vec::new();
+    let mut terminated_at = None::<Instant>;
+    let mut delay = Duration::from_micros(250);
     let status = loop {
         let status = child.try_wait()?;
         let closed = read_available_output(&mut reader, &mut captured);

@@ -108,8 +108,10 @@ mod tests {
 
     #[test]
     fn running_task_is_not_started_again() {
-        let (task, begun) = (BackgroundTask::default(), Arc::new(AtomicBool::new(false)));
-        let (first, second) = (Arc::clone(&begun), Arc::clone(&begun));
+        let task = BackgroundTask::default();
+        let begun = Arc::new(AtomicBool::new(false));
+        let first = Arc::clone(&begun);
+        let second = Arc::clone(&begun);
         task.spawn_if_idle(move || {
             while !first.load(Ordering::Relaxed) {
                 thread::yield_now();

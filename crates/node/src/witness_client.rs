@@ -151,7 +151,8 @@ pub fn query_witness_if_needed(
     if verdict == WitnessVerdict::Abstained {
         return WitnessReply::Abstained { revision };
     }
-    let (is_ours, is_free) = (holder == request.node, holder == EMPTY_FIELD);
+    let is_ours = holder == request.node;
+    let is_free = holder == EMPTY_FIELD;
     WitnessReply::Answered {
         granted: verdict == WitnessVerdict::Granted,
         own_token: is_ours.then(|| tokens.number_for(&held_token)),

@@ -105,7 +105,8 @@ impl CommandRequest {
 
     /// Builds the [`RemoteError::Timeout`] for this request, with the standard output that was received so far.
     fn timeout_error(&self, node: &str, partial_stdout: Vec<u8>) -> RemoteError {
-        let (node, command) = (node.to_owned(), shell::shell_join(&self.argv));
+        let node = node.to_owned();
+        let command = shell::shell_join(&self.argv);
         RemoteError::Timeout { node, command, timeout: self.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 }

@@ -46,7 +46,8 @@ impl LocalTransport {
     fn run_to_completion(&self, request: &CommandRequest, mut sink: Option<OutputSink>) -> Result<Option<CommandOutput>, RemoteError> {
         let started = Instant::now();
         let mut child = self.spawn(request, Stdio::piped())?;
-        let (pieces, stderr) = (stream_in_background(child.stdout.take()), read_all_in_background(child.stderr.take()));
+        let pieces = stream_in_background(child.stdout.take());
+        let stderr = read_all_in_background(child.stderr.take());
         let (stdin_guard, close_signal) = mpsc::channel::<()>();
         let mut stdin_guard = sink.is_some().then_some(stdin_guard);
         if let Some(mut stdin) = child.stdin.take() {
@@ -256,7 +257,8 @@ mod tests {
         let mut transport = LocalTransport::new("here");
         // The script prints forever, but watches its input and ends when that closes.
         let watch = "exec 3<&0; (while echo tick; do sleep 0.05; done) & p=$!; while read -r _; do :; done <&3; kill $p; : >\"$0\"";
-        let (mut received, mut calls) = (Vec::new(), 0);
+        let mut received = Vec::new();
+        let mut calls = 0;
         let dir = tempfile::tempdir().unwrap();
         let over = dir.path().join("over").display().to_string();
         let end = transport.stream(&CommandRequest::new(["sh", "-c", watch, &over]), &mut |piece| {

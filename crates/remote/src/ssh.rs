@@ -232,9 +232,12 @@ impl SshConnector {
         hops: usize,
         attempt: u32,
     ) -> Result<SshLink, ConnectFailure> {
-        let (node, address, started) = (settings.node.as_str(), settings.address(), Instant::now());
+        let node = settings.node.as_str();
+        let address = settings.address();
+        let started = Instant::now();
         // The text of a ProxyCommand may hold a password.
-        let (jump_host, proxy_command) = (settings.jump.as_deref(), settings.proxy_command.is_some().then_some(true));
+        let jump_host = settings.jump.as_deref();
+        let proxy_command = settings.proxy_command.is_some().then_some(true);
         debug!(target: "ssh", node, address, user = settings.user, jump_host, proxy_command, attempt, "connecting");
         let result = self.try_open_link(settings, target, hops);
         let elapsed_ms = started.elapsed().as_millis();

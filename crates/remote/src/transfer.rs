@@ -46,7 +46,8 @@ pub fn download_file(
     let mut offset = 0;
     while offset < size {
         let length = (size - offset).min(SEGMENT_SIZE as u64);
-        let (from, count) = ((offset + 1).to_string(), length.to_string());
+        let from = (offset + 1).to_string();
+        let count = length.to_string();
         let argv = ["sh", "-c", r#"tail -c "+$1" -- "$2" | head -c "$3""#, "mfsctl-piece", &from, path, &count];
         let output = require_success(transport.run(&CommandRequest::new(argv).with_timeout(SEGMENT_TIMEOUT)))?;
         if output.stdout.is_empty() {

@@ -24,7 +24,9 @@ struct ConditionMutation {
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let number = |name: &str| args.iter().position(|arg| arg == name).and_then(|index| args.get(index + 1)?.parse::<u64>().ok());
-    let (count, seed, runs) = (number("--count").unwrap_or(25), number("--seed").unwrap_or(1), number("--runs").unwrap_or(100_000));
+    let count = number("--count").unwrap_or(25);
+    let seed = number("--seed").unwrap_or(1);
+    let runs = number("--runs").unwrap_or(100_000);
     match test_mutants(count, seed, runs, number("--cores")) {
         Ok(noticed) => {
             println!("{noticed} of {count} mistakes were noticed");
@@ -66,7 +68,8 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
     let limit = 10 * (started.elapsed().as_secs() + 1);
     // The indices are shuffled instead of the mutations, so that they keep their numbers in the copy.
     let mut untested: Vec<usize> = (0..mutants.len()).collect();
-    let (mut random, mut noticed) = (SeededRng(seed), 0);
+    let mut random = SeededRng(seed);
+    let mut noticed = 0;
     for _ in 0..count.min(mutants.len() as u64) {
         let number = untested.swap_remove(random.index(untested.len()));
         let output = run_simulator(number + 1, limit)?;
@@ -180,7 +183,8 @@ fn copy_directory(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (path, target) = (entry.path(), to.join(entry.file_name()));
+        let path = entry.path();
+        let target = to.join(entry.file_name());
         if path.is_dir() {
             copy_directory(&path, &target)?;
         } else {

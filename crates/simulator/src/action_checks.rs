@@ -62,7 +62,8 @@ impl Simulation {
         let observed = self.observe_for_core(node, event);
 
         let master = &mut self.nodes[node];
-        let (core, history) = (&master.core, &mut master.history);
+        let core = &master.core;
+        let history = &mut master.history;
         match event {
             CoreEvent::StepFinished { step, succeeded } if history.running_step == Some(step) => {
                 history.running_step = None;
@@ -79,7 +80,9 @@ impl Simulation {
                 history.undecided_since = is_startup.then_some(now);
             }
             CoreEvent::FenceRequested => {
-                (history.pending_fence, history.witness_refused, history.has_unreleased_claim) = (Some((0, now)), false, false)
+                history.pending_fence = Some((0, now));
+                history.witness_refused = false;
+                history.has_unreleased_claim = false;
             }
             CoreEvent::Tick => history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000),
             CoreEvent::WitnessReplied { reply: failover_core::WitnessReply::Answered { granted: false, .. }, .. } => {
@@ -153,8 +156,12 @@ impl Simulation {
 
     /// Returns whether the core must not emit `action` in the master's current state.
     fn is_action_forbidden(&self, node: usize, call: &CoreCall, action: &CoreAction) -> bool {
-        let (master, observed, now) = (&self.nodes[node], call.observed, self.uptime(node));
-        let (history, persistent, requested_role) = (&master.history, &master.core.persistent, master.core.runtime.requested_role);
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let now = self.uptime(node);
+        let history = &master.history;
+        let persistent = &master.core.persistent;
+        let requested_role = master.core.runtime.requested_role;
         let paused = now < master.core.runtime.hold_until;
         let has_resources = observed.is_primary() || observed.mounted || observed.master_running;
         match *action {
@@ -276,7 +283,8 @@ impl Simulation {
     /// Returns whether a master that serves must not stop yet. Large metadata take minutes to load, so it has to await the end of an
     /// election if nobody else could serve, or if keepalived has just started.
     fn must_keep_serving(&self, node: usize, observed: &NodeObservation) -> bool {
-        let (master, now) = (&self.nodes[node], self.uptime(node));
+        let master = &self.nodes[node];
+        let now = self.uptime(node);
         let alone = !observed.is_connected()
             && master.core.persistent.held_votes.is_some()
             && self.holds_majority(node)
@@ -291,8 +299,12 @@ impl Simulation {
 
     /// Records a violation if `actions` lack something that had to follow from this call at once.
     pub fn check_required_actions(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
-        let (master, now, CoreCall { event, observed, .. }) = (&self.nodes[node], self.uptime(node), call);
-        let (history, persistent, runtime) = (&master.history, &master.core.persistent, &master.core.runtime);
+        let master = &self.nodes[node];
+        let now = self.uptime(node);
+        let CoreCall { event, observed, .. } = call;
+        let history = &master.history;
+        let persistent = &master.core.persistent;
+        let runtime = &master.core.runtime;
         let runs_step = |step| actions.contains(&CoreAction::RunStep(step));
         let is_observation = matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged);
         let deposed = call.requested_role == RequestedRole::Master

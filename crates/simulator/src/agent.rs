@@ -40,17 +40,21 @@ impl Simulation {
             return;
         }
         master.agent_start_number = (master.agent_start_number + 1).max(master.boot_count << STARTS_PER_BOOT_BITS);
-        (master.agent_started_at, master.knowledge.known_witness_epoch) = (self.now, 0);
+        master.agent_started_at = self.now;
+        master.knowledge.known_witness_epoch = 0;
         // The agent ends the pause of a restart that its previous process had begun.
         master.core.runtime.restarting_until = 0;
-        let (runtime, disk) = (std::mem::take(&mut master.core.runtime), &master.system_disk);
+        let runtime = std::mem::take(&mut master.core.runtime);
+        let disk = &master.system_disk;
         master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
         if master.checkpoint_faults > 0 && !self.is_legacy_master[node] {
             master.core.checkpoint_unreadable = true;
             master.core.persistent.checkpoint = Default::default();
         }
 
-        (master.agent_running, master.reconnect_attempts, master.agent_witness_set) = (true, None, disk.witness_set);
+        master.agent_running = true;
+        master.reconnect_attempts = None;
+        master.agent_witness_set = disk.witness_set;
         (master.history, master.decisions, master.rates, master.liveness_timers) = Default::default();
         master.rates.last_unhealthy_at = self.now;
         master.masks = Default::default();
@@ -60,7 +64,8 @@ impl Simulation {
         let master = &mut self.nodes[node];
         master.core.restore_quorum_grace(now, &observed);
 
-        let (fence_pending, current_role) = (master.fence_pending, master.core.runtime.requested_role);
+        let fence_pending = master.fence_pending;
+        let current_role = master.core.runtime.requested_role;
         let requested_role = master.unread_role_request.take().unwrap_or(current_role);
         if requested_role != RequestedRole::Unset {
             self.send_to_core(node, CoreEvent::RoleRequested(requested_role));
@@ -84,14 +89,17 @@ impl Simulation {
             master.knowledge.forget_unsaved_revisions(self.now, true);
         }
         master.knowledge.forget_unsaved_revisions(self.now, false);
-        (master.agent_running, master.is_state_write_due, master.pending_peer_query) = (false, false, None);
+        master.agent_running = false;
+        master.is_state_write_due = false;
+        master.pending_peer_query = None;
         master.agent_frozen_since = None;
         let deferred = std::mem::take(&mut master.frozen_events);
         deferred.into_iter().for_each(|event| self.send_to_core(node, event));
     }
     /// Stops the process of a master's agent without ending it.
     pub fn freeze_agent(&mut self, node: usize) {
-        let (now, master) = (self.uptime(node), &mut self.nodes[node]);
+        let now = self.uptime(node);
+        let master = &mut self.nodes[node];
         if master.agent_running {
             master.agent_frozen_since.get_or_insert(now);
         }
@@ -115,9 +123,11 @@ impl Simulation {
         if master.is_agent_working() || now < master.core.runtime.hold_until {
             master.lease_renewed_at = now;
         } else if master.healthy && now >= master.lease_renewed_at + HEALTH_LEASE_MS {
-            (master.healthy, master.core.runtime.healthy) = (false, false);
+            master.healthy = false;
+            master.core.runtime.healthy = false;
             if master.role == DrbdRole::Primary {
-                (self.has_failover_cause, self.may_move) = (true, true);
+                self.has_failover_cause = true;
+                self.may_move = true;
             }
             log_timeline!(self, MACHINE_NAMES[node], "the health lease has expired");
             self.apply_health_check(node);
@@ -126,7 +136,8 @@ impl Simulation {
 
     /// Tells a master's core, once a second, if its connected peer is in a long save. The real agent sees that by the peer's writes.
     pub fn watch_saving_peer(&mut self, node: usize) {
-        let (master, peer) = (&self.nodes[node], &self.nodes[1 - node]);
+        let master = &self.nodes[node];
+        let peer = &self.nodes[1 - node];
         let is_saving = peer.has_long_save && peer.history.running_step == Some(FailoverStep::StopMaster);
         if is_saving && master.session != 0 && master.core.runtime.requested_role == RequestedRole::Master {
             self.send_to_core(node, CoreEvent::Notified(Notification::PeerSavingMetadata));
@@ -135,7 +146,8 @@ impl Simulation {
 
     /// Reads why a master's DRBD is `StandAlone`, and tells its core a moment later. The real agent reads that from the kernel log.
     pub fn start_standalone_cause_read(&mut self, node: usize) {
-        let (delay, master) = (self.random.range(5, 500), &self.nodes[node]);
+        let delay = self.random.range(5, 500);
+        let master = &self.nodes[node];
         let event = MasterEvent::ForAgent(master.agent_start_number, CoreEvent::StandAloneCauseRead(master.standalone_cause));
         self.schedule_on_master(node, delay, event);
     }
@@ -151,7 +163,8 @@ impl Simulation {
                 state.checkpoint = master.system_disk.state.checkpoint;
             }
 
-            let (is_slow, agent) = (master.system_disk_slowdowns > 0, master.agent_start_number);
+            let is_slow = master.system_disk_slowdowns > 0;
+            let agent = master.agent_start_number;
             let duration =
                 self.random_duration(if is_slow { probabilities::SLOW_STATE_WRITE_TIME } else { probabilities::STATE_WRITE_TIME });
             self.schedule_on_master(node, duration, MasterEvent::StatePersisted(agent));

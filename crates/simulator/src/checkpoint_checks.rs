@@ -65,7 +65,9 @@ impl Simulation {
             return;
         }
         let master = &self.nodes[node];
-        let (history, before, after) = (&master.checkpoints, &call.persistent, &master.core.persistent);
+        let history = &master.checkpoints;
+        let before = &call.persistent;
+        let after = &master.core.persistent;
         let reports = |event| actions.contains(&CoreAction::Report(event));
         let asks_peer = actions.iter().any(|action| matches!(action, CoreAction::QueryPeer { .. }));
         let is_new_checkpoint = call.event == CoreEvent::Tick && after.checkpoint != before.checkpoint;

@@ -27,7 +27,8 @@ pub struct SimulatedClient {
 impl Simulation {
     /// Returns whether this master would acknowledge a client's write now.
     pub fn accepts_writes(&self, node: usize) -> bool {
-        let (master, peer) = (&self.nodes[node], &self.nodes[1 - node]);
+        let master = &self.nodes[node];
+        let peer = &self.nodes[1 - node];
         let serves = master.powered_on && !master.suspended && master.master_listening && master.writable && master.hangs_since.is_none();
         let alone = master.session == 0 && master.peer_disk <= DrbdDiskState::Outdated && master.disk >= DrbdDiskState::Consistent;
         let together = master.session != 0 && master.session == peer.session;
@@ -112,7 +113,8 @@ impl Simulation {
             let peer_has_data = master.session != 0 && master.peer_disk == DrbdDiskState::UpToDate;
             if !peer_has_data {
                 // The file system shuts down.
-                (master.writable, master.pending_write) = (false, None);
+                master.writable = false;
+                master.pending_write = None;
             }
         }
         let Some(write) = &mut master.pending_write else { return };
@@ -160,7 +162,9 @@ impl Simulation {
             self.record_violation(ViolationKind::UnjustifiedMove, &format!("to {}", MACHINE_NAMES[node]));
         }
         let longest_outage = if self.fault_count == 0 { 0 } else { longest_outage.max(self.now - served_at) };
-        (self.client.served_by, self.client.served_at, self.client.longest_outage) = (Some(node), self.now, longest_outage);
+        self.client.served_by = Some(node);
+        self.client.served_at = self.now;
+        self.client.longest_outage = longest_outage;
         if self.fault_count == 0 {
             self.client.initial_master = Some(node);
         }

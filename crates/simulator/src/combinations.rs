@@ -16,7 +16,8 @@ const FIRST_CHOICE_COUNT: usize = 46;
 /// Picks one combination, each with the same probability. This is reservoir sampling, so a combination that is appended to the list changes
 /// only the seeds that pick it.
 pub fn pick_combination(random: &mut SeededRng) -> FaultCombination {
-    let (mut combinations, first_choice) = (all_fault_combinations(), random.index(FIRST_CHOICE_COUNT));
+    let mut combinations = all_fault_combinations();
+    let first_choice = random.index(FIRST_CHOICE_COUNT);
     let replaces_choice = |index: &usize| SeededRng(random.0 ^ *index as u64).one_in(*index as u64 + 1);
     combinations.swap_remove((FIRST_CHOICE_COUNT..combinations.len()).rfind(replaces_choice).unwrap_or(first_choice))
 }

@@ -50,7 +50,8 @@ pub struct DecisionHistory {
 impl Simulation {
     /// Updates a master's history with the event that its core is about to receive.
     pub fn note_decision_input(&mut self, node: usize, call: &CoreCall) {
-        let (now, can_all_witnesses_answer) = (self.uptime(node), self.can_all_witnesses_answer(node));
+        let now = self.uptime(node);
+        let can_all_witnesses_answer = self.can_all_witnesses_answer(node);
         let has_secure_votes = self.holds_majority(node) && !members_of(self.witness_set.current).any(|number| self.must_abstain(number));
         let history = &mut self.nodes[node].decisions;
         history.last_refresh_at = history.last_refresh_at.filter(|_| can_all_witnesses_answer && has_secure_votes);
@@ -91,7 +92,8 @@ impl Simulation {
                     query_id, verb: verb @ (WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize), ..
                 } => {
                     history.last_claim = Some(ObservedClaim { query_id, verb, is_for_fence, granted_by: 0, replied_by: 0 });
-                    (history.last_claim_at, history.is_settled_since_start) = (Some(now), false);
+                    history.last_claim_at = Some(now);
+                    history.is_settled_since_start = false;
                     history.last_refresh_at = is_routine_refresh(call, verb, is_for_fence).then_some(now);
                 }
                 CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.last_claim = None,
@@ -114,8 +116,11 @@ impl Simulation {
 
     /// Returns whether nothing that the master has seen justifies `action`.
     fn lacks_cause(&self, node: usize, call: &CoreCall, action: &CoreAction) -> bool {
-        let (master, observed, now) = (&self.nodes[node], call.observed, self.uptime(node));
-        let (history, persistent) = (&master.decisions, &master.core.persistent);
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let now = self.uptime(node);
+        let history = &master.decisions;
+        let persistent = &master.core.persistent;
         let is_within = |at: Option<Millis>, duration: Millis| at.is_some_and(|at| now < at + duration);
         let is_fence_pending = master.history.pending_fence.is_some();
         match *action {
@@ -164,7 +169,8 @@ impl Simulation {
 
     /// Returns whether a master's failed disk may have the newest data, and a connected peer would serve its own.
     fn must_hide_failed_disk(&self, node: usize) -> bool {
-        let (master, observed) = (&self.nodes[node], self.observe(node));
+        let master = &self.nodes[node];
+        let observed = self.observe(node);
         let persistent = &master.core.persistent;
         let is_newest_without_witnesses =
             master.agent_witness_set.members() == 0 && persistent.newest_without_votes && !persistent.data_outdated;
@@ -174,8 +180,10 @@ impl Simulation {
 
     /// Records a violation if a marker on the master's system disk is set or cleared without a cause, or is not when it has to be.
     fn check_markers(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
-        let (master, observed) = (&self.nodes[node], call.observed);
-        let (before, after) = (&call.persistent, &master.core.persistent);
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let before = &call.persistent;
+        let after = &master.core.persistent;
         let is_observation = matches!(call.event, CoreEvent::Tick | CoreEvent::DrbdChanged) && observed.role != DrbdRole::Unknown;
         let is_kept = call.event == CoreEvent::StepFinished { step: FailoverStep::KeepRolledBackDisk, succeeded: true };
         let is_seized = master.decisions.has_seized && after.held_votes.is_some();
@@ -234,8 +242,11 @@ impl Simulation {
 
     /// Records a violation if this call lacks a decision that was due in it.
     fn check_due_decisions(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
-        let (master, observed, event) = (&self.nodes[node], call.observed, call.event);
-        let (persistent, is_fence_pending) = (&master.core.persistent, master.history.pending_fence.is_some());
+        let master = &self.nodes[node];
+        let observed = call.observed;
+        let event = call.event;
+        let persistent = &master.core.persistent;
+        let is_fence_pending = master.history.pending_fence.is_some();
         let runs_step = |step| actions.contains(&CoreAction::RunStep(step));
         let is_accepted = |command| {
             event == CoreEvent::Operator(command)

@@ -60,7 +60,8 @@ impl Simulation {
         if std::mem::replace(&mut master.drbd_up, true) {
             return;
         }
-        (master.role, master.link) = (DrbdRole::Secondary, DrbdLinkState::Connecting);
+        master.role = DrbdRole::Secondary;
+        master.link = DrbdLinkState::Connecting;
         master.peer_disk = if master.backing_disk.peer_outdated { DrbdDiskState::Outdated } else { DrbdDiskState::Unknown };
         master.disk = match master.backing_disk.state {
             DrbdDiskState::Inconsistent | DrbdDiskState::Outdated => master.backing_disk.state,
@@ -72,7 +73,8 @@ impl Simulation {
     /// Takes a master's DRBD resource down. A Secondary that is in sync with a Primary first marks its disk as outdated, and the peer
     /// learns of that.
     pub fn stop_drbd(&mut self, node: usize) {
-        let (peer, session) = (1 - node, self.nodes[node].session);
+        let peer = 1 - node;
+        let session = self.nodes[node].session;
         if !self.nodes[node].drbd_up {
             return;
         }
@@ -83,7 +85,10 @@ impl Simulation {
         }
         self.save_drbd_metadata(node);
         let master = &mut self.nodes[node];
-        (master.drbd_up, master.session, master.link, master.role) = (false, 0, DrbdLinkState::Connecting, DrbdRole::Unknown);
+        master.drbd_up = false;
+        master.session = 0;
+        master.link = DrbdLinkState::Connecting;
+        master.role = DrbdRole::Unknown;
         if session != 0 && self.nodes[peer].session == session {
             self.on_drbd_connection_lost(peer);
         }
@@ -99,13 +104,16 @@ impl Simulation {
     }
     /// Updates the peer's view of this master's role and disk state, if they are connected and the link works.
     pub fn send_state_to_peer(&mut self, node: usize) {
-        let (role, disk, session) = (self.nodes[node].role, self.nodes[node].disk, self.nodes[node].session);
+        let role = self.nodes[node].role;
+        let disk = self.nodes[node].disk;
+        let session = self.nodes[node].session;
         let link_usable = self.is_replication_link_usable(node);
         let peer = &mut self.nodes[1 - node];
         if session != 0 && peer.session == session && link_usable {
             let peer_continues_alone =
                 disk == DrbdDiskState::Diskless && peer.peer_disk != DrbdDiskState::Diskless && peer.disk == DrbdDiskState::UpToDate;
-            (peer.peer_role, peer.peer_disk) = (role, disk);
+            peer.peer_role = role;
+            peer.peer_disk = disk;
             if peer_continues_alone && (role == DrbdRole::Primary || peer.role == DrbdRole::Primary) {
                 self.start_new_data_generation(1 - node);
             }
@@ -117,7 +125,8 @@ impl Simulation {
         let id = self.random.next_u64();
         let master = &mut self.nodes[node];
         if master.backing_disk.bitmap_uuid == 0 && master.disk >= DrbdDiskState::Consistent {
-            (master.backing_disk.bitmap_uuid, master.backing_disk.current_uuid) = (master.backing_disk.current_uuid, id);
+            master.backing_disk.bitmap_uuid = master.backing_disk.current_uuid;
+            master.backing_disk.current_uuid = id;
         }
     }
 
@@ -146,7 +155,8 @@ impl Simulation {
             return;
         }
         let reachable = self.is_replication_link_usable(node);
-        let (session, peer_session) = (self.nodes[node].session, self.nodes[peer].session);
+        let session = self.nodes[node].session;
+        let peer_session = self.nodes[peer].session;
         if session != 0 {
             if reachable && peer_session == session {
                 // This delivers the state changes that a short cut of the link has held back.
@@ -174,7 +184,9 @@ impl Simulation {
     pub fn on_drbd_connection_lost(&mut self, node: usize) {
         let peer_role = if self.drbd_9 { DrbdRole::Secondary } else { DrbdRole::Unknown };
         let master = &mut self.nodes[node];
-        (master.session, master.link, master.peer_role) = (0, DrbdLinkState::Connecting, peer_role);
+        master.session = 0;
+        master.link = DrbdLinkState::Connecting;
+        master.peer_role = peer_role;
         master.connection_lost_at = self.now;
         if master.peer_disk == DrbdDiskState::Diskless || master.peer_disk > DrbdDiskState::Unknown {
             master.peer_disk = DrbdDiskState::Unknown;
@@ -223,7 +235,8 @@ impl Simulation {
             master.promoting = false;
             let takes_effect = takes_effect && master.disk >= DrbdDiskState::Consistent;
             if takes_effect {
-                (master.disk, master.peer_disk) = (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
+                master.disk = DrbdDiskState::UpToDate;
+                master.peer_disk = DrbdDiskState::Outdated;
                 self.set_drbd_primary(node);
             }
             self.schedule_on_master(
@@ -232,7 +245,8 @@ impl Simulation {
                 MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: takes_effect }),
             );
         } else if takes_effect && master.role == DrbdRole::Primary {
-            (master.peer_disk, master.io_frozen) = (DrbdDiskState::Outdated, false);
+            master.peer_disk = DrbdDiskState::Outdated;
+            master.io_frozen = false;
             self.start_new_data_generation(node);
             self.try_complete_write(node);
         }

@@ -58,7 +58,8 @@ impl MasterKnowledge {
 impl Simulation {
     /// Notes what an event tells a master, just before its core receives it.
     pub fn note_delivered_event(&mut self, node: usize, event: &CoreEvent) {
-        let (now, master) = (self.now, &mut self.nodes[node]);
+        let now = self.now;
+        let master = &mut self.nodes[node];
         let knowledge = &mut master.knowledge;
         let known_report = match *event {
             CoreEvent::PeerReplied(Some(reply)) => reply.known_report,
@@ -69,7 +70,8 @@ impl Simulation {
             } => {
                 let number = usize::from(witness);
                 if (own_token.is_some() || held_by_other) && revision > knowledge.highest_revisions[number] {
-                    (knowledge.highest_revisions[number], knowledge.remembered_revisions[number]) = (revision, (revision, now));
+                    knowledge.highest_revisions[number] = revision;
+                    knowledge.remembered_revisions[number] = (revision, now);
                 }
                 known_report
             }
@@ -99,7 +101,8 @@ impl Simulation {
                 None => grants.push((request.token, 1 << number)),
             }
         }
-        let (witness, (revision, learnt_at)) = (&self.witnesses[number], self.nodes[from].knowledge.remembered_revisions[number]);
+        let witness = &self.witnesses[number];
+        let (revision, learnt_at) = self.nodes[from].knowledge.remembered_revisions[number];
         // The request may have been on its way when the master learnt the revision.
         let is_known_stale = witness.disk.record.is_none() || (revision > witness.revision() && learnt_at < request.created_at);
         let gives_forgotten_vote =
@@ -129,7 +132,8 @@ impl Simulation {
 
     /// Returns whether a report that some node has stored about a master promises changes that the master's DRBD disk lacks.
     fn reveals_lost_changes(&self, node: usize, report: MasterReport) -> bool {
-        let (promised, actual) = (report.checkpoint.position, self.nodes[node].backing_disk.position());
+        let promised = report.checkpoint.position;
+        let actual = self.nodes[node].backing_disk.position();
         promised.file_system == actual.file_system && promised.offset > actual.offset
     }
 
@@ -180,6 +184,8 @@ impl Simulation {
     /// Notes that a master's rollback has been dealt with.
     pub fn forget_rollback(&mut self, node: usize) {
         let knowledge = &mut self.nodes[node].knowledge;
-        (knowledge.lost_disk_state, knowledge.lost_system_state, knowledge.was_told_of_lost_changes) = (false, false, false);
+        knowledge.lost_disk_state = false;
+        knowledge.lost_system_state = false;
+        knowledge.was_told_of_lost_changes = false;
     }
 }

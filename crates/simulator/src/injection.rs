@@ -172,7 +172,8 @@ impl Simulation {
             }
             InjectedFault::MasterExits => self.kill_mfsmaster(active),
             InjectedFault::MasterHangs(sleeps) if self.nodes[active].master_listening => {
-                (self.nodes[active].hangs_since, self.nodes[active].master_sleeps) = (Some(self.now), sleeps);
+                self.nodes[active].hangs_since = Some(self.now);
+                self.nodes[active].master_sleeps = sleeps;
             }
             InjectedFault::CannotStart(FaultTarget::Master(node)) => self.nodes[node].start_blockers += 1,
             InjectedFault::SlowStart(FaultTarget::Master(node), by) => self.nodes[node].extra_start_time += by,
@@ -231,15 +232,16 @@ impl Simulation {
                 let machine = &self.nodes[active];
                 let is_healthy_pair =
                     self.is_green(0) && self.is_green(1) && self.active_faults == 1 && machine.master_listening && !self.is_paused(active);
-                let (before, can_switch_over) =
-                    (machine.core.runtime.yield_until, self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary);
+                let before = machine.core.runtime.yield_until;
+                let can_switch_over = self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary;
                 self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
                 if !can_switch_over && self.nodes[active].core.runtime.yield_until > before {
                     self.record_violation(ViolationKind::ForbiddenAction, "a planned move begins without a standby");
                 }
                 self.must_serve_until_commit = is_healthy_pair.then_some((active, self.fault_count));
                 self.must_yield = self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
-                let (is_healthy_pair, reports_end) = (is_healthy_pair.then_some(self.fault_count), fault == InjectedFault::Switchover);
+                let is_healthy_pair = is_healthy_pair.then_some(self.fault_count);
+                let reports_end = fault == InjectedFault::Switchover;
                 self.schedule_at(
                     self.now + 100,
                     SimulationEvent::SwitchoverPoll(SimulatedSwitchover {
@@ -263,7 +265,8 @@ impl Simulation {
         }
         // Neither a partition nor a missing quorum justifies a move alone, but both together do.
         if !self.can_reach(0, 1) && !self.can_majority_vote() {
-            (self.has_failover_cause, self.may_move) = (true, true);
+            self.has_failover_cause = true;
+            self.may_move = true;
         }
         self.start_drbd_polling();
     }
@@ -474,7 +477,8 @@ impl Simulation {
         if !self.nodes[node].is_agent_working() || self.nodes[node].suspended {
             return self.schedule_at(self.now + 5_000, SimulationEvent::WitnessSetArrives(node, witness_set));
         }
-        (self.witness_set, self.nodes[node].system_disk.witness_set) = (witness_set, witness_set);
+        self.witness_set = witness_set;
+        self.nodes[node].system_disk.witness_set = witness_set;
         log_timeline!(self, "person", "{} asks other witnesses now", MACHINE_NAMES[node]);
         self.kill_agent(node);
         self.start_agent(node);
@@ -487,8 +491,8 @@ impl Simulation {
         if self.nodes[1 - from].core.runtime.requested_role == RequestedRole::Master {
             self.must_serve_until_commit = None;
             let machine = &self.nodes[from];
-            let (held_until, peer_has_data) =
-                (machine.core.runtime.keep_serving_until, machine.session != 0 && machine.peer_disk == DrbdDiskState::UpToDate);
+            let held_until = machine.core.runtime.keep_serving_until;
+            let peer_has_data = machine.session != 0 && machine.peer_disk == DrbdDiskState::UpToDate;
             self.send_operator_command(from, OperatorCommand::CommitSwitchover);
             if !peer_has_data && self.nodes[from].core.runtime.keep_serving_until < held_until {
                 self.record_violation(ViolationKind::ForbiddenAction, "a planned move goes on, although the peer lacks data");

@@ -90,7 +90,8 @@ impl Simulation {
             return;
         }
         master.vrrp_event_at = None;
-        let (state, at) = (master.vrrp, master.vrrp_timer_at);
+        let state = master.vrrp;
+        let at = master.vrrp_timer_at;
         if !matches!(state, VrrpState::Backup | VrrpState::Master) {
             return;
         }

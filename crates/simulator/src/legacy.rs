@@ -13,7 +13,8 @@ impl Simulation {
     pub fn during_upgrade(seed: u64, is_shell: bool) -> Simulation {
         let mut simulation = Simulation::new(seed);
         let choices = if is_shell { 2 } else { 3 };
-        (simulation.is_legacy_master, simulation.is_legacy_shell) = ([0, 1].map(|node| node == seed % choices), is_shell);
+        simulation.is_legacy_master = [0, 1].map(|node| node == seed % choices);
+        simulation.is_legacy_shell = is_shell;
         for number in 0..WITNESS_COUNT {
             simulation.witnesses[number].is_legacy = (seed / choices) >> number & 1 == 1;
         }
@@ -36,6 +37,7 @@ impl Simulation {
 pub fn strip_to_legacy_state(core: &mut FailoverCore, is_shell: bool) {
     core.runtime.rollback_check.confirmed = true;
     if is_shell {
-        (core.persistent.data_outdated, core.runtime.peer_may_hold_votes) = (false, false);
+        core.persistent.data_outdated = false;
+        core.runtime.peer_may_hold_votes = false;
     }
 }

@@ -366,7 +366,8 @@ impl Simulation {
             at += self.random.below(pause);
         }
         if !self.random.one_in(probabilities::NO_FINAL_POWER_LOSS_ONE_IN) {
-            let (at, duration) = (self.last_fault_ends_at + self.random.range(15_000, 250_000), self.random.range(70_000, 100_000));
+            let at = self.last_fault_ends_at + self.random.range(15_000, 250_000);
+            let duration = self.random.range(70_000, 100_000);
             self.add_fault(ScheduledFault {
                 at,
                 fault: InjectedFault::PowerLoss(FaultTarget::Active),
@@ -436,7 +437,8 @@ impl Simulation {
     }
     /// Appends a line with the current time to the timeline, unless it repeats a recent one.
     pub fn add_line(&mut self, source: &str, text: &str) {
-        let (minutes, seconds) = (self.now / 60_000, self.now % 60_000);
+        let minutes = self.now / 60_000;
+        let seconds = self.now % 60_000;
         // Something that is retried continually is listed only once.
         let previous = self.recent_lines.iter_mut().find(|(known, _)| known.0 == source && known.1 == text);
         let is_repeat = previous.is_some_and(|(_, at)| std::mem::replace(at, self.now) + 5_000 > self.now);

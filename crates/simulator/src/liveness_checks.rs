@@ -22,7 +22,8 @@ impl Simulation {
         }
         self.track_replication();
         self.track_unreported_offset(node);
-        let (now, is_paused) = (self.uptime(node), self.is_paused(node));
+        let now = self.uptime(node);
+        let is_paused = self.is_paused(node);
         let master = &mut self.nodes[node];
         // Time in which the machine was suspended does not count.
         let is_monitored = master.is_agent_working() && !is_paused && now <= std::mem::replace(&mut master.last_tick_at, now) + 2_000;
@@ -45,18 +46,22 @@ impl Simulation {
             self.current_witnesses().map(|witness| witness.disk.reports[node]).chain([self.nodes[1 - node].system_disk.peer_report]);
         let known_offset = reports.map(|report| report.checkpoint.position.offset).max().unwrap_or(0);
         let master = &mut self.nodes[node];
-        let (offset, current) = (&mut master.history.unreported_offset, master.backing_disk.records.last());
+        let offset = &mut master.history.unreported_offset;
+        let current = master.backing_disk.records.last();
         *offset = Some(offset.unwrap_or(current).min(current)).filter(|offset| *offset > known_offset);
     }
 
     /// Returns, for each liveness rule, whether its unwanted condition holds on a master now, for how long it may hold, and its
     /// description.
     fn evaluate_liveness_rules(&self, node: usize) -> [(bool, Millis, &'static str); LIVENESS_RULE_COUNT] {
-        let (master, observed) = (&self.nodes[node], self.observe(node));
-        let (persistent, runtime) = (&master.core.persistent, &master.core.runtime);
+        let master = &self.nodes[node];
+        let observed = self.observe(node);
+        let persistent = &master.core.persistent;
+        let runtime = &master.core.runtime;
         let elected = master.vrrp == VrrpState::Master;
         let has_witnesses = self.witness_set.current != 0;
-        let (witnesses_reachable, has_majority) = (self.can_all_witnesses_answer(node), self.holds_majority(node));
+        let witnesses_reachable = self.can_all_witnesses_answer(node);
+        let has_majority = self.holds_majority(node);
         let votes = self.count_votes_for(node);
         let no_votes_held = self.current_witnesses().all(|witness| witness.vote().is_none());
         let quorum_unreachable = self.count_reachable_witnesses(node) * 2 <= self.current_witnesses().count()

@@ -191,7 +191,8 @@ impl Simulation {
             legacy::strip_to_legacy_state(&mut master.core, self.is_legacy_shell);
         }
         self.note_delivered_event(node, &event);
-        let (now, call) = (self.uptime(node), self.record_core_call(node, event));
+        let now = self.uptime(node);
+        let call = self.record_core_call(node, event);
         let observed = call.observed;
         self.note_decision_input(node, &call);
         self.note_checkpoint_input(node, &call);
@@ -260,7 +261,8 @@ impl Simulation {
         match action {
             CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } => {
                 let delay = not_before.saturating_sub(self.uptime(node));
-                let (context, agent) = ((!self.is_legacy_master[node]).then_some(context), self.nodes[node].agent_start_number);
+                let context = (!self.is_legacy_master[node]).then_some(context);
+                let agent = self.nodes[node].agent_start_number;
                 self.schedule_on_master(
                     node,
                     delay,
@@ -312,8 +314,8 @@ impl Simulation {
             FailoverStep::ReconnectDrbd => {
                 log_timeline!(self, MACHINE_NAMES[node], "DRBD tries to connect again");
                 let master = &mut self.nodes[node];
-                (master.link, master.reconnect_attempts) =
-                    (DrbdLinkState::Connecting, master.reconnect_attempts.map(|attempts| attempts + 1));
+                master.link = DrbdLinkState::Connecting;
+                master.reconnect_attempts = master.reconnect_attempts.map(|attempts| attempts + 1);
                 return self.start_drbd_polling();
             }
             FailoverStep::KillMaster => {
@@ -332,7 +334,8 @@ impl Simulation {
                 } else {
                     self.declare_new_volume(node);
                 }
-                let (duration, agent) = (self.random_duration(probabilities::DRBD_UP_TIME), self.nodes[node].agent_start_number);
+                let duration = self.random_duration(probabilities::DRBD_UP_TIME);
+                let agent = self.nodes[node].agent_start_number;
                 return self.schedule_on_master(
                     node,
                     duration,
@@ -406,8 +409,10 @@ impl Simulation {
             FailoverStep::StartMaster => {
                 // mfsmaster may have been killed while it was loading.
                 let started = master.writable && master.master_running && master.start_blockers == 0;
-                (master.master_listening, master.master_running) = (started, started);
-                (master.hangs_since, master.master_sleeps) = (None, false);
+                master.master_listening = started;
+                master.master_running = started;
+                master.hangs_since = None;
+                master.master_sleeps = false;
                 self.nodes[node].missing_at_load = Some(self.records_missing_from_volume(node));
                 self.nodes[node].run = MasterRun { started_at: self.now, records: self.volume_records(node).to_vec() };
                 started
@@ -422,7 +427,8 @@ impl Simulation {
                 true
             }
             FailoverStep::DemoteDrbd => {
-                (master.role, master.io_frozen) = (DrbdRole::Secondary, false);
+                master.role = DrbdRole::Secondary;
+                master.io_frozen = false;
                 self.send_state_to_peer(node);
                 true
             }
@@ -447,8 +453,11 @@ impl Simulation {
     /// Ends the mfsmaster process on a master, and drops its pending write.
     pub fn end_mfsmaster(&mut self, node: usize) {
         let master = &mut self.nodes[node];
-        (master.master_running, master.master_listening, master.pending_write) = (false, false, None);
-        (master.hangs_since, master.master_sleeps) = (None, false);
+        master.master_running = false;
+        master.master_listening = false;
+        master.pending_write = None;
+        master.hangs_since = None;
+        master.master_sleeps = false;
     }
 
     // ---- power ----
@@ -496,9 +505,15 @@ impl Simulation {
         }
         self.kill_agent(node);
         let master = &mut self.nodes[node];
-        (master.powered_on, master.drbd_up, master.agent_running, master.session) = (false, false, false, 0);
-        (master.role, master.vrrp, master.has_vip) = (DrbdRole::Unknown, VrrpState::Off, false);
-        (master.suspended, master.deferred_events) = (false, Vec::new());
+        master.powered_on = false;
+        master.drbd_up = false;
+        master.agent_running = false;
+        master.session = 0;
+        master.role = DrbdRole::Unknown;
+        master.vrrp = VrrpState::Off;
+        master.has_vip = false;
+        master.suspended = false;
+        master.deferred_events = Vec::new();
         self.end_mfsmaster(node);
         self.start_drbd_polling();
     }

@@ -42,10 +42,13 @@ impl Simulation {
     /// Counts a query or a write of the persistent state, and records a violation if it exceeds the rate limit or follows the previous
     /// query too soon.
     pub fn check_action_rate(&mut self, node: usize, action: &CoreAction) {
-        let (now, uptime, master) = (self.now, self.uptime(node), &mut self.nodes[node]);
+        let now = self.now;
+        let uptime = self.uptime(node);
+        let master = &mut self.nodes[node];
         let rates = &mut master.rates;
         if now > rates.minute.0 + 60_000 {
-            (rates.minute, rates.peer_queries) = ((now, 0, 0), 0);
+            rates.minute = (now, 0, 0);
+            rates.peer_queries = 0;
         }
         let mut too_soon = false;
         match *action {
@@ -53,7 +56,8 @@ impl Simulation {
                 rates.minute.1 += 1;
                 let has_pending_read = rates.pending_read.is_some();
                 if matches!(verb, WitnessVerb::Get | WitnessVerb::ReportInSync) {
-                    (too_soon, rates.pending_read) = (has_pending_read, Some((query_id, false)));
+                    too_soon = has_pending_read;
+                    rates.pending_read = Some((query_id, false));
                 } else if verb == WitnessVerb::Claim && master.master_listening && master.history.pending_fence.is_none() {
                     too_soon = has_pending_read || rates.last_background_claim_at.replace(uptime).is_some_and(|at| uptime < at + 4_000);
                 }

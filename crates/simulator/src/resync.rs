@@ -21,7 +21,8 @@ enum ResyncDecision {
 impl Simulation {
     /// Compares the generation identifiers of both disks as DRBD does, and returns which resync they need.
     fn compare_generations(&self) -> ResyncDecision {
-        let (a, b) = (&self.nodes[0].backing_disk, &self.nodes[1].backing_disk);
+        let a = &self.nodes[0].backing_disk;
+        let b = &self.nodes[1].backing_disk;
         // Newly created DRBD metadata say nothing about the data.
         if a.current_uuid == 0 || b.current_uuid == 0 {
             return if a.current_uuid == b.current_uuid {
@@ -32,7 +33,8 @@ impl Simulation {
         }
         if a.current_uuid == b.current_uuid {
             // A node that missed the end of a resync, or was cut off as Primary, may have written something that only it has.
-            let (a_missed, b_missed) = (a.bitmap_uuid != 0, b.bitmap_uuid != 0);
+            let a_missed = a.bitmap_uuid != 0;
+            let b_missed = b.bitmap_uuid != 0;
             return match if a_missed == b_missed { (a.was_primary, b.was_primary) } else { (a_missed, b_missed) } {
                 (true, false) => ResyncDecision::ResyncFrom(0, false),
                 (false, true) => ResyncDecision::ResyncFrom(1, false),
@@ -91,7 +93,8 @@ impl Simulation {
             log_timeline!(self, "DRBD", "refuses the connection: {reason}");
             for (node, refused) in self.nodes.iter_mut().zip(refused) {
                 if refused {
-                    (node.link, node.standalone_cause) = (DrbdLinkState::StandAlone, Some(StandAloneCause::Refused));
+                    node.link = DrbdLinkState::StandAlone;
+                    node.standalone_cause = Some(StandAloneCause::Refused);
                 }
             }
             return;
@@ -107,7 +110,9 @@ impl Simulation {
             let peer_is_diskless = self.nodes[1 - n].disk == DrbdDiskState::Diskless;
             let drbd_9 = self.drbd_9;
             let master = &mut self.nodes[n];
-            (master.session, master.peer_last_heard_at, master.link) = (session, now, DrbdLinkState::Connected);
+            master.session = session;
+            master.peer_last_heard_at = now;
+            master.link = DrbdLinkState::Connected;
             master.connection_count += 1;
             master.io_frozen = false;
             master.backing_disk.was_primary = false;
@@ -149,11 +154,15 @@ impl Simulation {
         if from.backing_disk.bitmap_uuid == 0 {
             from.backing_disk.bitmap_uuid = id;
         }
-        let (base, history) = (from.backing_disk.bitmap_uuid, from.backing_disk.history_uuids.clone());
+        let base = from.backing_disk.bitmap_uuid;
+        let history = from.backing_disk.history_uuids.clone();
         from.link = DrbdLinkState::Syncing;
         let target = &mut self.nodes[1 - source];
-        (target.link, target.disk) = (DrbdLinkState::Syncing, DrbdDiskState::Inconsistent);
-        (target.backing_disk.current_uuid, target.backing_disk.bitmap_uuid, target.backing_disk.history_uuids) = (base, 0, history);
+        target.link = DrbdLinkState::Syncing;
+        target.disk = DrbdDiskState::Inconsistent;
+        target.backing_disk.current_uuid = base;
+        target.backing_disk.bitmap_uuid = 0;
+        target.backing_disk.history_uuids = history;
         if is_full {
             target.backing_disk.untracked_missing = RecordSet::default();
         }
@@ -171,7 +180,9 @@ impl Simulation {
     pub fn declare_new_volume(&mut self, node: usize) {
         self.recreate_drbd_metadata(node);
         let disk = &mut self.nodes[node].backing_disk;
-        (disk.current_uuid, disk.state, disk.peer_outdated) = (self.random.next_u64(), DrbdDiskState::UpToDate, true);
+        disk.current_uuid = self.random.next_u64();
+        disk.state = DrbdDiskState::UpToDate;
+        disk.peer_outdated = true;
     }
     /// Completes a resync on its target, which gets the source's records and becomes `UpToDate`. Waits while the link is cut, and does
     /// nothing if the resync was interrupted.
@@ -194,7 +205,8 @@ impl Simulation {
             disk.records.insert(write.record);
         }
         master.backing_disk = disk;
-        (master.disk, master.link) = (DrbdDiskState::UpToDate, DrbdLinkState::Connected);
+        master.disk = DrbdDiskState::UpToDate;
+        master.link = DrbdLinkState::Connected;
         log_timeline!(self, "DRBD", "{} is in sync", MACHINE_NAMES[target]);
         self.notify_core_of_drbd_change(target);
         let latency = self.random_latency();
@@ -245,7 +257,8 @@ impl Simulation {
     /// Attaches a standby's disk again, and resyncs what it lacks from the peer. Returns false if that is not possible now, so that a
     /// reboot is needed.
     pub fn try_reattach_disk(&mut self, node: usize) -> bool {
-        let (peer, session) = (1 - node, self.nodes[node].session);
+        let peer = 1 - node;
+        let session = self.nodes[node].session;
         if session == 0
             || self.nodes[peer].session != session
             || self.nodes[peer].disk != DrbdDiskState::UpToDate

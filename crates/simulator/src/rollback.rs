@@ -86,7 +86,8 @@ impl Simulation {
         let master = &mut self.nodes[node];
         let untracked_missing =
             removed.union(&master.backing_disk.untracked_missing).difference(&disk.records).union(&disk.untracked_missing);
-        (master.knowledge.lost_disk_state, master.knowledge.was_told_of_lost_changes) = (true, false);
+        master.knowledge.lost_disk_state = true;
+        master.knowledge.was_told_of_lost_changes = false;
         master.knowledge.has_had_disk_rollback = true;
         master.backing_disk = SimulatedDisk { untracked_missing, ..disk };
     }
@@ -190,7 +191,8 @@ impl Simulation {
     pub fn force_primary(&mut self, node: usize) {
         let master = &mut self.nodes[node];
         if master.session == 0 && master.role == DrbdRole::Secondary && master.disk == DrbdDiskState::Outdated {
-            (master.disk, master.backing_disk.state) = (DrbdDiskState::Consistent, DrbdDiskState::Consistent);
+            master.disk = DrbdDiskState::Consistent;
+            master.backing_disk.state = DrbdDiskState::Consistent;
         }
         if self.nodes[node].system_disk.state.data_outdated {
             self.send_operator_command(node, OperatorCommand::AcceptDataLoss);

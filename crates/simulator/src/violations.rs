@@ -187,7 +187,8 @@ impl Simulation {
     pub fn check_final_state(&mut self) {
         if !self.is_cluster_healthy() {
             for (node, name) in MACHINE_NAMES.iter().enumerate().take(MASTER_COUNT) {
-                let (observed, core) = (self.observe(node), &self.nodes[node].core);
+                let observed = self.observe(node);
+                let core = &self.nodes[node].core;
                 let problem = core.health_problem().map_or("nothing is wrong", HealthProblem::message);
                 log_timeline!(
                     self,

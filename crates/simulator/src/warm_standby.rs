@@ -142,7 +142,9 @@ impl Simulation {
             return;
         }
         let process = self.nodes[node].warm_process.take();
-        let (now, master, peer) = (self.now, &self.nodes[node], &self.nodes[1 - node]);
+        let now = self.now;
+        let master = &self.nodes[node];
+        let peer = &self.nodes[1 - node];
         let is_peer_serving = peer.master_listening && peer.has_vip && !peer.suspended && peer.hangs_since.is_none();
         let has_master =
             is_peer_serving && master.role != DrbdRole::Primary && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node);
@@ -166,7 +168,8 @@ impl Simulation {
 
     /// Returns a warm process that begins to load the metadata of this master's peer, and draws its fault.
     fn start_warm_process(&mut self, node: usize) -> SimulatedWarmProcess {
-        let (model, run) = (&mut self.warm_standby, &self.nodes[1 - node].run);
+        let model = &mut self.warm_standby;
+        let run = &self.nodes[1 - node].run;
         let loaded_at = self.now + self.metadata_load_time;
         SimulatedWarmProcess {
             records: run.records.clone(),
@@ -184,7 +187,8 @@ impl Simulation {
         let Some(mut process) = self.nodes[node].warm_process.take().filter(|process| self.now >= process.loaded_at) else {
             return self.metadata_load_time;
         };
-        let (volume, fault) = (self.volume_records(node).to_vec(), process.current_fault(self.now));
+        let volume = self.volume_records(node).to_vec();
+        let fault = process.current_fault(self.now);
         let changelog = &volume[..volume.len().saturating_sub(usize::from(fault == Some(WarmFault::ChangelogEndsEarly)))];
         let must_be_promoted = fault.is_none() && !process.records.is_empty() && volume.starts_with(&process.records);
         let outcome = match fault {
@@ -193,7 +197,8 @@ impl Simulation {
                 .follow_volume(changelog, volume.len() as u64 + 1)
                 .map_or_else(HandoverOutcome::Refused, |()| HandoverOutcome::Promoted),
         };
-        let (name, is_promoted) = (MACHINE_NAMES[node], outcome == HandoverOutcome::Promoted);
+        let name = MACHINE_NAMES[node];
+        let is_promoted = outcome == HandoverOutcome::Promoted;
         log_timeline!(self, name, "warm process: {outcome:?}, with the fault {fault:?}");
         self.warm_standby.handovers.push(outcome);
         if is_promoted && process.records != volume {

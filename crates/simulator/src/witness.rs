@@ -41,7 +41,9 @@ impl SimulatedWitness {
     }
     /// Cuts the power, which aborts a write in progress.
     pub fn cut_power(&mut self) {
-        (self.power_cuts, self.boot_count, self.pending_write) = (self.power_cuts + 1, self.boot_count + 1, None);
+        self.power_cuts = self.power_cuts + 1;
+        self.boot_count = self.boot_count + 1;
+        self.pending_write = None;
     }
     pub fn restore_power(&mut self) {
         self.power_cuts -= 1;
@@ -121,7 +123,8 @@ impl Simulation {
     /// Sends a request over an open connection, unless it was meant only for a lost peer that is back by now.
     pub fn send_witness_request(&mut self, node: usize, request: SimulatedWitnessRequest) {
         if !request.only_if_peer_lost || self.nodes[node].core.runtime.peer_lost_at.is_some() {
-            let (latency, boot) = (self.random_latency(), self.nodes[node].boot_count);
+            let latency = self.random_latency();
+            let boot = self.nodes[node].boot_count;
             self.schedule_at(self.now + latency, SimulationEvent::WitnessRequestArrives { from: node, boot, request });
         }
     }
@@ -180,7 +183,8 @@ impl Simulation {
     }
     /// Sends a witness's reply to the master `to` if that link works, and then stores the master's report.
     fn send_witness_reply(&mut self, to: usize, boot: u32, request: SimulatedWitnessRequest, decision: WitnessDecision<usize, VoteToken>) {
-        let (number, WitnessRecord { vote, revision, .. }) = (usize::from(request.witness), decision.record);
+        let number = usize::from(request.witness);
+        let WitnessRecord { vote, revision, .. } = decision.record;
         let stored_report = &mut self.witnesses[number].disk.reports[to];
         let known_report = request.context.map(|_| *stored_report).unwrap_or_default();
         if let Some(report) = request.context.and_then(|context| context.report) {

@@ -120,7 +120,8 @@ fn read_recorded_outages() -> BTreeMap<String, (f64, f64)> {
     for line in text.lines().filter(|line| line.contains("\"wrong\":[]")) {
         let gap: f64 = field(line, "gap").parse().unwrap();
         let (shortest, longest) = outages.entry(field(line, "scenario")).or_insert((gap, gap));
-        (*shortest, *longest) = (shortest.min(gap), longest.max(gap));
+        *shortest = shortest.min(gap);
+        *longest = longest.max(gap);
     }
     outages
 }
@@ -137,7 +138,8 @@ fn simulated_scenarios_match_the_results_of_the_lab() {
     let recorded = read_recorded_outages();
     let mut failures = Vec::new();
     for (name, expected_move, faults) in chaos_scenarios() {
-        let (mut moved, mut gaps) = ([0, 0], Vec::new());
+        let mut moved = [0, 0];
+        let mut gaps = Vec::new();
         for seed in 0..40 {
             let schedule = faults.iter().map(|(at, fault, duration)| ScheduledFault {
                 at: WARM_UP_MS + (at * 1000.0) as u64,

@@ -15,7 +15,8 @@ type TimedFault = (Millis, InjectedFault, Millis);
 fn assert_survives(witnesses: WitnessMask, faults: &[TimedFault]) -> Vec<Simulation> {
     let run = |seed: u64| {
         let mut simulation = Simulation::with_schedule(SeededRng(seed), witnesses, Vec::new());
-        (simulation.metadata_load_time, simulation.timeline) = (1_500, Some(Vec::new()));
+        simulation.metadata_load_time = 1_500;
+        simulation.timeline = Some(Vec::new());
         // The offset moves the faults through a whole period of the checkpoints.
         let start = WARM_UP_MS + seed * 700;
         for (at, fault, duration) in faults {

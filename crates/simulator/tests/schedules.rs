@@ -89,8 +89,8 @@ fn votes_are_released_when_the_disk_fails_at_the_end_of_a_resync() {
 fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
     let witnesses = WitnessSet { current: INITIAL_WITNESSES, ..WitnessSet::default() };
     let mut core = FailoverCore::new(0, 0, witnesses, PersistentState::default(), RuntimeState::default());
-    let (mut observed, mut actions) =
-        (NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() }, Vec::new());
+    let mut observed = NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() };
+    let mut actions = Vec::new();
     core.handle_event(0, &observed, CoreEvent::FenceRequested, &mut actions);
     observed.link = DrbdLinkState::Connected;
     for action in std::mem::take(&mut actions) {

@@ -13,7 +13,8 @@ fn run_power_cuts(fault: Option<WarmFault>) -> impl Iterator<Item = Simulation> 
     (0..50).map(move |seed| {
         let mut simulation = Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
         simulation.metadata_load_time = LOAD_TIME_MS;
-        (simulation.warm_standby.is_enabled, simulation.warm_standby.possible_faults) = (true, vec![fault]);
+        simulation.warm_standby.is_enabled = true;
+        simulation.warm_standby.possible_faults = vec![fault];
         simulation.add_fault(ScheduledFault { at: 200_000, fault: InjectedFault::PowerLoss(FaultTarget::Active), duration: 120_000 });
         simulation.run();
         assert!(simulation.outcome.violations.is_empty(), "{fault:?}, seed {seed}: {:?}", simulation.outcome.violations);

@@ -37,7 +37,8 @@ pub fn finish_adoption(operation: &mut Operation, results: &mut HostResults) -> 
 /// Provisions the chunkservers one at a time, so that no two are offline together. Stops after the first one that fails, and returns the
 /// reasons.
 fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> Result<Vec<String>> {
-    let (cluster, before) = (operation.cluster, take_snapshot(operation));
+    let cluster = operation.cluster;
+    let before = take_snapshot(operation);
     for node in cluster.nodes_with_role(NodeRole::Chunkserver) {
         let scope = PlanScope::for_hosts([node.name.clone()], &["names", "chunkservers"]);
         let mut failures = apply_stages(operation, "provision", scope, results)?;

@@ -54,7 +54,8 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     if args.undo {
         return undo::run_adopt_undo(&mut operation, args, remaining, &state);
     }
-    let (mut results, mut timings) = (HostResults::new(), None);
+    let mut results = HostResults::new();
+    let mut timings = None;
     match remaining {
         RemainingAdoptionWork::Nothing => {
             report::print_message(
@@ -286,7 +287,8 @@ fn run_standby_self_test(operation: &mut Operation, standby: &Node) -> Option<(S
 
 /// Builds the report of an adoption whose master has moved. `failures` describes where the remaining work has stopped.
 fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String]) -> RunReport {
-    let (RunRecord { result, hosts, receipt, .. }, seconds) = (*record, operation.elapsed_seconds());
+    let RunRecord { result, hosts, receipt, .. } = *record;
+    let seconds = operation.elapsed_seconds();
     let document = json!({
         "run": operation.run_id, "result": result, "seconds": seconds, "receipt": receipt, "hosts": hosts_json(operation, hosts),
     });

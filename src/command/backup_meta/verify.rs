@@ -134,7 +134,8 @@ fn run_test_restore(args: &BackupMetaArgs, operation: &mut Operation, backup: &P
         (node.name.clone(), transport)
     };
     let memory_per_byte = if args.local { MAX_MEMORY_PER_METADATA_BYTE } else { measure_memory_per_byte(operation) };
-    let (interrupt, monitor) = (operation.interrupt.clone(), &operation.monitor);
+    let interrupt = operation.interrupt.clone();
+    let monitor = &operation.monitor;
     let mut progress = |title: &str, fraction: f64| {
         if interrupt.is_requested() {
             return Err("stopped by the operator".to_owned());

@@ -70,7 +70,8 @@ pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> R
         return change::report_dry_run(&operation, &job.plan, false);
     }
     change::ensure_no_refusal(&operation, &job.plan)?;
-    let (has_changes, size) = (!job.plan.is_empty(), change::format_plan_size(&job.plan));
+    let has_changes = !job.plan.is_empty();
+    let size = change::format_plan_size(&job.plan);
     let busy_mounts = list_mount_holders(&job.plan, &job.state, &paths);
     let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
     let is_selected = |node: &str, path: &str| hosts.contains(node) && (paths.is_empty() || paths.contains(path));

@@ -268,7 +268,8 @@ impl SearchIndex {
         let (best, first) = ranked.first()?;
         let close_matches: Vec<&ManualPassage> =
             ranked.iter().take_while(|(score, _)| *score >= best * CLOSE_MATCH_RATIO).map(|(_, passage)| *passage).collect();
-        let (mut text, mut shown) = (String::new(), Vec::new());
+        let mut text = String::new();
+        let mut shown = Vec::new();
         for passage in &close_matches {
             if shown.contains(&passage.section) {
                 continue;
@@ -328,7 +329,8 @@ impl SearchIndex {
         let wants_definition = ["what is ", "what are ", "what does ", "explain", "meaning"].iter().any(|asks| phrase.contains(asks));
         let score = |passage: &ManualPassage| {
             let length_factor = 1.0 - BM25_LENGTH_PENALTY + BM25_LENGTH_PENALTY * passage.length / self.mean_length;
-            let (mut score, mut matched_rarity) = (0.0, 0.0);
+            let mut score = 0.0;
+            let mut matched_rarity = 0.0;
             for (word, rarity) in terms.iter().zip(&rarities) {
                 let weight = word.iter().filter_map(|(word, factor)| Some(passage.weight_of(word)? * factor)).fold(0.0, f64::max);
                 score += rarity * weight * (BM25_SATURATION + 1.0) / (weight + BM25_SATURATION * length_factor);

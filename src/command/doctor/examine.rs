@@ -50,7 +50,8 @@ pub fn examine_cluster(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Find
         Ok(examine_node(cluster, node, transport, targets.get(&node.name).map_or(&[][..], Vec::as_slice)))
     });
     let layers = ha_agent::query_ha_reports_rechecking_quorum(cluster, fleet);
-    let (mut examined, mut reached) = (BTreeMap::new(), BTreeMap::new());
+    let mut examined = BTreeMap::new();
+    let mut reached = BTreeMap::new();
     for (name, examination) in examinations {
         let (clock, probed) = examination.unwrap_or_else(|reason| (None, Err(reason)));
         if let Some(view) = report.nodes.iter_mut().find(|view| view.name == name) {

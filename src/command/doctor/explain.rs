@@ -14,7 +14,8 @@ use crate::{playbook, step};
 
 /// Prints every meaning of `name`: as a finding, a check, a health rule, a stage and a step. The JSON document has only the first one.
 pub fn explain_name(context: &CommandContext, name: &str) -> Result<()> {
-    let (finding, others) = (catalogue::find_definition(name), find_other_meanings(name)?);
+    let finding = catalogue::find_definition(name);
+    let others = find_other_meanings(name)?;
     let document = match (finding, others.first()) {
         (Some(finding), _) => json!(finding),
         (None, Some((kind, explanation))) => json!({ "id": name, "kind": kind, "title": explanation }),

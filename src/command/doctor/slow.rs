@@ -16,7 +16,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// cluster unhealthy.
 pub fn run_doctor_slow(context: &CommandContext, cluster: &Cluster) -> Result<()> {
     let usage = measure_usage(context, cluster, SAMPLE_INTERVAL)?;
-    let (name, causes) = (&cluster.name, slow::diagnose_slowness(cluster, &usage));
+    let name = &cluster.name;
+    let causes = slow::diagnose_slowness(cluster, &usage);
     if context.is_json() {
         report::print_json(&doctor::slowness_json(name, &causes, &usage));
     } else {

@@ -86,7 +86,8 @@ pub fn write_and_verify_records(
         return stats;
     };
     while !stop.load(Ordering::Relaxed) && stats.note.is_none() {
-        let (began, records_before) = (Instant::now(), stats.records);
+        let began = Instant::now();
+        let records_before = stats.records;
         let argv = ["sh", "-c", WRITE_SCRIPT, "mfsctl-drill", &directory, &last_number.to_string(), "3"];
         match transport.run(&CommandRequest::new(argv).with_timeout(SCRIPT_TIMEOUT)) {
             Ok(output) if output.success() => last_number = tally_batch(&output.stdout_text(), last_number, &mut stats, &mut acknowledged),
@@ -123,7 +124,8 @@ pub fn write_and_verify_records(
 fn tally_batch(output: &str, last_number: u64, stats: &mut ClientWriteStats, acknowledged: &mut BTreeSet<u64>) -> u64 {
     let parse_line = |line: &str| {
         let mut fields = line.split(' ');
-        let (from, to) = (fields.next()?.parse::<f64>().ok()?, fields.next()?.parse::<f64>().ok()?);
+        let from = fields.next()?.parse::<f64>().ok()?;
+        let to = fields.next()?.parse::<f64>().ok()?;
         Some((((to - from) * 1000.0).round().max(0.0) as u64, fields.next()?.parse::<u64>().ok()?, fields.next()? == "1"))
     };
     let mut highest = last_number;
@@ -148,7 +150,8 @@ mod tests {
 
     #[test]
     fn tally_counts_writes_and_tracks_the_slowest() {
-        let (mut stats, mut acknowledged) = (ClientWriteStats::default(), BTreeSet::new());
+        let mut stats = ClientWriteStats::default();
+        let mut acknowledged = BTreeSet::new();
         let last = tally_batch("10.00 10.05 4 1\n10.10 15.30 5 1\nnoise\n15.40 15.41 6 0\n", 3, &mut stats, &mut acknowledged);
         assert_eq!((last, stats.records, stats.failed, stats.longest_ms), (6, 2, 1, 5200));
         assert_eq!(acknowledged, BTreeSet::from([4, 5]));
@@ -173,7 +176,8 @@ mod tests {
             let output = std::process::Command::new("sh").args(["-c", script, "mfsctl-drill", &folder]).args(words).output().unwrap();
             String::from_utf8(output.stdout).unwrap()
         };
-        let (mut stats, mut acknowledged) = (ClientWriteStats::default(), BTreeSet::new());
+        let mut stats = ClientWriteStats::default();
+        let mut acknowledged = BTreeSet::new();
         let last = tally_batch(&sh(WRITE_SCRIPT, &["0", "1"]), 0, &mut stats, &mut acknowledged);
         let last = tally_batch(&sh(WRITE_SCRIPT, &[&last.to_string(), "1"]), last, &mut stats, &mut acknowledged);
         assert!(last >= 2 && stats.failed == 0 && stats.records == last, "{stats:?}");
@@ -197,7 +201,8 @@ mod tests {
 
     /// Writes two records on a fake client, whose attempts to read them back get these replies in turn.
     fn write_two_records(read_replies: Vec<FakeReply>) -> ClientWriteStats {
-        let (fake, cluster) = (FakeConnector::new(), crate::step::testing::reference_cluster());
+        let fake = FakeConnector::new();
+        let cluster = crate::step::testing::reference_cluster();
         let host = fake.host("node6");
         host.set_default_reply(FakeReply::exit(1, "the writer is stopped"));
         host.on_times(1, |request| request.argv[2] == WRITE_SCRIPT, FakeReply::ok("1.0 1.1 1 1\n1.2 1.3 2 1\n"));

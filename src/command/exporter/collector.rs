@@ -68,7 +68,8 @@ impl MetricsCollector {
     ///
     /// The thread is never joined, because a node that hangs must not delay the exit.
     pub fn start(cluster: Cluster, connector: Arc<dyn Connector>, jobs: usize, interval: Duration, stop: InterruptFlag) -> Self {
-        let (name, latest) = (cluster.name.clone(), Arc::new(Mutex::new(None)));
+        let name = cluster.name.clone();
+        let latest = Arc::new(Mutex::new(None));
         let worker_latest = Arc::clone(&latest);
         let worker = thread::spawn(move || run_collection_loop(&cluster, &*connector, jobs, interval, &worker_latest, &stop));
         Self { cluster: name, interval, latest, worker }
@@ -123,7 +124,8 @@ fn run_collection_loop(
     latest: &Mutex<Option<MetricsSnapshot>>,
     stop: &InterruptFlag,
 ) {
-    let (mut fleet, mut connected_at) = (Fleet::new(cluster, connector, jobs), DualTimestamp::now());
+    let mut fleet = Fleet::new(cluster, connector, jobs);
+    let mut connected_at = DualTimestamp::now();
     let mut collections = 0;
     while !stop.is_requested() {
         let started_at = DualTimestamp::now();
@@ -139,7 +141,8 @@ fn run_collection_loop(
         *latest.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
         wait_for_next_collection(cluster, &mut fleet, started_at, interval, stop);
         if connected_at.needs_reconnect() {
-            (fleet, connected_at) = (Fleet::new(cluster, connector, jobs), DualTimestamp::now());
+            fleet = Fleet::new(cluster, connector, jobs);
+            connected_at = DualTimestamp::now();
         }
     }
 }
@@ -170,7 +173,8 @@ mod tests {
 
     /// Starts a collector for a cluster whose nodes are all unreachable.
     fn start_collector(interval: Duration) -> (MetricsCollector, FakeConnector, InterruptFlag) {
-        let (fake, stop) = (FakeConnector::new(), InterruptFlag::default());
+        let fake = FakeConnector::new();
+        let stop = InterruptFlag::default();
         for node in reference_cluster().nodes {
             fake.host(&node.name).set_down(Some(RemoteError::Unreachable { node: node.name.clone(), reason: "down".into() }));
         }

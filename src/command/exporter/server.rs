@@ -200,7 +200,8 @@ mod tests {
     impl TestServer {
         fn start() -> Self {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-            let (address, stop) = (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
+            let address = listener.local_addr().unwrap();
+            let stop = Arc::new(AtomicBool::new(false));
             let flag = Arc::clone(&stop);
             let site = |path: &str| match path {
                 "/metrics" => Some(HttpResponse::metrics(format!("mfs_x 1\n{}", "# filler\n".repeat(20_000)))),

@@ -66,7 +66,8 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
 /// Handles a target that is already Primary and has the virtual IP, so that there is nothing to take over. Succeeds if it serves, and
 /// refuses otherwise.
 fn report_already_primary(direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> Result<()> {
-    let (node, checks) = (direction.to, check_target_serves(direction, snapshot));
+    let node = direction.to;
+    let checks = check_target_serves(direction, snapshot);
     if checks.iter().all(|a| a.passed) {
         report::print_message(&format!("nothing to do: {} is active", node.name));
         return Ok(());
@@ -82,7 +83,8 @@ fn report_already_primary(direction: SwitchoverDirection, snapshot: &ClusterSnap
 /// `None` if neither flag is given.
 fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Option<&'a Node>> {
     let resolve = |flag: &str, name: &Option<String>| name.as_deref().map(|name| require_master(cluster, flag, name)).transpose();
-    let (to, dead) = (resolve("--to", &args.to)?, resolve("--dead", &args.dead)?);
+    let to = resolve("--to", &args.to)?;
+    let dead = resolve("--dead", &args.dead)?;
     if let (Some(to), true) = (to, args.to == args.dead) {
         let message = format!("--to {0} --dead {0}: a node that is dead cannot take over", to.name);
         return Err(Error::input(message).hint(masters_hint(cluster)));
@@ -100,7 +102,8 @@ fn choose_target_master<'a>(
 ) -> Result<&'a Node> {
     let is_reachable = |node: &Node| step::facts_of(state, &node.name).is_some();
     if let Some(node) = requested {
-        let (name, peer) = (&node.name, cluster.peer(node));
+        let name = &node.name;
+        let peer = cluster.peer(node);
         if is_reachable(node) {
             return Ok(node);
         }
@@ -314,7 +317,8 @@ mod tests {
     fn only_a_wrong_node_name_is_an_input_error() {
         let cluster = crate::step::testing::reference_cluster();
         let taker = |to: Option<&str>, dead: Option<&str>, answering: &[&str]| {
-            let (to, dead) = (to.map(str::to_owned), dead.map(str::to_owned));
+            let to = to.map(str::to_owned);
+            let dead = dead.map(str::to_owned);
             let args = FailoverArgs {
                 warm_wait: Default::default(),
                 to,

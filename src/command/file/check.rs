@@ -57,7 +57,8 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     let paths = files::parse_paths(&args.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (mut unlisted, mut missing_in_deleted) = (0, 0);
+    let mut unlisted = 0;
+    let mut missing_in_deleted = 0;
     let Operation { fleet, monitor, interrupt, .. } = &mut operation;
     let (mut damaged, counts) = files::with_session(&cluster, fleet, RequiredAccess::Read, |files| {
         if paths.is_empty() {
@@ -67,7 +68,9 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
             return Ok((damaged, None));
         }
         let entries = files::lookup_paths(files, &paths)?;
-        let (mut damaged, mut sum, mut files_checked) = (Vec::new(), CopyHistogram::default(), 0_u64);
+        let mut damaged = Vec::new();
+        let mut sum = CopyHistogram::default();
+        let mut files_checked = 0_u64;
         let mut total_files = 0_u64;
         for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
             total_files += u64::from(files.query_stats(directory.inode)?.files);

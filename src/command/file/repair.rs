@@ -248,7 +248,8 @@ fn repair_until_readable(
     unknown_servers: &[(Ipv4Addr, u16)],
     dead: &[String],
 ) -> Result<Vec<(Vec<u8>, RepairCounts)>> {
-    let (cluster, started_at) = (operation.cluster, Instant::now());
+    let cluster = operation.cluster;
+    let started_at = Instant::now();
     let mut repaired_files = vec![RepairCounts::default(); targets.len()];
     loop {
         // A chunkserver or disk may have gone away during the confirmation prompt, or between two attempts.
@@ -286,7 +287,8 @@ fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
         "some chunks exist only in an older version, which the master may repair itself: waiting until it has checked all chunks once",
     );
     let (first, timeout) = query_last_chunk_loop(operation)?;
-    let (mut end_times, started_at) = (vec![first], Instant::now());
+    let mut end_times = vec![first];
+    let started_at = Instant::now();
     // The first loop to end may have begun before the wait, so two have to end.
     while end_times.len() < 3 {
         if operation.interrupt.is_requested() {
@@ -406,7 +408,8 @@ mod tests {
     fn chunk_loop_timeout_grows_with_the_number_of_chunks() {
         let mut master_report = crate::health::testing::healthy_master_report();
         assert_eq!(chunk_loop_timeout(&master_report), CHUNK_LOOP_TIMEOUT);
-        (master_report.optional_stats.chunk_loop, master_report.chunks.all.stable) = (None, 600_000_000);
+        master_report.optional_stats.chunk_loop = None;
+        master_report.chunks.all.stable = 600_000_000;
         assert_eq!(chunk_loop_timeout(&master_report), Duration::from_secs(18_000));
     }
 }

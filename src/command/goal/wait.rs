@@ -26,11 +26,14 @@ const FAILOVER_GRACE_PERIOD: Duration = Duration::from_secs(900);
 pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8) -> Result<()> {
     let entries = files::with_operation_session(operation, RequiredAccess::Read, |files| files::lookup_paths(files, paths))?;
     // The number of chunks with too few copies at the last plausible count, and since when the counts have not been plausible.
-    let (mut last_pending, mut disturbed_since): (Option<u32>, Option<Instant>) = (None, None);
+    let mut last_pending: Option<u32> = None;
+    let mut disturbed_since: Option<Instant> = None;
     // The smallest number of missing chunks in any count. These chunks are lost, whichever master responds.
-    let (mut lost, required) = (u32::MAX, usize::from(copies));
+    let mut lost = u32::MAX;
+    let required = usize::from(copies);
     loop {
-        let (started_at, mut pause) = (Instant::now(), MIN_POLL_INTERVAL);
+        let started_at = Instant::now();
+        let mut pause = MIN_POLL_INTERVAL;
         let counted = count_copies_in_trees(operation, &entries);
         let is_plausible = match &counted {
             Ok(counts) => counts.missing() <= lost || counts.chunks_with_fewer_copies(required) > counts.missing(),
@@ -45,7 +48,9 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
             operation.monitor.show_waiting("the master and its chunkservers are back", &reason);
         } else {
             let counts = counted?;
-            let (total, pending, missing) = (counts.total_chunks(), counts.chunks_with_fewer_copies(required), counts.missing());
+            let total = counts.total_chunks();
+            let pending = counts.chunks_with_fewer_copies(required);
+            let missing = counts.missing();
             if pending == missing {
                 return report_replication_result(total, missing, copies);
             }
@@ -57,7 +62,9 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
                 f64::from(replicated) / f64::from(total),
                 note,
             );
-            (last_pending, lost, pause) = (Some(pending), lost.min(missing), MIN_POLL_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR));
+            last_pending = Some(pending);
+            lost = lost.min(missing);
+            pause = MIN_POLL_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR);
         }
         let next = Instant::now() + pause;
         while Instant::now() < next {
@@ -124,7 +131,8 @@ mod tests {
     /// Waits for two copies against a fake master. Each element of `samples` is one count: the numbers of chunks with zero, one and two
     /// copies.
     fn wait_with_counts(samples: &'static [[u32; 3]]) -> Result<()> {
-        let (mut cluster, fake) = (reference_cluster(), FakeConnector::new());
+        let mut cluster = reference_cluster();
+        let fake = FakeConnector::new();
         cluster.exports[0].network = "172.16.0.11".to_owned();
         let next_sample = AtomicUsize::new(0);
         let file = [&[0, 0x11, 0xA4][..], &[0; 32]].concat();

@@ -100,7 +100,8 @@ pub fn run_ha_hold(context: &CommandContext, args: &HaHoldArgs) -> Result<()> {
     let operator_name = operation::operator_identity();
     check_hold_not_shortened(&before, &targets, &operator_name, args.time)?;
     operation.journal_start()?;
-    let (seconds, started_at) = (args.time.as_secs().to_string(), Instant::now());
+    let seconds = args.time.as_secs().to_string();
+    let started_at = Instant::now();
     // Allow some slack, because both sides count whole seconds and the response takes time.
     let covers_duration = |seconds_left: u64| Duration::from_secs(seconds_left + 5) + started_at.elapsed() >= args.time;
     let is_held = |r: &HaReport| r.hold.as_ref().is_some_and(|h| h.set_by == operator_name && covers_duration(h.seconds_left));
@@ -238,7 +239,8 @@ fn apply_hold_command(
         if output.success() { Ok(()) } else { Err(output.stderr_text().trim().to_owned()) }
     });
     let after = wait_for_settled_reports(operation, before);
-    let (mut results, mut failed) = (BTreeMap::new(), Vec::new());
+    let mut results = BTreeMap::new();
+    let mut failed = Vec::new();
     for (node, reports) in &after {
         let Some(command_result) = command_results.remove(node) else { continue };
         let ended = match reports {

@@ -107,7 +107,9 @@ pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) ->
     let mut members = |assigned: &[AssignedHost], is_chunkserver: bool| {
         assigned.iter().map(|assigned_host| build_member(assigned_host, vip, is_chunkserver, &mut guessed)).collect::<Result<Vec<_>>>()
     };
-    let (mut master_members, chunkservers, clients) = (members(&masters, false)?, members(&chunkservers, true)?, members(&clients, false)?);
+    let mut master_members = members(&masters, false)?;
+    let chunkservers = members(&chunkservers, true)?;
+    let clients = members(&clients, false)?;
     for (member, master) in master_members.iter_mut().zip(&masters) {
         let metadata_disk = choose_metadata_disk(master.host, args, interactive)?;
         if args.disk.is_none() {

@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn late_lines_are_sorted_in_and_every_line_is_released() {
-        let (begin, second) = (Instant::now(), Duration::from_secs(1));
+        let begin = Instant::now();
+        let second = Duration::from_secs(1);
         let mut window = ReorderWindow::new(second);
         window.push_line(0, "a", line_at(20), begin);
         window.push_line(1, "b", line_at(10), begin + second / 2);

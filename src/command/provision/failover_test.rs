@@ -82,7 +82,8 @@ impl<'a> FailoverTest<'a> {
     }
 
     fn run_unless_in_use(&self, operation: &mut Operation, results: &mut HostResults) -> Result<()> {
-        let (started_at, playbook) = (Instant::now(), playbook::load_embedded_playbook("failover")?);
+        let started_at = Instant::now();
+        let playbook = playbook::load_embedded_playbook("failover")?;
         if require_master_report(&settle_earlier_switchover(operation).report)?.info.files > 0 {
             operation
                 .monitor
@@ -121,7 +122,8 @@ impl<'a> FailoverTest<'a> {
 
 /// Waits until a switchover would pass its preflight checks and no master holds the votes, and returns that state.
 fn wait_until_ready(operation: &mut Operation, switchover: &Playbook) -> Result<ClusterSnapshot> {
-    let (mut ready, mut hints) = (None, Vec::new());
+    let mut ready = None;
+    let mut hints = Vec::new();
     let waited = operation.wait_until("the standby is ready to take over", READY_TIMEOUT, |operation, _| {
         let snapshot = take_snapshot_quietly(operation);
         let checks =

@@ -37,7 +37,8 @@ impl RebootPlan {
     /// Plans the remaining nodes. A run that continues gets no preflight checks, because the current node may be down. Each node is checked
     /// again when its turn comes.
     pub fn new(operation: &mut Operation, args: &RebootArgs, progress: &RebootProgress, snapshot: &ClusterSnapshot) -> Result<Self> {
-        let (cluster, mut plan) = (operation.cluster, Self::default());
+        let cluster = operation.cluster;
+        let mut plan = Self::default();
         let context = SwitchoverDirection::from_active(cluster, &snapshot.state).check_context(snapshot);
         let remaining = progress.remaining(cluster, &snapshot.state);
         let can_ask = |node: &&&Node| progress.phase_of(node).is_none() && step::facts_of(&snapshot.state, &node.name).is_some();

@@ -57,7 +57,8 @@ pub struct RebootProgress {
 
 impl RebootProgress {
     pub fn new(nodes: BTreeSet<String>, hook_flags: BTreeSet<String>, snapshot: &ClusterSnapshot) -> Self {
-        let (started_at, known_problems) = (jiff::Timestamp::now().as_second().unsigned_abs(), list_known_problems(&snapshot.report));
+        let started_at = jiff::Timestamp::now().as_second().unsigned_abs();
+        let known_problems = list_known_problems(&snapshot.report);
         Self { revision: 0, started_at, nodes, finished: BTreeSet::new(), current: None, known_problems, hook_flags }
     }
 
@@ -83,7 +84,8 @@ impl RebootProgress {
 
     /// Reads the newest record from the masters. A master that does not answer is tolerated only if the record says that it is rebooting.
     pub fn load(operation: &mut Operation, state: &ClusterState) -> Result<Option<Self>> {
-        let (mut copies, mut failures) = (Vec::<Self>::new(), Vec::new());
+        let mut copies = Vec::<Self>::new();
+        let mut failures = Vec::new();
         for master in operation.cluster.nodes_with_role(NodeRole::Master) {
             let answer = match step::facts_of(state, &master.name) {
                 Some(_) => capture_output(operation, master, &record_action("read", READ_SCRIPT)).map_err(|error| error.message()),

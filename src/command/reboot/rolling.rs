@@ -189,7 +189,9 @@ impl RollingReboot<'_> {
     /// Observes the cluster until all checks of `evaluate` pass or are accepted. The timeout restarts while chunks are being replicated or
     /// DRBD is resynchronising.
     fn wait_for_checks(&mut self, node: &Node, condition: &str, evaluate: impl Fn(&CheckContext) -> Vec<CheckResult>) -> Result<()> {
-        let (mut replication, mut last_resync_percent, mut failed) = (StallTimer::default(), None, Vec::new());
+        let mut replication = StallTimer::default();
+        let mut last_resync_percent = None;
+        let mut failed = Vec::new();
         let waited = self.operation.wait_until(condition, self.args.wait, |operation, last_progress| {
             self.snapshot = take_snapshot_quietly(operation);
             mark_idle_clients(&mut operation.fleet, &mut self.snapshot.report, &[node.name.clone()].into());
@@ -198,7 +200,8 @@ impl RollingReboot<'_> {
             *last_progress = replication.last_progress.max(*last_progress);
             let resync_percent = report.nodes.iter().find_map(|view| Some(view.drbd.as_ref()?.sync.as_ref()?.percent));
             if resync_percent > last_resync_percent {
-                (last_resync_percent, *last_progress) = (resync_percent, Instant::now());
+                last_resync_percent = resync_percent;
+                *last_progress = Instant::now();
             }
             failed = evaluate(&SwitchoverDirection::from_active(operation.cluster, &self.snapshot.state).check_context(&self.snapshot));
             failed.retain(|check| !check.passed && !self.accepted.contains(&check.name));

@@ -143,8 +143,9 @@ fn restore_metadata(
     let needed_space = choice.required_space(&snapshot.sources, &target.name);
     if let Some(free) = step::facts_of(&snapshot.state, &target.name).map(|facts| facts.system.free_var).filter(|free| *free < needed_space)
     {
-        let (node, dir, [free, needed_space]) =
-            (&target.name, moosefs_layout::RESTORE_DIR, [free, needed_space].map(report::format::format_bytes));
+        let node = &target.name;
+        let dir = moosefs_layout::RESTORE_DIR;
+        let [free, needed_space] = [free, needed_space].map(report::format::format_bytes);
         report::print_message(&format!(
             "warning: {node}: the restore needs about {needed_space} in {dir}, and /var has {free} free: free some space first"
         ));
@@ -175,7 +176,8 @@ fn restore_metadata(
 fn unreachable_metalogger_hints(cluster: &Cluster, unreachable: &[(String, String)]) -> Vec<String> {
     let nodes = unreachable.iter().filter_map(|(name, _)| cluster.node(name)).filter(|node| node.has_role(NodeRole::Metalogger));
     let format_hint = |node: &Node| {
-        let (unit, dir) = (moosefs_layout::METALOGGER_UNIT.trim_end_matches(".service"), moosefs_layout::metalogger_dir(node));
+        let unit = moosefs_layout::METALOGGER_UNIT.trim_end_matches(".service");
+        let dir = moosefs_layout::metalogger_dir(node);
         format!(
             "{} was offline, and its metalogger still has the old changes. When the node is online, run on it: systemctl stop \
              {unit} && mkdir -p {dir}/old && mv {dir}/*_ml* {dir}/old && systemctl start {unit}",
@@ -338,7 +340,8 @@ impl RestoreRun {
         let current = match self.reselect_and_transfer_source(operation, args, backups, snapshot, choice) {
             Ok(current) => current,
             Err(error) => {
-                let (stage, action) = ("build".to_owned(), Some("select the restore source".to_owned()));
+                let stage = "build".to_owned();
+                let action = Some("select the restore source".to_owned());
                 let stopped = HostStop { stage, action, reason: error.message(), kind: StopKind::Failed };
                 self.results.entry(self.restoring.target.clone()).or_default().stopped = Some(stopped);
                 return Ok(self.roll_back(operation));
@@ -385,7 +388,8 @@ impl RestoreRun {
         }
         let MetadataRestore { run_id: run, target, .. } = &self.restoring;
         let mut transfer = |n: usize| transfer_source(operation, &current.sources[n], run, target).map_err(Error::failed);
-        let (base, extension) = (transfer(choice.base)?, choice.extension.map(transfer).transpose()?);
+        let base = transfer(choice.base)?;
+        let extension = choice.extension.map(transfer).transpose()?;
         let until = args.before_change.is_some();
         self.restoring.build = MetadataBuildSpec {
             metadata_files: choice.metadata,
@@ -401,7 +405,9 @@ impl RestoreRun {
     /// Returns whether the target master confirms that the metadata on the volume is unchanged, although the install step was started.
     fn is_volume_untouched(&self, operation: &mut Operation) -> bool {
         let MetadataRestore { run_id: run, target, .. } = &self.restoring;
-        let (work, data, archive) = (restore_work_dir(run), operation.cluster.data_path(), replaced_metadata_dir(operation.cluster, run));
+        let work = restore_work_dir(run);
+        let data = operation.cluster.data_path();
+        let archive = replaced_metadata_dir(operation.cluster, run);
         let request = CommandRequest::new(metadata_command(&["untouched", &work, &data, &archive])).with_timeout(UNTOUCHED_CHECK_TIMEOUT);
         let output = operation
             .fleet
@@ -470,8 +476,10 @@ impl RestoreRun {
             _ => RunResult::Incomplete,
         };
         finish_run(operation, &RunRecord::new(result, &self.results), |operation| {
-            let (outcome, restoring) = (outcome?, &self.restoring);
-            let (copies, stopped) = (restore_work_dir(&restoring.run_id), run::format_stop_reasons(&self.results).join("\n"));
+            let outcome = outcome?;
+            let restoring = &self.restoring;
+            let copies = restore_work_dir(&restoring.run_id);
+            let stopped = run::format_stop_reasons(&self.results).join("\n");
             let checks = if let RestoreOutcome::Serving(answers) = &outcome { answers.as_slice() } else { &[] };
             let document = json!({
                 "run": operation.run_id, "result": result, "seconds": operation.elapsed_seconds(), "restore": restoring.run_id, "on": restoring.target,

@@ -101,7 +101,8 @@ fn select_rehearsal_node(
     };
     let memory = snapshot.restore_facts.get(&chosen.name).map_or(0, |s| s.state.memory);
     if memory < needed_memory {
-        let (left, needed_memory) = (format::format_bytes(memory), format::format_bytes(needed_memory));
+        let left = format::format_bytes(memory);
+        let needed_memory = format::format_bytes(needed_memory);
         let message = format!("{} has {left} of memory available, but {needed_memory} may be needed to load the metadata", chosen.name);
         return Err(Error::new(ErrorKind::Refused, message).hint("choose another node with --on"));
     }

@@ -51,7 +51,8 @@ pub fn volume_needs_repair(snapshot: &RestoreSnapshot) -> bool {
 ///
 /// Returns the results of the hosts, or `None` after a dry run.
 pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot: &RestoreSnapshot) -> Result<Option<HostResults>> {
-    let (cluster, playbook) = (operation.cluster, playbook::load_embedded_playbook("repair-volume")?);
+    let cluster = operation.cluster;
+    let playbook = playbook::load_embedded_playbook("repair-volume")?;
     // Report invalid flags before the service is stopped.
     snapshot.assess_sources(args.from.as_deref())?.choice.map(|choice| apply_before_change(args, choice)).transpose()?;
     let target = select_target_master(cluster, snapshot)?;

@@ -139,7 +139,8 @@ pub fn observe_restore_sources(
         facts_of(&state, &node.name).ok_or_else(|| survey_failure_reason(&state, &node.name))?;
         semaphore.with_permit(|| probe_restore_facts(cluster, node, slot.transport().ok_or("the connection is lost")?))
     });
-    let (mut restore_facts, mut unreachable) = (BTreeMap::new(), Vec::new());
+    let mut restore_facts = BTreeMap::new();
+    let mut unreachable = Vec::new();
     for (node, result) in probe_results {
         match result {
             Ok(node_facts) => {
@@ -208,7 +209,8 @@ fn collect_node_sources(cluster: &Cluster, state: &ClusterState, restore_facts: 
             continue;
         }
         let path = cluster.data_path();
-        let (node, contents) = (Some(node.name.clone()), (*side).clone());
+        let node = Some(node.name.clone());
+        let contents = (*side).clone();
         sources.push(RestoreSource { kind: RestoreSourceKind::Volume, node, path, current: true, backup_time: None, contents });
     }
     let resumable = find_unfinished_restore(restore_facts).filter(|unfinished| !unfinished.is_stale);
@@ -357,7 +359,8 @@ mod tests {
     #[test]
     fn a_backup_is_found_by_any_path_to_it() {
         let dir = tempfile::tempdir().unwrap();
-        let (there, link) = (dir.path().join("there"), dir.path().join("link"));
+        let there = dir.path().join("there");
+        let link = dir.path().join("link");
         std::fs::create_dir_all(there.join("prod-1")).unwrap();
         std::os::unix::fs::symlink(&there, &link).unwrap();
         let source = read_backup_source(&link.join("prod-1"));

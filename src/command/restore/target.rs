@@ -85,7 +85,8 @@ mod tests {
             let minor = world.cluster.drbd.minor();
             world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n {minor}: {status}\n"));
             let facts = world.facts_mut(node);
-            (facts.drbd.backing, facts.ha_agent.is_disk_rolled_back) = (backing.clone(), *is_rolled_back);
+            facts.drbd.backing = backing.clone();
+            facts.ha_agent.is_disk_rolled_back = *is_rolled_back;
         }
         preferred_master(&world.cluster, &world.state, world.cluster.masters().into_iter()).unwrap().name.clone()
     }

@@ -170,7 +170,9 @@ fn content_based_name(saved: &SavedMetadataCopy) -> String {
 /// Uploads the files of `saved` from the local directory `dir` to the restore's working directory on `target`, unless they are already
 /// there. Returns the name of the uploaded directory.
 fn upload_copy(operation: &mut Operation, dir: &Path, saved: &SavedMetadataCopy, run_id: &str, target: &str) -> Result<String, String> {
-    let (work_dir, name, checksum_list) = (restore_work_dir(run_id), content_based_name(saved), format_checksum_list(saved));
+    let work_dir = restore_work_dir(run_id);
+    let name = content_based_name(saved);
+    let checksum_list = format_checksum_list(saved);
     operation.monitor.print_note(&format!("{target}: sending {} of metadata", format::format_bytes(saved.total_bytes())));
     let bytes = saved.total_bytes().to_string();
     if run_slow_command(operation, target, metadata_command(&["receive", &work_dir, &name, &bytes]))?.contains("file=") {
@@ -228,12 +230,15 @@ mod tests {
 
     #[test]
     fn the_operator_lock_is_kept_while_a_backup_is_read() {
-        let (cluster, fake, dir) = (crate::step::testing::reference_cluster(), FakeConnector::new(), tempfile::tempdir().unwrap());
+        let cluster = crate::step::testing::reference_cluster();
+        let fake = FakeConnector::new();
+        let dir = tempfile::tempdir().unwrap();
         let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster).unwrap();
         operation.fleet.slot("node1").connect(context.connector(), cluster.node("node1").unwrap()).unwrap();
         // Reading a FIFO blocks until it is written to.
-        let (pipe, host) = (dir.path().join("metadata.mfs"), fake.host("node1"));
+        let pipe = dir.path().join("metadata.mfs");
+        let host = fake.host("node1");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         let writer = thread::spawn(move || {
             // Wait at most 30 s for a keep-alive.

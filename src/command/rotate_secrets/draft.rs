@@ -319,7 +319,8 @@ nodes:
         let summary = draft.format_changes();
         assert!(summary.contains("drbd secret in ") && summary.contains("secrets/drbd") && summary.contains("i.yaml, line 8"), "{summary}");
         draft.write_files().unwrap();
-        let (cluster, after) = (&draft.cluster, files.read("i.yaml"));
+        let cluster = &draft.cluster;
+        let after = files.read("i.yaml");
         assert_eq!(files.read("secrets/drbd"), format!("{}\n", cluster.drbd.secret.expose()));
         assert_eq!(cluster.keepalived.password.as_ref().unwrap().expose().len(), 8);
         let new = [
@@ -334,7 +335,8 @@ nodes:
     #[test]
     fn a_node_that_quotes_an_old_secret_does_not_reveal_it() {
         let files = InventoryFixture::new();
-        let (context, draft) = (files.context(), files.draft(&SecretGroup::SERVER_ONLY).unwrap());
+        let context = files.context();
+        let draft = files.draft(&SecretGroup::SERVER_ONLY).unwrap();
         let quoted = format!("--shared-secret=old-drbd, then {}", draft.cluster.drbd.secret.expose());
         let operation = draft.new_operation(&context).unwrap();
         assert_eq!(operation.masker.mask(&quoted), "--shared-secret=********, then ********");

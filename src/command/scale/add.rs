@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_chunkserver_need_not_wait_for_a_master_that_is_off() {
-        let (mut world, provision) = (StepFixture::new(), playbook::load_embedded_playbook("provision").unwrap());
+        let mut world = StepFixture::new();
+        let provision = playbook::load_embedded_playbook("provision").unwrap();
         let hint = |world: &StepFixture| {
             let scope = PlanScope::for_hosts(world.cluster.names_with_role(NodeRole::Master), MASTER_STAGES_BEFORE_NODE);
             let plan = plan::build_plan(&provision, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
@@ -222,7 +223,8 @@ mod tests {
 
     #[test]
     fn a_damaged_disk_is_not_in_use() {
-        let (cluster, mut report) = (crate::step::testing::reference_cluster(), healthy_report());
+        let cluster = crate::step::testing::reference_cluster();
+        let mut report = healthy_report();
         let node = cluster.node("node3").unwrap();
         assert!(find_join_problems(&report, node, Some("/mnt/mfs1")).is_empty());
         report.node_mut("node3").disks.as_mut().unwrap()[0].damaged = true;

@@ -47,7 +47,8 @@ struct NodeRemoval<'a> {
 /// Removes the requested node or data directory from the cluster. Alternates between changes under the operator lock and waiting for the
 /// drain without it, until the removal is complete.
 pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Result<()> {
-    let (mut cluster, mut is_drained) = (context.load_cluster()?, false);
+    let mut cluster = context.load_cluster()?;
+    let mut is_drained = false;
     loop {
         if let Some(address) = unregister::unknown_chunkserver_address(&cluster, request) {
             return unregister::unregister_chunkserver_at(context, &cluster, address, request);
@@ -71,7 +72,8 @@ pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> 
 
 impl<'a> NodeRemoval<'a> {
     fn new(cluster: &'a Cluster, request: &'a ScaleRequest<'a>) -> Result<Self> {
-        let (node, playbook) = (find_requested_node(cluster, request)?, playbook::load_embedded_playbook("leave")?);
+        let node = find_requested_node(cluster, request)?;
+        let playbook = playbook::load_embedded_playbook("leave")?;
         Ok(Self { cluster, node, request, playbook, is_disconnected: false, results: HostResults::new() })
     }
 
@@ -80,7 +82,8 @@ impl<'a> NodeRemoval<'a> {
     ///
     /// Returns `true` if the command is finished, and `false` if the data must be drained first.
     fn run_locked_phase(&mut self, context: &CommandContext, is_drained: bool) -> Result<bool> {
-        let (node, request) = (self.node, self.request);
+        let node = self.node;
+        let request = self.request;
         let (mut operation, snapshot) = start_operation_with_snapshot(context, self.cluster, request.command_name, request.change.dry_run)?;
         if is_drained && self.drain_progress(&snapshot)? != DrainProgress::Done {
             return Ok(false);
@@ -385,7 +388,8 @@ mod tests {
     /// The first phase ends after the disks are marked, which releases the operator lock.
     #[test]
     fn locked_phase_ends_before_the_drain() {
-        let (fake, mut removal) = (FakeConnector::new(), removal_of("node3"));
+        let fake = FakeConnector::new();
+        let mut removal = removal_of("node3");
         let is_complete = removal.apply_removal(&mut fake_operation(&fake), StepFixture::new().state, None, false).unwrap();
         assert!(!is_complete && run::all_succeeded(&removal.results), "{:?}", removal.results);
         let stops = |command: &String| command.contains("systemctl disable");
@@ -408,7 +412,9 @@ mod tests {
     /// During the drain, the chunkserver got a second disk that this inventory does not have.
     #[test]
     fn final_phase_refuses_unconfirmed_configuration_changes() {
-        let (mut world, operation, removal) = (StepFixture::new(), fake_operation(&FakeConnector::new()), removal_of("node3"));
+        let mut world = StepFixture::new();
+        let operation = fake_operation(&FakeConnector::new());
+        let removal = removal_of("node3");
         world.options.departure =
             Some(DepartureRequest { node: "node3".to_owned(), disk: None, target_stage: Some(DepartureStage::Leaving) });
         for name in ["leaving-noted", "chunkserver-config"] {

@@ -41,7 +41,8 @@ fn ensure_space_for_files(side: &VolumeSide, local_free_bytes: Option<u64>) -> R
     ];
     for (place, free, fix) in places {
         if let Some(free) = free.filter(|free| *free < need * 1024) {
-            let (free, need) = (format::format_bytes(free), format::format_bytes(need * 1024));
+            let free = format::format_bytes(free);
+            let need = format::format_bytes(need * 1024);
             return Err(Error::refused(format!("{place} has {free} free, the copy of {}'s metadata needs {need}", side.node)).hint(fix));
         }
     }
@@ -62,7 +63,8 @@ fn ensure_space_for_image(fleet: &mut Fleet, node: &str) -> Result<()> {
     if free >= need {
         return Ok(());
     }
-    let (free, need) = (format::format_bytes(free * 1024), format::format_bytes(need * 1024));
+    let free = format::format_bytes(free * 1024);
+    let need = format::format_bytes(need * 1024);
     Err(Error::refused(format!("{node}:{IMAGE_DIRECTORY} has {free} free, the image of its volume needs {need}"))
         .hint("free some space, or mount a larger file system on that directory, and run the command again"))
 }

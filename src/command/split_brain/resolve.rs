@@ -91,7 +91,8 @@ pub fn run_split_brain_resolve(context: &CommandContext, args: &SplitBrainResolv
     let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
     // `sides` has the same order as the masters.
     let discarded_index = usize::from(cluster.masters()[0].name == args.keep);
-    let (kept, discarded) = (&sides[1 - discarded_index], &sides[discarded_index]);
+    let kept = &sides[1 - discarded_index];
+    let discarded = &sides[discarded_index];
     let options =
         RunOptions { surviving_master: Some(args.keep.clone()), operator: operation::operator_identity(), ..RunOptions::default() };
     let mut resolution = SplitBrainResolution { playbook, options, results: HostResults::new(), copy: None, image: None };
@@ -196,7 +197,8 @@ fn print_resolution_plan(
     diagnosis: &SplitBrainReport,
     saved_as: SideBackup,
 ) {
-    let (keep, discard) = (&kept.node, &discarded.node);
+    let keep = &kept.node;
+    let discard = &discarded.node;
     let mut lines = vec![operation.render_plan(plan, false), format!("{keep} is kept unchanged.")];
     lines.push(match loss {
         Some(loss) => format!("{discard} is discarded: {loss}."),
@@ -284,7 +286,9 @@ impl SplitBrainResolution {
 
     /// Downloads the saved metadata of the discarded side from `node` to this machine, and records both locations.
     fn download_copy(&mut self, operation: &mut Operation, node: &str) -> std::result::Result<(), String> {
-        let (interrupt, monitor, cluster) = (&operation.interrupt, &operation.monitor, &operation.cluster.name);
+        let interrupt = &operation.interrupt;
+        let monitor = &operation.monitor;
+        let cluster = &operation.cluster.name;
         let downloaded = operation.fleet.with_slot(node, |slot| {
             let transport = slot.transport().ok_or_else(|| format!("{node}: the connection is lost"))?;
             let saved = saved_copy::find_saved_copy(transport)?;

@@ -68,8 +68,10 @@ pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
     }
     operation.confirm(args.change.yes, &format!("restart {}: {} services, one at a time", selection.name, services.len()))?;
     operation.journal_start()?;
-    let (mut results, mut checks) = (BTreeMap::<String, HostResult>::new(), Vec::new());
-    let (mut baseline, mut finished) = (BTreeMap::new(), 0);
+    let mut results = BTreeMap::<String, HostResult>::new();
+    let mut checks = Vec::new();
+    let mut baseline = BTreeMap::new();
+    let mut finished = 0;
     for (node, role) in &services {
         let attempt = restart_service(&mut operation, args, node, *role, &mut baseline);
         let (service_result, service_checks) = attempt.unwrap_or_else(|error| (failed_restart_result(error.message()), Vec::new()));
@@ -186,8 +188,8 @@ fn ensure_each_can_stop(
     let playbook = playbook::load_embedded_playbook("stop")?;
     for (node, role) in services_to_check_first(services, &snapshot.report) {
         let single_service = ServiceSelection { name: selection.name.clone(), ..ServiceSelection::single_service(node, *role) };
-        let (scope, options) =
-            (single_service.scope(stop::stop_stages, &BTreeSet::new()), stop::stop_run_options(snapshot, false, "restart"));
+        let scope = single_service.scope(stop::stop_stages, &BTreeSet::new());
+        let options = stop::stop_run_options(snapshot, false, "restart");
         let plan = plan::build_plan(&playbook, operation.cluster, &snapshot.state, &scope, &options)?;
         let blockers = stop::collect_stop_blockers(operation, &playbook, &single_service, snapshot, &plan, false);
         stop::ensure_safe_to_stop(operation.context, ServiceCommand::Restart, args.accept.as_deref(), &single_service, &blockers)?;
@@ -289,7 +291,8 @@ fn wait_until_safe_to_stop(
     role: NodeRole,
     baseline: &mut BlockerBaseline,
 ) -> Result<ClusterSnapshot> {
-    let (mut stall, nodes) = (StallTimer::default(), BTreeSet::from([node.to_owned()]));
+    let mut stall = StallTimer::default();
+    let nodes = BTreeSet::from([node.to_owned()]);
     loop {
         let snapshot = take_snapshot(operation);
         let assessment = ok_to_stop::assess_stop(operation.cluster, &snapshot.report, &StopRequest::services(&nodes, [role]))
@@ -429,8 +432,8 @@ mod tests {
             let reason = CheckResult { name, measured: measured.to_owned(), ..CheckResult::default() };
             StopAssessment { nodes: Vec::new(), safety: StopSafety::Unsafe, checks: vec![reason], impact: StopImpact::default() }
         };
-        let (dead, more) =
-            (blocked_by(CheckName::OtherChunkservers, "not connected: d"), blocked_by(CheckName::OtherChunkservers, "not connected: a, d"));
+        let dead = blocked_by(CheckName::OtherChunkservers, "not connected: d");
+        let more = blocked_by(CheckName::OtherChunkservers, "not connected: a, d");
         let baseline = transient_blockers(&dead);
         assert!(can_proceed(&dead, true, &baseline) && !can_proceed(&more, true, &baseline) && !can_proceed(&dead, false, &baseline));
         let chunks = |endangered: u32, under_goal: u32| {

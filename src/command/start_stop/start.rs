@@ -86,7 +86,8 @@ fn is_blocked_by_chunkservers(results: &HostResults) -> bool {
 /// Observes the cluster until the selected services are up, for at most [`SERVICES_UP_TIMEOUT`]. Returns the last check results, which
 /// include failures after a timeout.
 pub fn wait_until_started(operation: &mut Operation, selection: &ServiceSelection) -> Result<Vec<CheckResult>> {
-    let (cluster, cluster_checks) = (operation.cluster, playbook::load_embedded_playbook("start")?.verify);
+    let cluster = operation.cluster;
+    let cluster_checks = playbook::load_embedded_playbook("start")?.verify;
     Ok(observe_until(operation, SERVICES_UP_TIMEOUT, |snapshot| {
         let mut checks = if selection.is_whole_cluster {
             SwitchoverDirection::from_active(cluster, &snapshot.state).run_verification_checks(&cluster_checks, snapshot, snapshot)

@@ -169,7 +169,8 @@ impl SupportBundleWriter<'_> {
     fn add_logs(&mut self, collected: &ClusterSupportData) -> Result<(), ArchiveError> {
         let names: Vec<&str> = self.cluster.nodes.iter().map(|n| n.name.as_str()).collect();
         let style = |json| LogFormatter::new(names.clone(), false, json, TimeZone::UTC, self.masker.clone());
-        let (plain, objects) = (style(false), style(true));
+        let plain = style(false);
+        let objects = style(true);
         let mut all: Vec<(&str, &NodeLogLine)> = Vec::new();
         for (name, log) in collected.nodes.iter().filter_map(|(name, node_data)| Some((name, node_data.log.as_ref()?))) {
             let text: String = log.lines.iter().map(|line| objects.format_line(name, line)).collect();
@@ -258,7 +259,8 @@ mod tests {
 
     #[test]
     fn bundle_has_no_secret_and_records_an_unreachable_node() {
-        let (cluster, fake) = (cluster_with_all_secrets(), FakeConnector::new());
+        let cluster = cluster_with_all_secrets();
+        let fake = FakeConnector::new();
         let secrets: Vec<String> = cluster.secrets().iter().map(|s| s.expose().to_owned()).collect();
         assert!(secrets.len() >= 10, "{}", secrets.len());
         for node in &cluster.nodes {

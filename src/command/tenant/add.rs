@@ -246,7 +246,9 @@ fn query_directory_quota(files: &mut FileSystemSession, tenant: &Tenant) -> Resu
 fn quota_exhausted_warning(tenant: &Tenant, current: &QuotaState) -> Option<String> {
     let limit =
         tenant.quota.filter(|limit| current.size.hard != Some(*limit) && current.size.used.saturating_add(WRITE_QUOTA_RESERVE) > *limit)?;
-    let (folder, used, limit) = (&tenant.folder, format::format_bytes(current.size.used), format::format_bytes(limit));
+    let folder = &tenant.folder;
+    let used = format::format_bytes(current.size.used);
+    let limit = format::format_bytes(limit);
     Some(format!("WARNING: {folder} already uses {used}: with a quota of {limit}, writes to it will fail\n"))
 }
 
@@ -308,7 +310,8 @@ mod tests {
     fn quota_below_current_usage_causes_a_warning() {
         let tenant = Tenant { folder: "/pro1".into(), quota: Some(400 << 30), ..Tenant::default() };
         let warned = |used, hard| {
-            let (free, size) = (QuotaUsage::default(), QuotaUsage { used, soft: None, hard });
+            let free = QuotaUsage::default();
+            let size = QuotaUsage { used, soft: None, hard };
             quota_exhausted_warning(&tenant, &QuotaState { grace: None, inodes: free, length: free, size, real_size: free })
         };
         assert!(warned(450 << 30, None).is_some_and(|warning| warning.contains("/pro1 already uses 450 GiB: with a quota of 400 GiB")));

@@ -282,10 +282,12 @@ mod tests {
     #[test]
     fn password_file_gets_the_owner_of_the_inventory() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, file) = (dir.path().join("i.yaml"), dir.path().join("secrets/tenant-a"));
+        let path = dir.path().join("i.yaml");
+        let file = dir.path().join("secrets/tenant-a");
         fs::write(&path, "old").unwrap();
         chown(&path, Some(1), Some(2)).expect("this test needs root, to change the owner of a file");
-        let (cluster, secret) = (crate::step::testing::reference_cluster(), Some((file.clone(), "secret".to_owned())));
+        let cluster = crate::step::testing::reference_cluster();
+        let secret = Some((file.clone(), "secret".to_owned()));
         let draft = TenantDraft {
             path,
             original_text: "old".to_owned(),

@@ -22,8 +22,9 @@ use crate::workflow::usage::UsageSampler;
 /// Shows the cluster's load on the full screen and updates it at every interval, until the operator quits.
 pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
     screen::require_fullscreen_terminal(context, "`mfsctl top`", "mfsctl top --once")?;
-    let (cluster, jobs, interval) =
-        (context.load_cluster()?, usize::from(context.global.jobs), Duration::from_secs(u64::from(args.interval)));
+    let cluster = context.load_cluster()?;
+    let jobs = usize::from(context.global.jobs);
+    let interval = Duration::from_secs(u64::from(args.interval));
     let (connector, prompt) = screen::connector_with_closable_prompt(context);
     let name = cluster.name.clone();
     report::print_message(&format!("sampling {} nodes for {} s", cluster.nodes.len(), args.interval));

@@ -43,7 +43,8 @@ pub struct TrashListArgs {
 
 /// Runs `mfsctl trash list`: prints the matching deleted files. Text output is streamed in batches.
 pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<()> {
-    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_local_window()?);
+    let patterns = parse_trash_patterns(&args.patterns)?;
+    let local_window = args.window.parse_local_window()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
@@ -68,7 +69,8 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
     // Print on a separate thread: a pager blocks the output, and the master disconnects clients that are idle meanwhile.
     let (row_sender, row_receiver) = mpsc::channel::<String>();
     let printer = thread::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
-    let (now, mut totals) = (jiff::Zoned::now(), (0, 0));
+    let now = jiff::Zoned::now();
+    let mut totals = (0, 0);
     let result = scan_trash(&mut operation, &patterns, window, &mut |_, matches, _| {
         totals = (totals.0 + matches.len(), totals.1 + total_length(&matches));
         match row_sender.send(report::files::render_trash_list(&matches, &now)) {

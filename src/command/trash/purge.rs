@@ -166,7 +166,8 @@ type PurgeResult = ((usize, u64), Vec<(Vec<u8>, MasterStatus)>);
 fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Result<PurgeResult> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
-        let (mut purged, mut failed) = ((0, 0), Vec::new());
+        let mut purged = (0, 0);
+        let mut failed = Vec::new();
         for batch in matches.chunks(PURGE_BATCH_SIZE) {
             if interrupt.is_requested() {
                 let message = format!("stopped by the operator; {} are removed", files::format_file_total(purged.0, purged.1));

@@ -90,7 +90,8 @@ struct FileRestore<'a> {
 /// Runs `mfsctl trash restore`: restores the newest deleted version of each matching path, and recreates missing directories. Resumes an
 /// interrupted run of the same command.
 pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> Result<()> {
-    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_local_window()?);
+    let patterns = parse_trash_patterns(&args.patterns)?;
+    let local_window = args.window.parse_local_window()?;
     let to = args.to.as_ref().map(files::parse_path).transpose()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
@@ -150,7 +151,8 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
 fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &Zoned) -> Option<String> {
     const MAX_SINGLE_DELETION_SECONDS: u32 = 3600;
     let deleted = || matches.iter().filter(|pick| pick.matched_len < pick.file.path.len()).map(|pick| pick.file.attr.changed);
-    let (first, last) = (deleted().min()?, deleted().max()?);
+    let first = deleted().min()?;
+    let last = deleted().max()?;
     let [from, to] = [first, last].map(|at| report::files::format_master_time(at, now));
     let message = format!("these files were deleted between {from} and {to}, some perhaps on purpose");
     (last - first > MAX_SINGLE_DELETION_SECONDS)
@@ -205,7 +207,8 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
     // Restore the files that expire soonest first, because millions of files take minutes.
     restores.sort_by_key(|item| item.file.expires_at());
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
-        let (total, mut done) = (restores.len(), 0);
+        let total = restores.len();
+        let mut done = 0;
         for batch in restores.chunks_mut(RESTORE_BATCH_SIZE) {
             if interrupt.is_requested() {
                 let message = format!("stopped by the operator; {} of {total} files were restored", format::format_number(done));

@@ -171,8 +171,9 @@ fn upgrade_one_chunkserver(
     let plan = |includes_stage: &dyn Fn(&crate::playbook::PlaybookStage) -> bool| {
         role_upgrade.plan_for_nodes(job.playbook, cluster, &state.snapshot.state, &nodes, includes_stage).map_err(|e| e.to_string())
     };
-    let (packages, replace, site_hooks) =
-        (plan(&|s| s.id == "chunkserver-packages")?, plan(&|s| s.id == "chunkserver")?, plan(&|s| s.steps.is_empty())?);
+    let packages = plan(&|s| s.id == "chunkserver-packages")?;
+    let replace = plan(&|s| s.id == "chunkserver")?;
+    let site_hooks = plan(&|s| s.steps.is_empty())?;
     let operation = &mut job.operation;
     let mut done = apply_plan_to_node(operation, &packages, &node.name)?;
     maintenance::install_maintenance_expiry(operation, &state.snapshot)?;
@@ -217,7 +218,8 @@ fn wait_for_chunkserver_return(
         let disks = operation.fleet.with_connection(&node.name, |transport| daemons::query_chunkserver_disks(node, transport))?;
         let scan_progress: Vec<_> = disks.iter().filter(|d| d.scanning).map(|d| (d.path.clone(), d.scanned_percent, d.chunks)).collect();
         if scan_progress != last_scan_progress {
-            (last_scan_progress, *since) = (scan_progress, Instant::now());
+            last_scan_progress = scan_progress;
+            *since = Instant::now();
         }
         if let Some(bad) = disks.iter().find(|d| d.damaged || d.invalid || d.scanning) {
             let percent = bad.scanned_percent.filter(|_| bad.scanning).map(|percent| format!(", {percent} %")).unwrap_or_default();
@@ -238,7 +240,8 @@ fn wait_for_chunkserver_return(
 /// The timeout restarts whenever replication makes progress, because copying what was written while a chunkserver was down may take hours.
 fn wait_for_full_replication(operation: &mut Operation, timeout: Duration) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
-    let (mut first_healthy_count, mut stall) = (None::<(ChunkMatrix, Instant)>, StallTimer::default());
+    let mut first_healthy_count = None::<(ChunkMatrix, Instant)>;
+    let mut stall = StallTimer::default();
     operation.wait_until("every chunk is fully replicated again", timeout, |operation, since| {
         let chunks = master::fetch_master_report(cluster, &mut operation.fleet)?.chunks;
         stall.update_and_elapsed(Some(chunks.all.below_goal()));

@@ -40,7 +40,8 @@ pub fn run_upgrade_drbd(context: &CommandContext, args: &UpgradeArgs) -> Result<
 fn run_drbd_upgrade_rounds(context: &CommandContext, args: &UpgradeArgs, changed: &mut bool) -> Result<()> {
     let cluster = &context.load_cluster()?;
     let preflight_checks = playbook::load_embedded_playbook(DRBD_UPGRADE_PLAYBOOK)?.gates;
-    let (mut confirmed, mut backed_up) = (false, false);
+    let mut confirmed = false;
+    let mut backed_up = false;
     for _ in 0..MAX_ROUNDS {
         let mut operation = Operation::new(context, cluster)?;
         let snapshot = lock_and_take_snapshot(&mut operation, "upgrade drbd", args.dry_run)?;
@@ -153,7 +154,8 @@ mod tests {
             let mut world = StepFixture::new();
             for node in ["node1", "node2"] {
                 let drbd = &mut world.facts_mut(node).drbd;
-                (drbd.status.version, drbd.module_on_disk) = (Some("8.4.11".to_owned()), Some(installed.to_owned()));
+                drbd.status.version = Some("8.4.11".to_owned());
+                drbd.module_on_disk = Some(installed.to_owned());
             }
             check_drbd_module_versions(SwitchoverDirection::from_active(&world.cluster, &world.state), &world.state)
                 .map_err(|error| error.message())

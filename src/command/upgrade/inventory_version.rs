@@ -21,7 +21,8 @@ pub fn update_inventory_version(context: &CommandContext, cluster: &Cluster, inv
     }
     let mut operation = Operation::new(context, cluster)?;
     let state = UpgradeState::observe(&mut operation, None, false)?;
-    let (old, new) = (inventory_line.as_str(), cluster.moosefs.version.as_str());
+    let old = inventory_line.as_str();
+    let new = cluster.moosefs.version.as_str();
     let behind = upgrade::nodes_not_on_line(cluster, &state.releases, cluster.moosefs.version);
     if !behind.is_empty() {
         report::print_message(&format!(

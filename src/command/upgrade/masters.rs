@@ -31,7 +31,8 @@ const MAX_ROUNDS: usize = 10;
 /// Upgrades both masters, the standby first, with a switchover in between. After a partial upgrade, the error states whether the cluster is
 /// left without a usable standby.
 pub fn upgrade_masters(job: UpgradeJob) -> Result<()> {
-    let (mut changed, mut outdated_standby) = (false, None);
+    let mut changed = false;
+    let mut outdated_standby = None;
     let result = run_master_upgrade_rounds(job, &mut changed, &mut outdated_standby)
         .map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e });
     result.map_err(|e| match &outdated_standby {
@@ -55,9 +56,12 @@ fn add_no_standby_warning(error: Error, node: &str, version: &str) -> Error {
 /// the version that it needs.
 fn run_master_upgrade_rounds(job: UpgradeJob, changed: &mut bool, outdated_standby: &mut Option<(String, String)>) -> Result<()> {
     let UpgradeJob { args, playbook, confirmed_version, operation, .. } = job;
-    let (context, cluster) = (operation.context, operation.cluster);
+    let context = operation.context;
+    let cluster = operation.cluster;
     drop(operation);
-    let (mut downloaded, mut backed_up, mut had_work) = (false, false, false);
+    let mut downloaded = false;
+    let mut backed_up = false;
+    let mut had_work = false;
     for _ in 0..MAX_ROUNDS {
         // An operation holds the operator lock only once, so each round creates a new one.
         let mut operation = Operation::new(context, cluster)?;
@@ -74,7 +78,8 @@ fn run_master_upgrade_rounds(job: UpgradeJob, changed: &mut bool, outdated_stand
         ensure_preflight_passed(&operation, &preflight, &[])?;
         had_work = true;
         let direction = SwitchoverDirection::from_active(cluster, &state.snapshot.state);
-        let (active, standby) = (direction.from, direction.to);
+        let active = direction.from;
+        let standby = direction.to;
         let needs_switchover = role_upgrade.replaces_master(&active.name);
         if needs_switchover {
             ensure_preflight_passed(&operation, &evaluate_switchover_preflight(direction, &state)?, &[])?;
@@ -157,7 +162,9 @@ fn run_without_lock(operation: Operation, task: impl FnOnce() -> Result<()>) -> 
 
 /// Returns a copy of `playbook` whose only stage runs `step` on the masters.
 fn single_step_playbook(playbook: &Playbook, id: &str, title: &str, step: &str) -> Playbook {
-    let (id, title, steps) = (id.to_owned(), title.to_owned(), vec![step.to_owned()]);
+    let id = id.to_owned();
+    let title = title.to_owned();
+    let steps = vec![step.to_owned()];
     Playbook {
         stages: vec![PlaybookStage { id, title, on: StageSelector::Masters, steps, ..PlaybookStage::default() }],
         ..playbook.clone()

@@ -23,7 +23,8 @@ use crate::workflow::operation::Operation;
 /// A failed metalogger halts the upgrade, and so does a client that has lost a mount. Other failures of a client, such as a mount in use,
 /// do not hold up the rest.
 pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
-    let (cluster, part) = (job.operation.cluster, job.part);
+    let cluster = job.operation.cluster;
+    let part = job.part;
     let (state, role_upgrade) = job.observe(Some(&format!("upgrade {}", part.as_str())))?;
     if role_upgrade.is_done() {
         return Ok(());

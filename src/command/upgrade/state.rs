@@ -144,7 +144,8 @@ impl UpgradeState {
                 .hint("set up a repository with this version on every node (`mfsctl docs where packages come from`), or choose another version with --to")
         })?;
         let mut upgrading = UpgradeTarget { version: version.clone(), stop_timeout, ..UpgradeTarget::default() };
-        let (mut remaining_nodes, mut lost_mount_nodes) = (Vec::new(), Vec::new());
+        let mut remaining_nodes = Vec::new();
+        let mut lost_mount_nodes = Vec::new();
         let active = &step::active_master(cluster, &self.snapshot.state).name;
         // The daemons of a node that was removed stay stopped, though the inventory may still have it.
         for node in cluster.nodes_with_role(part.role()).filter(|node| !departure::has_left(&self.snapshot.state, node)) {
@@ -194,7 +195,8 @@ impl UpgradeState {
         let installed = upgrade::find_incompatible_master_version(capability::can_read_metadata_of, cluster, &self.releases, version)
             .map(str::to_owned);
         let running = || {
-            let (master_report, target_version) = (self.snapshot.report.master_report()?, capability::parse_package_version(version)?);
+            let master_report = self.snapshot.report.master_report()?;
+            let target_version = capability::parse_package_version(version)?;
             (!capability::can_read_metadata_of(master_report.version, target_version)).then(|| master_report.version.to_string())
         };
         installed.or_else(running)
@@ -309,7 +311,8 @@ fn run_upgrade_action(operation: &mut Operation, node_name: &str, stage: &str, a
     let started_at = Instant::now();
     // The web monitor and the site's hooks on the masters run without a call to `begin`, so record the change here.
     operation.changed = true;
-    let (stage, title) = (stage.to_owned(), action.title.clone());
+    let stage = stage.to_owned();
+    let title = action.title.clone();
     let Operation { fleet, monitor, interrupt, .. } = operation;
     let show = |what| monitor.show_event(&EngineEvent { node: node_name.to_owned(), kind: what });
     show(EngineEventKind::Started { stage: stage.clone(), title: title.clone() });

@@ -91,7 +91,8 @@ impl Write for LoggedStream<'_> {
 
 impl Read for LoggedStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let (node, last_write) = (self.node, self.last_write);
+        let node = self.node;
+        let last_write = self.last_write;
         let count = self.inner.read(buffer).inspect_err(|error| debug!(target: "protocol", node, %error, "receiving failed"))?;
         if count == 0 && !buffer.is_empty() {
             debug!(target: "protocol", node, "connection closed by the daemon");
@@ -127,7 +128,8 @@ impl HeaderScanner {
             self.header.extend_from_slice(header);
             bytes = rest;
             if let [c0, c1, c2, c3, l0, l1, l2, l3] = self.header[..] {
-                let (command, length) = (u32::from_be_bytes([c0, c1, c2, c3]), u32::from_be_bytes([l0, l1, l2, l3]));
+                let command = u32::from_be_bytes([c0, c1, c2, c3]);
+                let length = u32::from_be_bytes([l0, l1, l2, l3]);
                 self.header.clear();
                 self.payload_left = length as usize;
                 if command != KEEPALIVE {
@@ -149,7 +151,8 @@ mod tests {
     fn headers_are_found_however_the_stream_is_split() {
         let stream = b"\0\0\x01\xfe\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\0\0\x0a\0\0\0\0";
         for size in 1..=stream.len() {
-            let (mut scanner, mut headers) = (HeaderScanner::default(), Vec::new());
+            let mut scanner = HeaderScanner::default();
+            let mut headers = Vec::new();
             stream.chunks(size).for_each(|piece| scanner.scan(piece, |command, length| headers.push((command, length))));
             assert_eq!(headers, [(510, 3), (10, 0)], "pieces of {size}");
         }
@@ -158,7 +161,8 @@ mod tests {
     #[test]
     fn the_names_are_those_of_the_protocol_crate() {
         let definition = regex::Regex::new(r#"\w+: "([A-Z_]+)",\s+\w+: (\d+)"#).unwrap();
-        let (mut paths, mut defined) = (vec![PathBuf::from("crates/moosefs/src")], BTreeSet::new());
+        let mut paths = vec![PathBuf::from("crates/moosefs/src")];
+        let mut defined = BTreeSet::new();
         while let Some(path) = paths.pop() {
             if path.is_dir() {
                 paths.extend(std::fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));

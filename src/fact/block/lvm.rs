@@ -74,7 +74,8 @@ pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<
                 blocks.pvs.push(PhysicalVolume { path: path.to_owned(), vg: vg.to_owned() });
             }
             if !vg.is_empty() && blocks.volume_group(vg).is_none() {
-                let (free, extent) = (bytes(free)?, bytes(extent)?);
+                let free = bytes(free)?;
+                let extent = bytes(extent)?;
                 blocks.vgs.push(VolumeGroup { name: vg.to_owned(), attributes: attributes.to_owned(), free, extent });
             }
             // The names of hidden parts of other volumes are in brackets.

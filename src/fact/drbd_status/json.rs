@@ -121,7 +121,9 @@ fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
     let mut links = links.into_iter();
     if let Some((link, peer)) = links.next() {
         let data_peer = peer_status(link, peer);
-        (status.connection, status.peer_role, status.peer_disk) = (data_peer.connection, data_peer.role, data_peer.disk);
+        status.connection = data_peer.connection;
+        status.peer_role = data_peer.role;
+        status.peer_disk = data_peer.disk;
         status.peer_name = Some(data_peer.name).filter(|n| !n.is_empty());
         status.out_of_sync_kib = peer.map_or(0, |p| p.out_of_sync);
         status.paused_by = peer.and_then(|p| match p.resync_suspended.as_str() {

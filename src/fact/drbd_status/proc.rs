@@ -38,10 +38,12 @@ fn parse_device_states(minor: u32, text: &str) -> Result<DrbdResource, FactError
             resource.connection = DrbdConnectionState::from_drbd_name(state);
         } else if let Some(roles) = token.strip_prefix("ro:") {
             let (own, peer) = roles.split_once('/').ok_or_else(|| error("roles as OWN/PEER"))?;
-            (resource.role, resource.peer_role) = (DrbdResourceRole::from_drbd_name(own), DrbdResourceRole::from_drbd_name(peer));
+            resource.role = DrbdResourceRole::from_drbd_name(own);
+            resource.peer_role = DrbdResourceRole::from_drbd_name(peer);
         } else if let Some(disks) = token.strip_prefix("ds:") {
             let (own, peer) = disks.split_once('/').ok_or_else(|| error("disks as OWN/PEER"))?;
-            (resource.disk, resource.peer_disk) = (DrbdDataState::from_drbd_name(own), DrbdDataState::from_drbd_name(peer));
+            resource.disk = DrbdDataState::from_drbd_name(own);
+            resource.peer_disk = DrbdDataState::from_drbd_name(peer);
         } else if let ("A" | "B" | "C", Some(letter)) = (token, token.chars().next()) {
             resource.protocol = Some(letter);
         } else if token.starts_with(['r', 's']) {

@@ -58,7 +58,9 @@ impl SyslogParser {
         let month = MONTHS.iter().position(|m| stamp.starts_with(m))?;
         let day = stamp.get(4..6)?.trim().parse().ok()?;
         let number = |from: usize| stamp.get(from..from + 2).and_then(|n| n.parse::<i8>().ok());
-        let (hour, minute, second) = (number(7)?, number(10)?, number(13)?);
+        let hour = number(7)?;
+        let minute = number(10)?;
+        let second = number(13)?;
         let in_year = |year: i16| {
             let time = DateTime::new(year, i8::try_from(month + 1).ok()?, day, hour, minute, second, 0).ok()?;
             // When clocks are set back, one hour occurs twice. Choose the second occurrence once it has been reached.

@@ -42,7 +42,8 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
          section uptime; read -r up rest </proc/uptime; echo \"$up\"\n",
     );
     let daemons = "^[0-9]+ \\((mfsmaster|mfschunkserver|mfsmetalogger|mfscgiserv|mfsgui|mfsmount|keepalived)\\) ";
-    let (loggers, servers) = (moosefs_layout::port_for_metaloggers(cluster), moosefs_layout::port_for_chunkservers(cluster));
+    let loggers = moosefs_layout::port_for_metaloggers(cluster);
+    let servers = moosefs_layout::port_for_chunkservers(cluster);
     if node.has_role(NodeRole::Master) {
         let peers = format!("^ *[0-9]+: [0-9A-F]+:({loggers:04X}|{servers:04X}) [0-9A-F]+:[0-9A-F]+ 01 ");
         script += &format!("kernel=$(grep -hsE '{daemons}|{peers}' /proc/[0-9]*/stat /proc/net/tcp /proc/net/tcp6)\n");

@@ -15,7 +15,8 @@ fn strip_comment(line: &str) -> &str {
 
 /// Applies `parse_line` to each non-empty line, and returns the parsed items and the lines that it rejected.
 fn parse_lines<'a, T>(lines: impl Iterator<Item = &'a str>, parse_line: impl Fn(&str) -> Option<T>) -> (Vec<T>, Vec<UnparsedLine>) {
-    let (mut parsed, mut unparsed) = (Vec::new(), Vec::new());
+    let mut parsed = Vec::new();
+    let mut unparsed = Vec::new();
     for line in lines.filter(|line| !line.is_empty()) {
         match parse_line(line) {
             Some(item) => parsed.push(item),
@@ -36,7 +37,8 @@ fn without_final_slash(path: &str) -> String {
 /// The daemon takes the rest of the line as the value (`cfg_reload` in cfg.c). A number therefore ends before a comment, but `AUTH_CODE`
 /// includes it.
 pub fn parse_daemon_settings(text: &str) -> (Vec<(String, String)>, Vec<UnparsedLine>) {
-    let (mut settings, mut unparsed): (Vec<(String, String)>, Vec<UnparsedLine>) = (Vec::new(), Vec::new());
+    let mut settings: Vec<(String, String)> = Vec::new();
+    let mut unparsed: Vec<UnparsedLine> = Vec::new();
     for (line, raw_line) in text.lines().map(|line| (strip_comment(line), line)).filter(|(line, _)| !line.is_empty()) {
         let Some((key, value)) = line.split_once('=').map(|(key, value)| (key.trim(), value.trim())) else {
             unparsed.push(line.to_owned());
@@ -79,7 +81,8 @@ pub fn parse_hdd_config(text: &str) -> (Vec<HddEntry>, Vec<UnparsedLine>) {
         let mut words = rest.split_whitespace();
         // Any other word belongs to the path.
         let is_limit = |word: &str| word.starts_with(|c: char| c.is_ascii_digit() || ".-=".contains(c));
-        let (path, limit) = (words.next()?, words.next());
+        let path = words.next()?;
+        let limit = words.next();
         let is_valid = path.starts_with('/') && limit.is_none_or(is_limit) && words.next().is_none();
         is_valid.then(|| HddEntry { mark, path: without_final_slash(path), limit: limit.map(str::to_owned) })
     })
@@ -92,7 +95,9 @@ pub fn parse_hdd_config(text: &str) -> (Vec<HddEntry>, Vec<UnparsedLine>) {
 pub fn parse_exports_config(text: &str) -> (Vec<ExportRule>, Vec<UnparsedLine>) {
     parse_lines(text.lines().map(str::trim).filter(|line| !line.starts_with('#')), |line| {
         let mut words = line.split_whitespace();
-        let (network, path, options) = (words.next()?, words.next()?, words.next().unwrap_or_default());
+        let network = words.next()?;
+        let path = words.next()?;
+        let options = words.next().unwrap_or_default();
         if words.next().is_some() || options.contains("md5pass=") || !(path == "." || path.starts_with('/')) {
             return None;
         }

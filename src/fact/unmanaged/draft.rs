@@ -90,7 +90,8 @@ const HA_SETTINGS: &[(MooseFsDaemon, &str, &str)] = &[
 /// Returns a message if something that an inventory needs is missing. The remarks made until then remain in `remarks`.
 pub fn draft_inventory(machines: &[UnmanagedMachine], name: &str, remarks: &mut AdoptionRemarks) -> Result<InventoryDraft, String> {
     let pair = roles::find_master_pair(machines)?;
-    let (active, standby) = (pair.active, pair.standby);
+    let active = pair.active;
+    let standby = pair.standby;
     for master in [active, standby] {
         if let Some(unit) = super::CLUSTER_MANAGERS.into_iter().find(|unit| master.units.get(unit).is_active()) {
             let advice =

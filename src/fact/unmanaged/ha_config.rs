@@ -198,7 +198,8 @@ pub fn parse_lv_path(path: &str) -> Option<(String, String)> {
 /// Searches DRBD configuration text for a resource that already uses the device `minor` or the `address` (with port) on `machine`. Returns
 /// the resource's name and the conflicting device or address.
 pub fn find_conflicting_resource(config: &str, machine: &str, minor: u32, address: &str) -> Option<(String, String)> {
-    let (device, number) = (format!("/dev/drbd{minor}"), minor.to_string());
+    let device = format!("/dev/drbd{minor}");
+    let number = minor.to_string();
     let names_machine = |statement: &ConfigStatement| statement.tokens.iter().any(|word| word == machine);
     let conflict = |statement: &ConfigStatement| {
         let last = statement.tokens.last()?;
@@ -282,7 +283,8 @@ fn virtual_addresses(instance: &ConfigStatement) -> impl Iterator<Item = &str> {
 /// Parses keepalived configuration text and returns the VRRP instances that have a virtual IPv4 address.
 pub fn parse_vrrp_instances(text: &str) -> Vec<VrrpInstance> {
     let statements = parse_statements(text, StatementSyntax::Lines);
-    let (mut programs, mut mails) = (Vec::new(), Vec::new());
+    let mut programs = Vec::new();
+    let mut mails = Vec::new();
     for statement in &statements {
         let lists = statement.body.iter().filter(|s| s.has_keyword("notification_email")).flat_map(|s| &s.body);
         mails.extend(lists.filter_map(|s| s.tokens.first().cloned()));

@@ -15,7 +15,8 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
     let Some((growth, master_report)) = context.memory_growth.filter(|growth| *growth > 0).zip(context.report.master_report()) else {
         return;
     };
-    let (used, expected) = (master_report.info.memory.max(1), "enough for three months");
+    let used = master_report.info.memory.max(1);
+    let expected = "enough for three months";
     for view in context.report.nodes.iter().filter(|view| view.has_role(NodeRole::Master)) {
         let memory = view.facts.system.memory;
         let days = (memory / 100 * MAX_MASTER_MEMORY_PERCENT).checked_sub(used).map(|left| left / growth);

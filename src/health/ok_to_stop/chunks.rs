@@ -88,7 +88,8 @@ pub(super) fn check_chunkserver_stop(report: &ClusterReport, request: &StopReque
 /// Checks that no chunk is missing, endangered or below its goal before the stop. If the affected chunkservers are already down
 /// (`is_down`), only missing chunks count.
 fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> CheckResult {
-    let (totals, expected) = (&master_report.chunks.all, "0 missing, endangered or under goal");
+    let totals = &master_report.chunks.all;
+    let expected = "0 missing, endangered or under goal";
     if !master_report.chunks.progress.is_settled() {
         let fix = "try again in a few seconds: a chunkserver is connecting or disconnecting";
         return CheckResult::inconclusive("the master is still counting chunks", expected, fix);
@@ -223,7 +224,8 @@ fn max_affected_chunks(
         .filter_map(|(w, p, n)| copies_to_lose(w, p).filter(|l| *l <= stopped_count && n > 0).map(|l| (l, n)))
         .collect();
     needs.sort_unstable();
-    let (mut remaining, mut sum) = (budget, 0);
+    let mut remaining = budget;
+    let mut sum = 0;
     for (need, count) in needs {
         let taken = count.min(remaining / need as u64);
         sum += taken;

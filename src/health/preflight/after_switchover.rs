@@ -56,7 +56,8 @@ pub(super) fn check_old_master_is_standby(_: &CheckContext, now: &CheckContext) 
 
 /// Checks that the new master serves the same file system as the old one. It passes if only the old id is unknown.
 pub(super) fn check_metadata_id_unchanged(before: &CheckContext, now: &CheckContext) -> CheckResult {
-    let (old, new) = (before.metadata_id(before.from), now.metadata_id(now.to));
+    let old = before.metadata_id(before.from);
+    let new = now.metadata_id(now.to);
     let expected = old.map_or_else(|| "known".to_owned(), |id| format!("{id:016X} as before"));
     let Some(new) = new else { return CheckResult::unknown("the id of the file system", expected, SEE_STATUS_AND_LOGS) };
     let fix = "STOP: this is another file system; run `mfsctl stop clients`, then read `mfsctl docs metadata-id-same`";
@@ -80,7 +81,8 @@ pub(super) fn check_chunkservers_reconnected(before: &CheckContext, now: &CheckC
         let all = context.report.with_role(NodeRole::Chunkserver);
         all.filter(|n| context.report.is_chunkserver_connected(n)).map(|n| n.name.clone()).collect()
     };
-    let (old, new) = (connected(before), connected(now));
+    let old = connected(before);
+    let new = connected(now);
     let missing: Vec<&str> = old.iter().filter(|n| !new.contains(n)).map(String::as_str).collect();
     let expected = format!("the {} from before", old.len());
     CheckResult::fail_if_any(
@@ -101,7 +103,8 @@ pub(super) fn check_sessions_reconnected(before: &CheckContext, now: &CheckConte
             .map(|s| (s.id, format!("{} on {}", s.mount_point, context.report.name_of(s.address))))
             .collect()
     };
-    let (old, new) = (connected(before), connected(now));
+    let old = connected(before);
+    let new = connected(now);
     let missing: Vec<&str> = old.iter().filter(|(id, _)| !new.iter().any(|(n, _)| n == id)).map(|(_, name)| name.as_str()).collect();
     let expected = format!("the {} from before", old.len());
     CheckResult::fail_if_any(

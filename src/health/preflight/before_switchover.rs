@@ -67,7 +67,8 @@ fn join_or_nobody(names: &[&str]) -> String {
 
 /// Checks that the standby is reachable, that its HA agent is healthy, and that nothing prevents a planned promotion.
 pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
-    let (name, expected) = (&context.to.name, "ready to take over");
+    let name = &context.to.name;
+    let expected = "ready to take over";
     let Some(view) = context.node_view(context.to) else { return CheckResult::unknown(name, expected, "see `mfsctl status`") };
     if !view.reachable {
         let reason = view.unreachable_reason.as_deref().unwrap_or_default();
@@ -197,9 +198,11 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return CheckResult::unreachable("a master", expected);
     };
-    let (from_packages, to_packages) = (&from.packages, &to.packages);
+    let from_packages = &from.packages;
+    let to_packages = &to.packages;
     let differences = version_differences(from_packages, to_packages);
-    let (forward, backward) = (packages_allow_takeover(to_packages, from_packages), packages_allow_takeover(from_packages, to_packages));
+    let forward = packages_allow_takeover(to_packages, from_packages);
+    let backward = packages_allow_takeover(from_packages, to_packages);
     let compatible = forward == Some(true) && backward == Some(true);
     if (differences.is_empty() || compatible)
         && let Some(mut result) = check_metadata_format_reversible(context, context.to)
@@ -220,7 +223,8 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
         return CheckResult::passed_with_caveat(measured, "each can take over from the other");
     }
     let fix = if forward == Some(true) && backward == Some(false) {
-        let (from, to) = (&context.from.name, &context.to.name);
+        let from = &context.from.name;
+        let to = &context.to.name;
         // Without `--to` the upgrade stays in the inventory's release line, which the standby's version may have left.
         let version = to_packages.version("moosefs-master").map_or("", upstream_version);
         format!(
@@ -244,7 +248,8 @@ pub fn check_metadata_format_reversible(context: &CheckContext, node: &Node) -> 
     if can_read_metadata_of(running_version, parse_package_version(installed)?) {
         return None;
     }
-    let (name, version) = (&node.name, upstream_version(installed));
+    let name = &node.name;
+    let version = upstream_version(installed);
     let fix = format!(
         "`mfsctl upgrade masters --to {version}` backs up the metadata, then switches over: MooseFS {running_version} cannot read what \
          {name} will save, so there is no way back"

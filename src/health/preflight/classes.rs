@@ -23,7 +23,8 @@ pub fn check_new_class_labels(class: &StorageClass, servers: &[ChunkserverInfo])
     else {
         return check_no_copy_loss(loss.as_slice());
     };
-    let (text, labels) = (&word.text, word.labels.join(" and "));
+    let text = &word.text;
+    let labels = word.labels.join(" and ");
     let first = word.labels.first().map(String::as_str).unwrap_or_default();
     let fix = format!(
         "a label is one letter, and each replica has its own expression: for two replicas on chunkservers with the label {first} write \

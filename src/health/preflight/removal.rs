@@ -49,7 +49,8 @@ pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
     let by_master = |check: fn(&RemovalContext, &MasterReport) -> CheckResult| {
         context.master_report().map_or_else(silent, |master_report| check(context, master_report))
     };
-    let (node, whole_node) = (context.node, context.disk.is_none());
+    let node = context.node;
+    let whole_node = context.disk.is_none();
     let is_chunkserver = node.has_role(NodeRole::Chunkserver);
     // A dead or empty disk has no chunks that other chunkservers must take.
     let moves_chunks = is_chunkserver && (whole_node || context.bytes_to_move() != Some(0));
@@ -147,7 +148,8 @@ impl<'a> RemovalContext<'a> {
             }
         };
         let marked = || master_report.chunkservers.iter().filter(|s| master_report.is_draining(s));
-        let (bytes, chunks): (u64, u64) = (marked().map(|s| s.removal_used).sum(), marked().map(|s| u64::from(s.removal_chunks)).sum());
+        let bytes: u64 = marked().map(|s| s.removal_used).sum();
+        let chunks: u64 = marked().map(|s| u64::from(s.removal_chunks)).sum();
         Some(unmarked + bytes / chunks.max(1) * master_report.chunks.regular.below_goal().min(chunks))
     }
 
@@ -205,7 +207,8 @@ fn check_others_not_in_maintenance(context: &RemovalContext, master_report: &Mas
 
 /// Checks that the master has finished counting, and that no chunk is missing, endangered or below its goal.
 fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterReport) -> CheckResult {
-    let (all, settled) = (&master_report.chunks.all, master_report.chunks.progress.is_settled());
+    let all = &master_report.chunks.all;
+    let settled = master_report.chunks.progress.is_settled();
     let measured = format!("missing {}, endangered {}, under goal {}", all.missing, all.endangered, all.undergoal);
     let measured = if settled { measured } else { format!("{measured}, still counting") };
     let passed = settled && all.below_goal() == 0;
@@ -215,7 +218,8 @@ fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterRepor
 /// Checks that every directory in the node's mfshdd.cfg is in the inventory. Setting the removal marks rewrites the whole file, so an
 /// unlisted directory and its chunks would disappear at once.
 fn check_disks_in_inventory(context: &RemovalContext) -> CheckResult {
-    let (node, facts) = (context.node, step::facts_of(context.state, &context.node.name));
+    let node = context.node;
+    let facts = step::facts_of(context.state, &context.node.name);
     let used = facts.into_iter().flat_map(configured_disk_paths);
     let unknown: Vec<&str> = used.filter(|path| !node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path))).collect();
     let fix = format!("get the latest inventory, or add them to the disks of {}", node.name);
@@ -234,7 +238,8 @@ fn check_disks_in_inventory(context: &RemovalContext) -> CheckResult {
 /// (mfsmaster/chunks.c, `chunk_check_forcekeep_condidiotns_for_ec`), and parts on a single marked disk would stay there. So would the
 /// copies of a strict class, which are made nowhere else; new files of that class could not even be written (`chunk_creation_servers`).
 fn check_enough_chunkservers(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
-    let (goal, parts) = (master_report.chunks.highest_goal().max(1), master_report.chunks.max_erasure_parts);
+    let goal = master_report.chunks.highest_goal().max(1);
+    let parts = master_report.chunks.max_erasure_parts;
     let (needed, reason, alternative) = match parts > goal {
         true => (parts, "the parts of erasure-coded chunks", "give these files a class without erasure coding"),
         false => (goal, "the highest goal in use", "lower the goal"),
@@ -407,7 +412,8 @@ mod tests {
         }
         assert_eq!(fixture.failed_checks("node3", None), ["space-elsewhere"]);
         let away = &mut fixture.report.master_report_mut().chunkservers[1];
-        (away.connected, away.used) = (false, 0);
+        away.connected = false;
+        away.used = 0;
         assert_eq!(fixture.failed_checks("node3", None), ["chunkservers-connected", "enough-chunkservers", "space-elsewhere"]);
     }
 
@@ -419,13 +425,17 @@ mod tests {
         let master_report = fixture.report.master_report_mut();
         master_report.chunks.regular.undergoal = 9;
         let other = &mut master_report.chunkservers[1];
-        (other.removal, other.removal_used, other.removal_chunks) = (DiskRemovalState::InProgress, 1_100_000_000, 9);
+        other.removal = DiskRemovalState::InProgress;
+        other.removal_used = 1_100_000_000;
+        other.removal_chunks = 9;
         assert_eq!(fixture.failed_checks("node3", None), ["space-elsewhere"]);
         fixture.report.master_report_mut().chunkservers[1].removal = DiskRemovalState::Ready;
         assert!(fixture.failed_checks("node3", None).is_empty(), "all of it has moved");
         // On the same chunkserver, its other disks count too, and this disk counts only once.
         let server = &mut fixture.report.master_report_mut().chunkservers[0];
-        (server.removal, server.removal_used, server.removal_chunks) = (DiskRemovalState::InProgress, 600_000_000, 9);
+        server.removal = DiskRemovalState::InProgress;
+        server.removal_used = 600_000_000;
+        server.removal_chunks = 9;
         for (marked_for_removal, failed) in [(true, vec![]), (false, vec!["space-elsewhere"])] {
             let disk = ChunkserverDisk { marked_for_removal, used: 600_000_000, ..testing::healthy_disk("/mnt/mfs1/") };
             fixture.report.node_mut("node3").disks = Some(vec![disk]);
@@ -438,7 +448,10 @@ mod tests {
     fn resumed_removal_needs_space_only_for_remaining_chunks() {
         let mut fixture = RemovalFixture::without_witnesses();
         let server = &mut fixture.report.master_report_mut().chunkservers[0];
-        (server.removal, server.removal_used, server.removal_chunks, server.used) = (DiskRemovalState::InProgress, 1_200_000_000, 1000, 0);
+        server.removal = DiskRemovalState::InProgress;
+        server.removal_used = 1_200_000_000;
+        server.removal_chunks = 1000;
+        server.used = 0;
         for (left, failed) in [(1000, vec!["space-elsewhere"]), (9, vec![])] {
             fixture.report.master_report_mut().chunks.regular.undergoal = left;
             assert_eq!(fixture.failed_checks("node3", None), failed);
@@ -455,7 +468,8 @@ mod tests {
         assert!(fixture.failed_checks("node4", None).is_empty(), "a dead one is only forgotten");
         fixture.report.master_report_mut().chunkservers[1].connected = true;
         let full = &mut fixture.report.master_report_mut().chunkservers[0];
-        (full.maintenance, full.used) = (MaintenanceMode::Off, full.total);
+        full.maintenance = MaintenanceMode::Off;
+        full.used = full.total;
         assert_eq!(fixture.failed_checks("node4", None), ["enough-chunkservers"]);
     }
 

@@ -19,7 +19,8 @@ pub(super) fn check_metadata_saved_completely(before: &CheckContext, now: &Check
         );
     };
     let mut tokens = save_status.split(' ');
-    let (status, saved_version) = (tokens.next(), tokens.next().and_then(|w| w.parse::<u64>().ok()));
+    let status = tokens.next();
+    let saved_version = tokens.next().and_then(|w| w.parse::<u64>().ok());
     let saved_id = tokens.next().and_then(|w| u64::from_str_radix(w, 16).ok());
     let same_id = id.is_none() || saved_id == id;
     let passed = status == Some("whole") && saved_version.is_some_and(|saved_version| saved_version >= version) && same_id;

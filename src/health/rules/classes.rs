@@ -14,8 +14,9 @@ const ALL_LABELS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
     let Some(master_report) = report.master_report() else { return };
     let expected = "chunkservers with the labels of each storage class";
-    let (current, all_available, with_inventory_labels) =
-        (&master_report.chunkservers, chunkservers_at_best(report, false), chunkservers_at_best(report, true));
+    let current = &master_report.chunkservers;
+    let all_available = chunkservers_at_best(report, false);
+    let with_inventory_labels = chunkservers_at_best(report, true);
     let used = || master_report.optional_stats.classes.iter().flatten().filter(|class| class.is_used());
     for class in used() {
         if let Some(loss) = copy_loss::loss_from_class_labels(class, &all_available) {
@@ -103,7 +104,8 @@ mod tests {
         assert_eq!(faults(&report).0, Severity::Ok);
         // The master has forgotten the labels of one that is away.
         let away = &mut report.master_report_mut().chunkservers[2];
-        (away.connected, away.labels) = (false, String::new());
+        away.connected = false;
+        away.labels = String::new();
         let (severity, message, fix) = faults(&report);
         assert_eq!((severity, fix.as_str()), (Severity::Notice, "bring node5 back, or free up disk space"));
         assert!(message.ends_with("until node5 can accept replicas again"), "{message}");

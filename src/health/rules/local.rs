@@ -90,8 +90,10 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
         [a, b] if b.is_primary() == Some(true) => (b, a),
         _ => return,
     };
-    let (active, standby) = (&*from.facts, &*to.facts);
-    let (mut problems, mut fixes) = (Vec::new(), Vec::new());
+    let active = &*from.facts;
+    let standby = &*to.facts;
+    let mut problems = Vec::new();
+    let mut fixes = Vec::new();
     let differs = |path: &&str| active.files.content(path).is_some_and(|text| standby.files.content(path) != Some(text));
     let files: Vec<&str> =
         [moosefs_layout::EXPORTS_CFG, moosefs_layout::MASTER_CFG, moosefs_layout::TOPOLOGY_CFG].into_iter().filter(differs).collect();
@@ -108,7 +110,8 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
         problems.push(format!("it would assign the virtual IP {other}, not {}", report.vip));
         fixes.push("run `mfsctl provision`".to_owned());
     }
-    let (memory, used) = (standby.system.memory, report.master_report().map_or(0, |master_report| master_report.info.memory));
+    let memory = standby.system.memory;
+    let used = report.master_report().map_or(0, |master_report| master_report.info.memory);
     if memory > 0 && memory < used {
         problems.push(format!("it has {} MiB of memory, mfsmaster uses {} MiB", memory >> 20, used >> 20));
         fixes.push("give the standby as much memory as the active master has".to_owned());
@@ -237,7 +240,9 @@ fn wrong_vip_addresses_in_hosts(cluster: &Cluster, facts: &HostFacts) -> Option<
 
 /// Reports a master whose alert unit is not running, or that could not deliver alerts to a configured recipient.
 fn check_alert_delivery(cluster: &Cluster, master: &NodeView, findings: &mut Findings) {
-    let (notify, sender, expected) = (&cluster.notify, master.facts.units.get(PATH_UNIT), "alerts reach everybody in `notify`");
+    let notify = &cluster.notify;
+    let sender = master.facts.units.get(PATH_UNIT);
+    let expected = "alerts reach everybody in `notify`";
     // Failures for recipients that are no longer configured stay recorded until the next boot.
     let is_configured = |recipient: &&String| notify.to.contains(*recipient) || (*recipient == "webhook" && notify.webhook.is_some());
     let unsent: Vec<String> = master.facts.ha_agent.failing_alert_recipients.iter().filter(is_configured).cloned().collect();
@@ -280,7 +285,8 @@ pub fn check_chunk_directories(report: &ClusterReport, findings: &mut Findings) 
 pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
     let needed = report.master_report().map_or(0, |master_report| master_report.info.memory);
     for (view, local) in report.local_states() {
-        let (name, memory) = (&view.name, view.facts.system.memory);
+        let name = &view.name;
+        let memory = view.facts.system.memory;
         // A standby with less memory than mfsmaster needs is reported by `check_standby_matches_active`.
         if view.has_role(NodeRole::Master) && needed <= memory && needed * 100 > memory * MAX_MASTER_MEMORY_PERCENT {
             let message = format!("the node has {} MiB of memory, mfsmaster needs {} MiB", memory >> 20, needed >> 20);
@@ -306,7 +312,8 @@ pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
         let disks = local.free_bytes.iter().filter(|(path, _)| *path != "/run");
         let Some((path, free)) = disks.min_by_key(|(_, free)| **free) else { continue };
         let mib = free >> 20;
-        let (message, expected) = (format!("{path} has {mib} MiB free"), format!("{} MiB or more", SYSTEM_DISK_LOW_BYTES >> 20));
+        let message = format!("{path} has {mib} MiB free");
+        let expected = format!("{} MiB or more", SYSTEM_DISK_LOW_BYTES >> 20);
         let fix =
             format!("free up space under {path} on the node (`du -x --max-depth=3 {path} | sort -n`, `journalctl --vacuum-size=100M`)");
         match *free {

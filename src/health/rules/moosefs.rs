@@ -127,7 +127,8 @@ pub fn check_chunkserver_versions(report: &ClusterReport, findings: &mut Finding
     let Some(master_report) = report.master_report() else { return };
     for server in &master_report.chunkservers {
         let Some(version) = server.version else { continue };
-        let (name, expected) = (report.name_of(server.address), format!("{}, the master's", master_report.version));
+        let name = report.name_of(server.address);
+        let expected = format!("{}, the master's", master_report.version);
         let message = format!("its chunkserver runs {version}");
         if version == master_report.version {
             findings.add_ok(&name, message, expected);
@@ -147,7 +148,8 @@ pub fn check_chunkserver_versions(report: &ClusterReport, findings: &mut Finding
 /// Returns the commands that end the maintenance mode of these chunkservers. mfsctl only handles those in the inventory; the others need
 /// `mfscli`.
 fn end_maintenance_commands<'a>(report: &ClusterReport, servers: impl Iterator<Item = &'a ChunkserverInfo>) -> String {
-    let (mut managed, mut unmanaged) = (Vec::new(), Vec::new());
+    let mut managed = Vec::new();
+    let mut unmanaged = Vec::new();
     for server in servers {
         let name = report.name_of(server.address);
         match report.node(&name) {
@@ -200,7 +202,8 @@ pub fn check_chunkserver_maintenance(report: &ClusterReport, findings: &mut Find
 pub fn check_chunkserver_load(report: &ClusterReport, findings: &mut Findings) {
     let Some(master_report) = report.master_report() else { return };
     for server in master_report.chunkservers.iter().filter(|s| s.connected) {
-        let (name, expected) = (report.name_of(server.address), "normal load");
+        let name = report.name_of(server.address);
+        let expected = "normal load";
         match server.load {
             ChunkserverLoad::Normal => findings.add_ok(&name, format!("queue of {} operations", server.queue), expected),
             ChunkserverLoad::Overloaded => {
@@ -290,7 +293,8 @@ pub fn check_chunkserver_disks(report: &ClusterReport, findings: &mut Findings) 
             } else if disk.scanning {
                 findings.add(&moosefs::DISK_BUSY, &node.name, message, expected);
             } else if let Some((_, others)) = slow.filter(|(slow, _)| std::ptr::eq(*slow, disk)) {
-                let (average, path) = (disk.earlier_reads.average_ms(), disk.path.trim_end_matches('/'));
+                let average = disk.earlier_reads.average_ms();
+                let path = disk.path.trim_end_matches('/');
                 let message = format!("a read from disk {path} takes {average} ms on average, from every other disk {others} ms or less");
                 let first = if disks.len() > 1 { "" } else { "add another disk to the node, then " };
                 let fix = format!(
@@ -356,7 +360,8 @@ fn explain_replication_progress(report: &ClusterReport, master_report: &MasterRe
     // mfsmaster treats a clean stop as a maintenance of half an hour.
     let was_stopped = |s: &&ChunkserverInfo| !s.connected && matches!(s.maintenance, MaintenanceMode::Temporary(_));
     let is_in_maintenance = |s: &&ChunkserverInfo| s.maintenance != MaintenanceMode::Off && !was_stopped(s);
-    let (stopped, in_maintenance) = (names(&was_stopped), names(&is_in_maintenance));
+    let stopped = names(&was_stopped);
+    let in_maintenance = names(&is_in_maintenance);
     // mfsmaster only delays replication while every disconnected server is in maintenance (csdb.c). A connected server in maintenance just
     // gets no new copies.
     let waits = master_report.chunkservers.iter().all(|s| s.connected || s.maintenance != MaintenanceMode::Off);

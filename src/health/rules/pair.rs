@@ -279,7 +279,8 @@ pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
 pub fn check_volume_mounted_on_primary(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
         let (Some(mounted), Some(primary)) = (node.volume_mounted, node.is_primary()) else { continue };
-        let (mount_point, expected) = (&report.mount_point, "mounted on the Primary, and only there");
+        let mount_point = &report.mount_point;
+        let expected = "mounted on the Primary, and only there";
         match (mounted, primary) {
             (true, true) => findings.add_ok(&node.name, format!("{mount_point} is mounted"), expected),
             (false, false) => findings.add_ok(&node.name, format!("{mount_point} is not mounted"), expected),

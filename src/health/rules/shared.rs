@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn each_alert_has_the_id_and_the_severity_of_its_finding() {
         for kind in ProblemKind::ALL {
-            let (definition, severity) = (definition_of(*kind), if kind.is_critical() { Severity::Critical } else { Severity::Warning });
+            let definition = definition_of(*kind);
+            let severity = if kind.is_critical() { Severity::Critical } else { Severity::Warning };
             assert_eq!((definition.id, definition.severity), (kind.id(), severity));
         }
     }

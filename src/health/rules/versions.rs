@@ -45,7 +45,8 @@ fn describe_pending_drbd_upgrade(facts: &HostFacts) -> Option<String> {
     if facts.pending.contains(DRBD_COMPARE_MARKER) {
         return Some("the upgrade to DRBD 9 was started, but is not finished".to_owned());
     }
-    let (running, installed) = (facts.drbd.status.version.as_ref()?, facts.drbd.installed_version()?);
+    let running = facts.drbd.status.version.as_ref()?;
+    let installed = facts.drbd.installed_version()?;
     (running.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, but {running} is running"))
 }
 

@@ -11,7 +11,8 @@ use crate::inventory::model::WarmStandbyMode;
 /// is a warning with `ha.warm_standby: yes`, and a notice with `auto`.
 pub fn check_warm_standby(report: &ClusterReport, findings: &mut Findings) {
     let Some(standby) = WarmStandbyView::of_standby(report) else { return };
-    let (node, mode) = (&standby.node, report.inventory.ha.warm_standby);
+    let node = &standby.node;
+    let mode = report.inventory.ha.warm_standby;
     if standby.state == ObservedWarmState::Reported(WarmStandbyState::ReplayFailed) {
         let message = format!("the warm standby could not replay a change: {}", standby.reason);
         return findings.add(&ha_agent::WARM_REPLAY_FAILED, node, message, "every change can be replayed");

@@ -186,7 +186,8 @@ pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostic
 /// Warns about a priority, mounts or disks on a node that lacks the role which uses them.
 pub fn check_settings_without_role(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
     for node in nodes.iter().filter(|n| !n.roles.is_empty()) {
-        let (priority, layer) = (node.layer.priority.as_ref().map(|p| p.at), &node.written.layer);
+        let priority = node.layer.priority.as_ref().map(|p| p.at);
+        let layer = &node.written.layer;
         let mounts = layer.mounts.iter().flatten().next().map(|m| m.at);
         let disks = layer.disks.iter().flatten().next().map(|d| d.at);
         for (role, written, key, have, fix) in [

@@ -73,8 +73,10 @@ fn check_tenants_disjoint(tenants: &[RawTenant], diagnostics: &mut DiagnosticCol
     let mut names: HashMap<&str, usize> = HashMap::new();
     let mut folders: HashMap<&str, usize> = HashMap::new();
     for (i, tenant) in tenants.iter().enumerate() {
-        let (name, folder) = (tenant.tenant.name.as_str(), tenant.tenant.folder.as_str());
-        let (first_with_name, first_with_directory) = (*names.entry(name).or_insert(i), *folders.entry(folder).or_insert(i));
+        let name = tenant.tenant.name.as_str();
+        let folder = tenant.tenant.folder.as_str();
+        let first_with_name = *names.entry(name).or_insert(i);
+        let first_with_directory = *folders.entry(folder).or_insert(i);
         if first_with_name != i {
             let place = diagnostics.format_position(tenants[first_with_name].at, tenant.at);
             diagnostics.error(tenant.at, format!("tenant {name:?} is defined twice (first in {place})"), "keep one");
@@ -90,7 +92,8 @@ fn check_tenants_disjoint(tenants: &[RawTenant], diagnostics: &mut DiagnosticCol
         let folder = tenant.tenant.folder.as_str();
         let above = folder.match_indices('/').map(|(end, _)| &folder[..end]).filter(|above| !above.is_empty());
         for outer in above.filter_map(|above| folders.get(above).copied()) {
-            let (first, second) = (&tenants[outer.min(i)], &tenants[outer.max(i)]);
+            let first = &tenants[outer.min(i)];
+            let second = &tenants[outer.max(i)];
             diagnostics.error(
                 second.at,
                 format!("the directories {} and {} of two tenants are nested", first.tenant.folder, second.tenant.folder),

@@ -94,7 +94,8 @@ pub fn check_chunkserver_disks(nodes: &[MergedNode<'_>], diagnostics: &mut Diagn
 
 /// Checks that two disks of a node have separate directories and do not use the same device, unless as different logical volumes.
 fn check_disk_pair(node: &MergedNode<'_>, first: &Located<ChunkDisk>, second: &Located<ChunkDisk>, diagnostics: &mut DiagnosticCollector) {
-    let (a, b) = (&first.value, &second.value);
+    let a = &first.value;
+    let b = &second.value;
     let place = diagnostics.format_position(first.at, second.at);
     if a.path == b.path {
         diagnostics.error(

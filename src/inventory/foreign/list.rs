@@ -38,7 +38,8 @@ fn resembles_address(word: &str, least_numbers: usize) -> bool {
 
 /// Parses lines that have one address with its names, or only addresses.
 pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
-    let (mut list, mut known) = (MachineList::default(), BTreeSet::<Ipv4Addr>::new());
+    let mut list = MachineList::default();
+    let mut known = BTreeSet::<Ipv4Addr>::new();
     let mut has_names = false;
     let [mut unusable, mut repeated, mut with_unused_words] = [const { Vec::new() }; 3];
     for (index, (line, number)) in content_lines(text).enumerate() {

@@ -44,7 +44,8 @@ impl MachineList {
 
 /// Converts an Ansible host to a machine with its address, SSH settings and roles.
 fn import_ansible_host(host: AnsibleHost, roles: &BTreeMap<String, BTreeSet<NodeRole>>) -> ImportedMachine {
-    let (mut machine, mut variables) = (ImportedMachine::default(), host.variables);
+    let mut machine = ImportedMachine::default();
+    let mut variables = host.variables;
     // The name with `ssh` wins, as in Ansible. A template, which only a play can evaluate, stays among the ignored variables.
     let mut take = |key: &str, fits: fn(&str) -> bool| {
         let name = [format!("ansible_ssh_{key}"), format!("ansible_{key}")].into_iter().find(|name| variables.contains_key(name))?;

@@ -115,7 +115,8 @@ fn read_rows((header, header_line): Row, rows: impl Iterator<Item = Row>, shows_
     let find = |headings: &[&str]| headings.iter().find_map(|heading| header.iter().position(|cell| normalise(cell) == *heading));
     let columns = ALL_HEADINGS.map(find);
     columns[0].ok_or_else(|| ImportError::new(header_line, "this header has no column `address`", HEADER_HINT))?;
-    let (mut list, mut positions) = (MachineList::default(), BTreeMap::new());
+    let mut list = MachineList::default();
+    let mut positions = BTreeMap::new();
     let unused = header.iter().enumerate().filter(|(index, heading)| !columns.contains(&Some(*index)) && !heading.is_empty());
     let unused: Vec<&str> = unused.map(|(_, heading)| heading.as_str()).collect();
     list.notes.extend((!unused.is_empty()).then(|| format!("left out: the columns {}", format_word_list(&unused))));

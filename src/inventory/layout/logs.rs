@@ -29,11 +29,9 @@ pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
     };
     if node.has_role(NodeRole::Master) {
         add("keepalived", &[high_availability::KEEPALIVED_UNIT], &["Keepalived", "Keepalived_vrrp", "Keepalived_healthcheckers"], None);
-        let (target, instance, volume) = (
-            high_availability::drbd_target_unit(cluster),
-            high_availability::drbd_instance_unit(cluster),
-            high_availability::drbd_lvchange_unit(cluster),
-        );
+        let target = high_availability::drbd_target_unit(cluster);
+        let instance = high_availability::drbd_instance_unit(cluster);
+        let volume = high_availability::drbd_lvchange_unit(cluster);
         add("drbd", &[high_availability::DRBD_UNIT, &target, &instance, &volume], &["drbdadm"], Some("drbd"));
         add("master", &[moosefs::MASTER_UNIT], &["mfsmaster"], None);
         add("monitor", moosefs::monitor_units(cluster.moosefs.version), &["mfscgiserv", "mfsgui"], None);

@@ -57,7 +57,8 @@ impl RawMooseFsConfig {
             f.reader.diagnostics.warn(mode.at, message, "remove the setting: mfsctl sets 2, which lost nothing in tests");
         }
         let version = if f.get("version").is_some() { version } else { Some(VersionLine::V3) };
-        let (data_dir, cgi_port) = (data_dir.unwrap_or("mfs".into()), cgi_port.unwrap_or(9425));
+        let data_dir = data_dir.unwrap_or("mfs".into());
+        let cgi_port = cgi_port.unwrap_or(9425);
         let values =
             version.zip(auth).map(|(version, auth)| MooseFsConfig { version, auth, master: strip_positions(&master), data_dir, cgi_port });
         (values.map(|values| Self { values, master, cgi_port_at: f.position_of("cgi_port") }), metalogger, chunkserver)

@@ -57,7 +57,8 @@ impl NodeSshConfig {
 
     /// Returns these settings with every field that is set in `over` replaced.
     pub fn overridden_by(&self, over: &Self) -> Self {
-        let (base, over) = (self.clone(), over.clone());
+        let base = self.clone();
+        let over = over.clone();
         Self {
             host: over.host.or(base.host),
             port: over.port.or(base.port),

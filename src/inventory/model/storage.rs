@@ -73,7 +73,8 @@ impl RawMasterStorage {
 
     /// Returns these settings with every field that is set in `over` replaced.
     pub fn overridden_by(&self, over: &Self) -> Self {
-        let (base, over) = (self.clone(), over.clone());
+        let base = self.clone();
+        let over = over.clone();
         Self {
             disk: over.disk.or(base.disk),
             layout: over.layout.or(base.layout),

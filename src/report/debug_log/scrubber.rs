@@ -65,10 +65,12 @@ impl Scrubber {
     /// Replaces every run of fragments of known secrets, including the separators inside it, with one mask.
     fn mask_fragments(&self, text: &str) -> String {
         let (offsets, characters): (Vec<usize>, Vec<char>) = text.char_indices().filter(|(_, c)| !is_separator(*c)).unzip();
-        let (mut masked, mut copied) = (String::new(), 0);
+        let mut masked = String::new();
+        let mut copied = 0;
         for first in 0..characters.len() {
             for last in first..characters.len().min(first + FRAGMENT_LENGTH) {
-                let (start, end) = (offsets[first], offsets[last] + characters[last].len_utf8());
+                let start = offsets[first];
+                let end = offsets[last] + characters[last].len_utf8();
                 let is_word = || !text[..start].ends_with(char::is_alphanumeric) && !text[end..].starts_with(char::is_alphanumeric);
                 if !self.fragments.contains(&characters[first..=last]) || (last - first + 1 < SHORTEST_INSIDE_WORD && !is_word()) {
                     continue;

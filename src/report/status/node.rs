@@ -9,7 +9,8 @@ use crate::report::table::{CellTone, plain_cell, render_table};
 
 /// Renders the table rows and the findings of one node, followed by the verdict for the whole cluster.
 pub fn render_node_status(report: &ClusterReport, node: &NodeView, findings: &[Finding], color: bool, width: u16) -> String {
-    let (own_findings, width) = (findings_about(node, findings), width.max(60));
+    let own_findings = findings_about(node, findings);
+    let width = width.max(60);
     format!(
         "{} ({}): {}\n{}{}\nnode {}: {}\ncluster {}",
         node.name,
@@ -31,7 +32,8 @@ pub fn node_status_json(node: &NodeView, findings: &[Finding]) -> Value {
 /// Renders a table with the address, the roles and the health of each node.
 pub fn render_node_list(cluster: &Cluster, report: &ClusterReport, findings: &[Finding], color: bool) -> String {
     let row = |node: &NodeView| {
-        let (mut roles, findings) = (describe_roles(node), findings_about(node, findings));
+        let mut roles = describe_roles(node);
+        let findings = findings_about(node, findings);
         roles.extend(cluster.ha.witnesses.contains(&node.name).then(|| "witness".to_owned()));
         let state = match node.reachable {
             _ if node.removed => text_cell("removed", CellTone::Dim),

@@ -57,7 +57,8 @@ fn describe_replication(report: &ClusterReport) -> Option<String> {
 
 /// Counts the nodes with `role` that are connected to the master. Returns `None` if no node has that role.
 fn count_connected(report: &ClusterReport, role: NodeRole, is_connected: impl Fn(&NodeView) -> bool) -> Option<String> {
-    let (total, connected) = (report.with_role(role).count(), report.with_role(role).filter(|node| is_connected(node)).count());
+    let total = report.with_role(role).count();
+    let connected = report.with_role(role).filter(|node| is_connected(node)).count();
     (total > 0).then(|| if report.master_report().is_some() { format!("{connected} of {total} connected") } else { "not known".to_owned() })
 }
 

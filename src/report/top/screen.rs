@@ -47,10 +47,14 @@ impl TopScreen {
                 return DashboardEffect::Pause(self.paused);
             }
             KeyAction::Next | KeyAction::Right => {
-                (self.table, self.selected_row, self.details_open) = ((self.table + 1) % TABLES.len(), 0, false)
+                self.table = (self.table + 1) % TABLES.len();
+                self.selected_row = 0;
+                self.details_open = false;
             }
             KeyAction::Previous | KeyAction::Left => {
-                (self.table, self.selected_row, self.details_open) = ((self.table + TABLES.len() - 1) % TABLES.len(), 0, false)
+                self.table = (self.table + TABLES.len() - 1) % TABLES.len();
+                self.selected_row = 0;
+                self.details_open = false;
             }
             KeyAction::Sort => self.sort[self.table] = (self.sort[self.table] + 1) % (self.current_grid().headers.len() + 1),
             KeyAction::Down | KeyAction::RowDown | KeyAction::Up | KeyAction::RowUp | KeyAction::Top | KeyAction::Bottom => {
@@ -97,7 +101,8 @@ impl TopScreen {
         };
         let mut lines = vec![String::new(), format!("{} {}", client.client, sanitize_line(&client.mount))];
         lines.extend(client.programs.iter().map(|program| {
-            let (rate, operation) = (program.operations_per_second, sanitize_line(&program.operation));
+            let rate = program.operations_per_second;
+            let operation = sanitize_line(&program.operation);
             format!("  {:<28} {rate:>7.0}/s, mostly {operation:<12} {}", program_label(program), program_directory(program))
         }));
         let mut kinds: Vec<(&String, &f64)> = client.operations.iter().collect();
@@ -109,7 +114,8 @@ impl TopScreen {
 
     /// Draws the summary, the current table, the open details and the key help.
     pub fn draw(&self, frame: &mut Frame) {
-        let (bold, dim) = (Style::new().add_modifier(Modifier::BOLD), Style::new().add_modifier(Modifier::DIM));
+        let bold = Style::new().add_modifier(Modifier::BOLD);
+        let dim = Style::new().add_modifier(Modifier::DIM);
         let above = summary_lines(&self.usage);
         let height = |lines: usize| Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX));
         let details = self.detail_lines();

@@ -196,7 +196,9 @@ impl DashboardModel {
 
     /// Rebuilds the current and the displayed report from the state of each node, and evaluates the health checks.
     pub fn rebuild_reports(&mut self) {
-        let (mut nodes, mut displayed, mut master_replies) = (Vec::new(), Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut displayed = Vec::new();
+        let mut master_replies = Vec::new();
         for node in &self.cluster.nodes {
             let Some(poll_state) = self.poll_states.get(&node.name) else { continue };
             let last = poll_state.last_good.as_ref().map(|(view, _)| view.clone());
@@ -220,10 +222,12 @@ impl DashboardModel {
         if let MasterQueryResult::Answered { .. } = &master {
             self.displayed.master = master.clone();
         }
-        (self.report.nodes, self.report.master) = (nodes, master);
+        self.report.nodes = nodes;
+        self.report.master = master;
         self.displayed.nodes = displayed;
         // `as` saturates
-        (self.report.observed_at, self.displayed.observed_at) = (self.now as i64, self.now as i64);
+        self.report.observed_at = self.now as i64;
+        self.displayed.observed_at = self.now as i64;
         self.evaluated = self.poll_states.values().all(|s| s.has_completed_poll) || self.now - self.started_at > STARTUP_GRACE_SECONDS;
         self.findings = if self.evaluated { health::evaluate_health(&self.report) } else { Vec::new() };
         self.findings.retain(|f| f.severity > health::Severity::Ok);

@@ -106,10 +106,15 @@ pub fn update_dashboard(model: &mut DashboardModel, message: DashboardMessage) -
 /// Stores the result of polling one node, and rebuilds the reports.
 fn apply_observation(model: &mut DashboardModel, observation: NodePollResult) {
     let Some(poll_state) = model.poll_states.get_mut(&observation.node) else { return };
-    (poll_state.polling_since, poll_state.has_completed_poll, poll_state.master_reply) = (None, true, observation.master_reply);
+    poll_state.polling_since = None;
+    poll_state.has_completed_poll = true;
+    poll_state.master_reply = observation.master_reply;
     model.now = model.now.max(observation.at);
     match observation.view {
-        Ok(view) => (poll_state.last_good, poll_state.last_error) = (Some((view, observation.at)), None),
+        Ok(view) => {
+            poll_state.last_good = Some((view, observation.at));
+            poll_state.last_error = None;
+        }
         Err(reason) => poll_state.last_error = Some(reason),
     }
     model.rebuild_reports();

@@ -90,7 +90,8 @@ pub fn find_managed_entry(text: &str, path: &str) -> Option<FstabEntry> {
 /// fields.
 fn parse_source_and_target((line_number, line): (usize, &str)) -> Option<(usize, String, String)> {
     let mut fields = line.split_whitespace();
-    let (source, target) = (fields.next()?, fields.next()?);
+    let source = fields.next()?;
+    let target = fields.next()?;
     (!source.starts_with('#')).then(|| (line_number, unescape_octal(source), unescape_octal(target)))
 }
 

@@ -21,7 +21,8 @@ pub fn end_line(name: &str) -> String {
 /// # Errors
 /// Refuses if a begin or end line is repeated or lacks its counterpart. `path` is used only in that message.
 pub fn replace_block(path: &str, text: &str, name: &str, lines: &[String]) -> Result<String, StepRefusal> {
-    let (begin, end) = (begin_line(name), end_line(name));
+    let begin = begin_line(name);
+    let end = end_line(name);
     let unpaired_refusal = |line: usize| StepRefusal {
         found: format!("{path}: line {line} is the begin or end marker of mfsctl's block, but the other one is missing"),
         fix: format!("add the missing marker ({begin:?} … {end:?}), or remove this one"),

@@ -48,7 +48,8 @@ pub fn note_earlier_calls(cluster: &Cluster) -> HostAction {
 /// On the standby: drops the replication link.
 pub fn disconnect(cluster: &Cluster) -> HostAction {
     // systemd replaces `$$` with `$` in a command line.
-    let (script, seconds) = (DISCONNECT_SCRIPT.replace('$', "$$"), MAX_DISCONNECTED_SECS.to_string());
+    let script = DISCONNECT_SCRIPT.replace('$', "$$");
+    let seconds = MAX_DISCONNECTED_SECS.to_string();
     let in_unit = ["systemd-run", "--quiet", "--unit", UNIT, "--property", "KillMode=mixed", "/bin/sh", "-c"];
     HostAction::run("drop the replication link", in_unit.into_iter().chain([script.as_str(), "mfsctl", &cluster.drbd.resource, &seconds]))
 }

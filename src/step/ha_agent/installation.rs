@@ -126,7 +126,8 @@ fn ensure_vip_command(view: &StepView) -> Result<Option<HostAction>, StepRefusal
 
 /// Plans the step `ha-files`, which installs the node program and the HA agent's scripts, settings and systemd units on a master.
 fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let (cluster, resource) = (view.cluster, &view.cluster.drbd.resource);
+    let cluster = view.cluster;
+    let resource = &view.cluster.drbd.resource;
     let leaves_processes = !view.facts.has_capability(&capability::STOPS_CHILD_PROCESSES);
     // Only for Enterprise Linux 7 and older. Where SELinux denies vrrp_priority, later versions of keepalived would try to set this nice
     // value again for each script, once a second.
@@ -166,7 +167,8 @@ fn plan_ha_files(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         let note = "it is removed at the end of this run, and its connections move to the new one within about 15 s";
         actions.insert(0, HostAction::run(format!("record the old virtual IP {old}: {note}"), record));
     }
-    let (instance, units) = (ha_layout::drbd_instance_unit(cluster), &view.facts.units);
+    let instance = ha_layout::drbd_instance_unit(cluster);
+    let units = &view.facts.units;
     let unit_names =
         [ha_layout::HA_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::KEEPALIVED_UNIT, ha_layout::MASTER_UNIT, ha_layout::DRBD_UNIT, &instance];
     // `ha-units` comes next, and enabling a unit makes systemd reload all unit files.
@@ -353,12 +355,14 @@ mod tests {
         assert_prefix(&world, "16");
         world.cluster.vip.interface = Some("vec1".into());
         assert_prefix(&world, "24");
-        (world.cluster.vip.interface, world.cluster.vip.prefix) = (None, 32);
+        world.cluster.vip.interface = None;
+        world.cluster.vip.prefix = 32;
         assert_prefix(&world, "32");
         // As some clouds have it.
         world.facts_mut("node1").network.addresses[0].prefix = 32;
         for (has_prefix, prefix) in [(false, "32"), (true, "24")] {
-            (world.cluster.vip.prefix, world.cluster.vip.has_prefix) = (24, has_prefix);
+            world.cluster.vip.prefix = 24;
+            world.cluster.vip.has_prefix = has_prefix;
             assert_prefix(&world, prefix);
         }
     }
@@ -386,7 +390,8 @@ mod tests {
         let mut world = StepFixture::new();
         ["node1", "node2"].iter().for_each(|node| install_agent(&mut world, node));
         world.add_vip("node1");
-        (world.cluster.vip.address, world.cluster.vip.interface) = (std::net::Ipv4Addr::new(172, 16, 0, 48), Some("vec1".into()));
+        world.cluster.vip.address = std::net::Ipv4Addr::new(172, 16, 0, 48);
+        world.cluster.vip.interface = Some("vec1".into());
         let settings = |world: &StepFixture, node: &str| render_outcome(&world.plan(node, step_planner("ha-files")));
         assert!(settings(&world, "node1").contains("| VIP=172.16.0.48\n"));
         let rendered = render_outcome(&world.plan_and_apply("node2", step_planner("ha-files")));
@@ -465,7 +470,8 @@ mod tests {
     /// killed then.
     #[test]
     fn witness_change_requires_old_and_new_majorities_in_between() {
-        let (old, new) = ("172.16.0.43 172.16.0.44 172.16.0.45".to_owned(), "172.16.0.43 172.16.0.11 172.16.0.12".to_owned());
+        let old = "172.16.0.43 172.16.0.44 172.16.0.45".to_owned();
+        let new = "172.16.0.43 172.16.0.11 172.16.0.12".to_owned();
         let mut world = StepFixture::new();
         for node in MASTERS {
             install_agent(&mut world, node);
@@ -667,9 +673,10 @@ mod tests {
     #[test]
     fn the_active_one_starts_first_and_the_other_waits_for_it() {
         let world = StepFixture::new();
-        let (active, standby) = (world.plan("node1", step_planner("ha-units")), world.plan("node2", step_planner("ha-units")));
-        let (boot, begin) =
-            ("start DRBD, mfs-ha-agent.service, mfs-ha.service, keepalived.service at boot", "start the HA agent and worker");
+        let active = world.plan("node1", step_planner("ha-units"));
+        let standby = world.plan("node2", step_planner("ha-units"));
+        let boot = "start DRBD, mfs-ha-agent.service, mfs-ha.service, keepalived.service at boot";
+        let begin = "start the HA agent and worker";
         let healthy = "wait until the HA agent reports this node as healthy";
         assert_eq!(action_titles(&active), [boot, begin, healthy, "start keepalived"]);
         assert_eq!(action_titles(&standby), [boot, begin, "wait until the active master serves", healthy, "start keepalived"]);
@@ -695,7 +702,8 @@ mod tests {
             assert!(out.status.success() || String::from_utf8_lossy(&out.stderr).trim() == reason.trim(), "{out:?}");
             out.status.success()
         };
-        let (receives, fault) = ("the disk is Inconsistent\n", "fault: no\n");
+        let receives = "the disk is Inconsistent\n";
+        let fault = "fault: no\n";
         for (argv, set_up) in [
             (health_check_argv("node1", "ha-units"), false),
             (health_check_argv("node2", "ha-units"), true),
@@ -787,7 +795,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().display().to_string();
         let here = |text: &str| text.replace("/run/mfs-ha", &place).replace("/var/lib/mfsctl/pending", &place);
-        let (restarting, mark) = (dir.path().join("restarting"), here(guard.argv.last().unwrap()));
+        let restarting = dir.path().join("restarting");
+        let mark = here(guard.argv.last().unwrap());
         // The restart finishes while the guard waits for it.
         let script = format!("sleep() {{ rm '{}' '{mark}'; }}\n{}", restarting.display(), here(&guard.argv[2]));
         let restarts = || std::process::Command::new("sh").args(["-c", &script, "mfsctl", &mark]).status().unwrap().success();
@@ -1026,7 +1035,8 @@ mod tests {
             render_outcome(&world.plan("node1", step_planner("keepalived-config")))
                 + &render_outcome(&world.plan("node1", step_planner("ha-files")))
         };
-        let (first, second) = ("1.2.13-8.el7", "1.3.5-16.el7");
+        let first = "1.2.13-8.el7";
+        let second = "1.3.5-16.el7";
         // mfsmaster's unit always has this setting.
         let mixed = |text: &str| text.matches("KillMode=mixed").count();
         let old = written("7", first, first);
@@ -1053,7 +1063,8 @@ mod tests {
     #[test]
     fn vrrp_version_is_kept_while_the_peer_is_unreachable() {
         let mut world = StepFixture::new();
-        (world.cluster.keepalived.password, world.cluster.keepalived.advert_interval) = (None, 0.5);
+        world.cluster.keepalived.password = None;
+        world.cluster.keepalived.advert_interval = 0.5;
         install_agent(&mut world, "node1");
         world.facts_mut("node1").system.os = OsRelease { id: "ubuntu".into(), version: "22.04".into(), ..OsRelease::default() };
         world.install_package("node1", "keepalived", "1:2.2.4-0.2build1");
@@ -1071,15 +1082,22 @@ mod tests {
             install_agent(&mut world, node);
             world.facts_mut(node).files.content(ha_layout::KEEPALIVED_CONF).unwrap().to_owned()
         };
-        let (one, two) = (config_of("node1", |_| {}), config_of("node2", |_| {}));
+        let one = config_of("node1", |_| {});
+        let two = config_of("node2", |_| {});
         assert!(one != two && !keepalived::are_keepalived_configs_incompatible(&one, &two));
         let changes: [KeepalivedChange; 4] =
             [|k| k.router_id += 1, |k| k.unicast = !k.unicast, |k| k.password = None, |k| k.advert_interval += 1.0];
         for (at, change) in changes.into_iter().enumerate() {
             assert!(keepalived::are_keepalived_configs_incompatible(&config_of("node1", change), &two), "change {at}");
         }
-        let slow = config_of("node1", |k| (k.password, k.advert_interval) = (None, 1.0));
-        let quick = config_of("node2", |k| (k.password, k.advert_interval) = (None, 0.5));
+        let slow = config_of("node1", |k| {
+            k.password = None;
+            k.advert_interval = 1.0;
+        });
+        let quick = config_of("node2", |k| {
+            k.password = None;
+            k.advert_interval = 0.5;
+        });
         assert!(!keepalived::are_keepalived_configs_incompatible(&slow, &quick), "VRRP 3 takes the interval of the one that serves");
     }
 }

@@ -212,7 +212,8 @@ fn plan_wait_for_resync(view: &StepView) -> StepOutcome {
     if is_drbd_in_sync(view) {
         return StepOutcome::Unchanged("Connected, UpToDate/UpToDate".to_owned());
     }
-    let (interval, timeout) = (Duration::from_secs(1), Duration::from_secs(90));
+    let interval = Duration::from_secs(1);
+    let timeout = Duration::from_secs(90);
     let wait_connected =
         HostAction::poll("wait until both are connected", drbd_state_command(view.cluster, CONNECTED_CHECK), interval, timeout);
     StepOutcome::Actions(vec![

@@ -234,7 +234,8 @@ mod tests {
     #[test]
     fn a_long_promotion_timeout_keeps_the_pause_within_the_limit_of_the_agent() {
         let mut cluster = StepFixture::new().cluster;
-        (cluster.ha.promote_wait, cluster.keepalived.advert_interval) = (Duration::from_secs(3600), 0.5);
+        cluster.ha.promote_wait = Duration::from_secs(3600);
+        cluster.keepalived.advert_interval = 0.5;
         let plan = render_outcome(&StepOutcome::Actions(forced_failover_actions(&cluster, ForceLevel::Seize, false).0));
         assert!(plan.contains("hold 420 "), "{plan}");
     }

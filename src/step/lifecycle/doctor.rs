@@ -170,7 +170,8 @@ mod tests {
         let mut world = StepFixture::new();
         let listed = &mut world.node_mut("node3").disks;
         listed.push(listed[0].clone());
-        (listed[0].path, listed[1].path) = ("/mnt/a".into(), "/mnt/ab".into());
+        listed[0].path = "/mnt/a".into();
+        listed[1].path = "/mnt/ab".into();
         world.add_mount("node3", "/dev/sdx", "/mnt/ab", "xfs");
         world.set_file("node3", HDD_CFG, "# disks\n*/mnt/a 1TiB\n/mnt/ab\n", 0o640);
         world.install_package("node3", "moosefs-chunkserver", "3.0.97-1");

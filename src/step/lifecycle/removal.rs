@@ -151,7 +151,8 @@ fn is_drbd_resource_up(view: &StepView) -> bool {
 
 /// Plans `removal-replication`: unmounts the metadata volume, takes the DRBD resource down and disables it at boot.
 fn plan_stop_replication(view: &StepView) -> StepOutcome {
-    let (cluster, facts) = (view.cluster, view.facts);
+    let cluster = view.cluster;
+    let facts = view.facts;
     let mut actions = Vec::new();
     let mount_point = &cluster.mount_point;
     if facts.mounts.mounted_at(mount_point).is_some_and(|m| m.source == cluster.drbd.device) {
@@ -468,8 +469,8 @@ mod tests {
         assert_eq!(found, ["node1 metadata /dev/vgdrbr/mfs", "node3 chunks /dev/ubdb (for /mnt/mfs1)"]);
         for delete_data in [false, true] {
             world.options.removal = Some(ClusterRemovalOptions { delete_data });
-            let (master, server) =
-                (world.plan("node1", erase::plan_remove_metadata_volume), world.plan("node3", erase::plan_remove_chunk_disks));
+            let master = world.plan("node1", erase::plan_remove_metadata_volume);
+            let server = world.plan("node3", erase::plan_remove_chunk_disks);
             assert_eq!(matches!(master, StepOutcome::Unchanged(_)), !delete_data);
             let all = format!("{}{}", render_outcome(&master), render_outcome(&server));
             assert_eq!(all.contains("wipefs") || all.contains("lvremove"), delete_data, "{all}");
@@ -511,7 +512,8 @@ mod tests {
     fn deleting_a_volume_removes_the_partition_created_for_it() {
         let wiped = |name: &str, blkid: &str| {
             let dir = tempfile::tempdir().unwrap();
-            let (part, class) = (dir.path().join("devices/sdz/sdz1"), dir.path().join("class/block"));
+            let part = dir.path().join("devices/sdz/sdz1");
+            let class = dir.path().join("class/block");
             std::fs::create_dir_all(&part).unwrap();
             std::fs::create_dir_all(&class).unwrap();
             std::fs::write(part.join("uevent"), format!("DEVTYPE=partition\nPARTN=1\nPARTNAME={name}\n")).unwrap();

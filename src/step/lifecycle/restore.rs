@@ -149,7 +149,8 @@ pub fn restore_work_dir(run_id: &str) -> String {
 /// Returns the call of the node program that builds the metadata in the restore's working directory and checks its id and version.
 pub fn build_command(run_id: &str, build: &MetadataBuildSpec) -> Vec<String> {
     let id = build.id.map_or_else(|| "-".to_owned(), |id| format!("{id:016x}"));
-    let (work_dir, version) = (restore_work_dir(run_id), format!("{}{}", if build.stop_at_version { "=" } else { "" }, build.version));
+    let work_dir = restore_work_dir(run_id);
+    let version = format!("{}{}", if build.stop_at_version { "=" } else { "" }, build.version);
     let extension = build.extension.as_deref().unwrap_or("-");
     let mut arguments = vec!["build", &work_dir, moosefs_layout::MASTER_CFG, &id, &version, &build.base, extension];
     arguments.extend(build.metadata_files.iter().map(String::as_str));
@@ -261,8 +262,9 @@ pub fn replaced_metadata_dir(cluster: &Cluster, run_id: &str) -> String {
 
 /// Returns the action that replaces the data directory with the built metadata and keeps the old one. This is the point of no return.
 fn install_metadata_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
-    let (work_dir, data, archive) =
-        (restore_work_dir(&restore.run_id), view.cluster.data_path(), replaced_metadata_dir(view.cluster, &restore.run_id));
+    let work_dir = restore_work_dir(&restore.run_id);
+    let data = view.cluster.data_path();
+    let archive = replaced_metadata_dir(view.cluster, &restore.run_id);
     let setting = |key: &str| view.cluster.moosefs.master.get(key).map_or("mfs", String::as_str);
     let arguments = ["install", &work_dir, &data, &archive, setting("WORKING_USER"), setting("WORKING_GROUP")];
     let action =
@@ -294,7 +296,8 @@ fn plan_wait_for_master(view: &StepView) -> StepOutcome {
 
 /// Returns the actions that delete the metalogger's old copy, start the metalogger and wait until it has downloaded the restored metadata.
 fn metalogger_resync_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
-    let (work_dir, dir) = (restore_work_dir(&restore.run_id), moosefs_layout::metalogger_dir(view.node));
+    let work_dir = restore_work_dir(&restore.run_id);
+    let dir = moosefs_layout::metalogger_dir(view.node);
     let arguments = ["follow", &work_dir, moosefs_layout::METALOGGER_UNIT, dir, DOWNLOAD_STALL_TIMEOUT_SECS];
     let title = "delete moosefs-metalogger's old copy and wait for a new download";
     let mut actions = missing_metalogger_config_actions(view);

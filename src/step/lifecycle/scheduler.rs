@@ -93,7 +93,8 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
 
 /// Builds the node's configuration, with only those members, jobs and secrets that the node needs.
 fn build_config(view: &StepView) -> JobsConfig {
-    let (cluster, is_master) = (view.cluster, view.node.has_role(NodeRole::Master));
+    let cluster = view.cluster;
+    let is_master = view.node.has_role(NodeRole::Master);
     let removed_nodes = if is_master { find_removed_nodes(view) } else { Vec::new() };
     let is_monitored = |node: &Node| node.roles.iter().any(|role| *role != NodeRole::Client) || cluster.stores_backups(node);
     let is_needed =

@@ -90,11 +90,14 @@ fn plan_unmount_client(view: &StepView) -> StepOutcome {
 /// Plans a clean stop of `daemon`, and a check that its process has ended. For a restart, the action first sets the daemon's restart
 /// marker.
 fn plan_stop_daemon(view: &StepView, daemon: MooseFsDaemon) -> StepOutcome {
-    let (name, unit, process) = (daemon.unit_name(), format!("{}.service", daemon.unit_name()), daemon.program());
+    let name = daemon.unit_name();
+    let unit = format!("{}.service", daemon.unit_name());
+    let process = daemon.program();
     if !view.facts.units.get(&unit).is_active() && !view.facts.moosefs.is_running(process) {
         return StepOutcome::Unchanged(format!("{name} does not run"));
     }
-    let (marker, is_restart) = (daemon.restart_marker(), view.options.stop.as_ref().is_some_and(|s| s.is_restart));
+    let marker = daemon.restart_marker();
+    let is_restart = view.options.stop.as_ref().is_some_and(|s| s.is_restart);
     let path = format!("{PENDING_DIR}/{marker}");
     let arguments: Vec<&str> = [unit.as_str(), process].into_iter().chain(is_restart.then_some(path.as_str())).collect();
     let mut action = HostAction::run(format!("stop {name} and check that it has exited"), script_command(STOP_UNIT, &arguments))
@@ -205,7 +208,8 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
         return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
     let vip = view.cluster.vip.address.to_string();
-    let (port, seconds) = (master_client_port(view.cluster).to_string(), CHUNKSERVER_JOIN_TIMEOUT.as_secs().to_string());
+    let port = master_client_port(view.cluster).to_string();
+    let seconds = CHUNKSERVER_JOIN_TIMEOUT.as_secs().to_string();
     StepOutcome::Actions(vec![
         HostAction::run(
             format!("wait until all {} chunkservers are connected", servers.len()),
@@ -248,7 +252,8 @@ mod tests {
     #[test]
     fn restart_sets_the_restart_marker_and_stop_clears_it() {
         let mut world = StepFixture::new();
-        let (chunkserver, marker) = (step_planner("chunkserver-stopped"), "moosefs-chunkserver:restart");
+        let chunkserver = step_planner("chunkserver-stopped");
+        let marker = "moosefs-chunkserver:restart";
         world.add_process("node3", "mfschunkserver");
         world.pending_markers.insert(marker.to_owned());
         assert_eq!(planned_actions(&world.plan("node3", chunkserver))[0].cleared_markers, [marker]);

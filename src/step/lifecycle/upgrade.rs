@@ -111,7 +111,9 @@ fn require_upgrade_target<'a>(view: &'a StepView) -> Result<&'a UpgradeTarget, S
 /// Returns the actions that install the node's new packages. If `download_flag` is `--download-only`, the packages are only downloaded into
 /// the package manager's cache.
 fn package_install_actions(view: &StepView, download_flag: Option<&str>) -> Result<Vec<HostAction>, StepRefusal> {
-    let (target, family, mut actions) = (require_upgrade_target(view)?, package_family(view)?, Vec::new());
+    let target = require_upgrade_target(view)?;
+    let family = package_family(view)?;
+    let mut actions = Vec::new();
     let missing = target.packages.get(&view.node.name).map(Vec::as_slice).unwrap_or_default();
     let version = target.version_by_node.get(&view.node.name).unwrap_or(&target.version);
     let pinned_packages: Vec<String> = missing.iter().map(|n| format!("{n}={version}")).collect();
@@ -136,7 +138,9 @@ fn plan_download_packages(view: &StepView) -> StepOutcome {
 
 /// Plans the installation of the node's new packages and, on apt systems, the removal of obsolete ones.
 fn plan_install_packages(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let (target, family, mut actions) = (require_upgrade_target(view)?, package_family(view)?, package_install_actions(view, None)?);
+    let target = require_upgrade_target(view)?;
+    let family = package_family(view)?;
+    let mut actions = package_install_actions(view, None)?;
     // Packages install new unit files but do not make systemd reload them.
     if !actions.is_empty() && view.facts.system.init == InitSystem::Systemd {
         actions.push(HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]));
@@ -177,7 +181,8 @@ fn plan_if_restart_needed(
 
 /// Plans the stop of a daemon that runs the old program. It is killed if it does not stop in time.
 fn plan_stop_old_daemon(view: &StepView, daemon: MooseFsDaemon) -> Result<StepOutcome, StepRefusal> {
-    let (program, is_chunkserver) = (daemon.program(), daemon == MooseFsDaemon::Chunkserver);
+    let program = daemon.program();
+    let is_chunkserver = daemon == MooseFsDaemon::Chunkserver;
     plan_if_restart_needed(view, daemon, |target, unit| {
         let timeout = target.stop_timeout;
         let dir = if is_chunkserver { moosefs_layout::DATA_DIR } else { moosefs_layout::metalogger_dir(view.node) };

@@ -55,7 +55,8 @@ pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, Step
     if current == Some(expected) {
         return Ok(Some(expected));
     }
-    let (mut any_lacks_code, mut unsurveyed) = (false, Vec::new());
+    let mut any_lacks_code = false;
+    let mut unsurveyed = Vec::new();
     for node in view.cluster.nodes_with_role(NodeRole::Chunkserver) {
         match facts_of(view.state, &node.name) {
             Some(facts) => any_lacks_code |= facts.moosefs.is_running("mfschunkserver") && !has_loaded_auth_code(facts, expected),

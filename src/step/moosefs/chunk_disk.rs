@@ -96,12 +96,15 @@ fn dropped_disk_guards(view: &StepView) -> Vec<HostAction> {
     let text = view.facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default();
     let master_knows_state = auth_code::is_chunkserver_connected(view, view.node)
         && !auth_code::UNREAD_CONFIG_MARKERS.iter().any(|marker| view.pending_markers.contains(*marker));
-    let (mut used, mut marked) = (Vec::<&str>::new(), Vec::<&str>::new());
+    let mut used = Vec::<&str>::new();
+    let mut marked = Vec::<&str>::new();
     for line in text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')) {
         let paths = if master_knows_state && line.starts_with('*') { &mut marked } else { &mut used };
         paths.extend(parse_hdd_line_path(line).filter(|path| !listed(path)));
     }
-    let (node, master, port) = (view.node.name.as_str(), view.cluster.vip.name.as_str(), master_client_port(view.cluster).to_string());
+    let node = view.node.name.as_str();
+    let master = view.cluster.vip.name.as_str();
+    let port = master_client_port(view.cluster).to_string();
     let no_chunks = script_command(CHECK_NO_CHUNKS, &[&[node][..], &used].concat());
     let emptied = node_program::node_program_call(["chunks", "emptied", master, &port, node].into_iter().chain(marked.iter().copied()));
     let guard_action = |(paths, condition, argv): (Vec<&str>, &str, Vec<String>)| {
@@ -152,7 +155,8 @@ fn check_file_system_not_missing(view: &StepView, path: &str) -> Result<(), Step
     if !chunk_mounts::is_file_system_missing(view.facts, path) || chunk_mounts::is_overwrite_allowed(view, path) {
         return Ok(());
     }
-    let (name, current) = (&view.node.name, chunk_mounts::current_mount(view.facts, path));
+    let name = &view.node.name;
+    let current = chunk_mounts::current_mount(view.facts, path);
     let found = match chunk_mounts::recorded_mount(view.facts, path).filter(|mount| *mount != current) {
         Some(mount) => {
             format!("{path} on {name} held chunks, but {mount} is not mounted: new chunks would fill the file system at {current}")
@@ -211,7 +215,8 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
         check_file_system_not_missing(view, &disk.path)?;
     }
     if disk.device.is_none() && is_unmounted {
-        let (path, name) = (&disk.path, &view.node.name);
+        let path = &disk.path;
+        let name = &view.node.name;
         // A chunkserver that has started again on the system disk would keep writing there, underneath the mount.
         let mount = if view.facts.units.get(moosefs_layout::CHUNKSERVER_UNIT).is_active() {
             format!("run `mfsctl stop {name}`, then `mount {path}` there, then `mfsctl start {name}`")
@@ -415,7 +420,9 @@ mod tests {
         let lines = "UUID=a /mnt/mfs1 ext4 nofail 0 0\nLABEL=b /mnt/mfs2 xfs nofail 0 0\n";
         world.set_file("node3", FSTAB, &format!("# mfsctl begin chunk-disks\n{lines}# mfsctl end chunk-disks\n"), 0o644);
         assert!(refusal_text(&world).contains("there is no block device /dev/ubdb"));
-        let (node, disk, to) = ("node3".to_owned(), Some("/mnt/mfs2".to_owned()), Some(departure::DepartureStage::Left));
+        let node = "node3".to_owned();
+        let disk = Some("/mnt/mfs2".to_owned());
+        let to = Some(departure::DepartureStage::Left);
         world.options.departure = Some(departure::DepartureRequest { node, disk, target_stage: to });
         let plan_text = render_outcome(&world.plan("node3", plan_chunk_disks));
         assert!(plan_text.contains("| UUID=a /mnt/mfs1 ext4 nofail 0 0\n") && !plan_text.contains("/mnt/mfs2"), "{plan_text}");

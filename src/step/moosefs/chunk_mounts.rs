@@ -49,7 +49,8 @@ pub fn is_file_system_missing(facts: &HostFacts, path: &str) -> bool {
     if is_mount_point(facts, path) {
         return false;
     }
-    let (recorded, current) = (recorded_mount(facts, path), current_mount(facts, path));
+    let recorded = recorded_mount(facts, path);
+    let current = current_mount(facts, path);
     let is_unmounted = |mount: &str| mount.len() > current.len() && relative_path(resolve_path(facts, path), mount).is_some();
     if recorded.is_some_and(is_unmounted) {
         return true;
@@ -100,7 +101,8 @@ pub fn overwrite_entries_for_readded_disks(node: &Node, facts: &HostFacts, has_l
 
 /// Returns the mount point that a data directory belongs on from now on.
 pub fn expected_mount<'a>(view: &StepView<'a>, disk: &'a ChunkDisk) -> &'a str {
-    let (facts, path) = (view.facts, disk.path.as_str());
+    let facts = view.facts;
+    let path = disk.path.as_str();
     if disk.device.is_some() && !has_lock_file(facts, path) {
         path
     } else if is_file_system_missing(facts, path) && !is_overwrite_allowed(view, path) {
@@ -145,7 +147,8 @@ mod tests {
     fn provisioned_on(mount: &str) -> StepFixture {
         let mut world = StepFixture::new();
         let disk = &mut world.node_mut("node3").disks[0];
-        (disk.path, disk.device) = (PATH.to_owned(), None);
+        disk.path = PATH.to_owned();
+        disk.device = None;
         world.resurvey();
         world.add_mount("node3", "/dev/ubda", "/", "ext4");
         world.add_mount("node3", "tank", mount, "zfs");

@@ -133,7 +133,9 @@ fn plan_rotate_auth_code(view: &StepView) -> Result<StepOutcome, StepRefusal> {
 /// network (net/ipv4/fib_frontend.c, `fib_add_ifaddr`). That choice is left to the kernel, because a master with reverse path filtering
 /// would drop packets from an address of another interface.
 fn would_connect_from_vip(view: &StepView) -> bool {
-    let (own_address, vip, host_network) = (view.node.address, &view.cluster.vip, &view.facts.network);
+    let own_address = view.node.address;
+    let vip = &view.cluster.vip;
+    let host_network = &view.facts.network;
     let Some(interface) = host_network.interface_of(own_address).map(|found| vip.interface.as_deref().unwrap_or(found)) else {
         return false;
     };
@@ -240,7 +242,8 @@ pub(in crate::step) fn guard_against_chunk_deletion(view: &StepView, reload: Hos
     if view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) {
         return reload;
     }
-    let (address, port) = (view.node.address.to_string(), moosefs_layout::chunkserver_port(view.node).to_string());
+    let address = view.node.address.to_string();
+    let port = moosefs_layout::chunkserver_port(view.node).to_string();
     reload.require("no disk would lose its chunks in the reload", node_program::node_program_call(["chunks", "spared", &address, &port]))
 }
 
@@ -436,7 +439,8 @@ mod tests {
         assert!(text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"), "{}", text(&world, "node1"));
         assert!(!text(&world, "node3").contains("BIND_HOST"), "it never has the virtual address");
         // Clients have a network of their own.
-        let (address, interface) = (Ipv4Addr::new(10, 0, 0, 40), Some("vec1".into()));
+        let address = Ipv4Addr::new(10, 0, 0, 40);
+        let interface = Some("vec1".into());
         world.cluster.vip = VirtualIp { address, prefix: 24, has_prefix: true, command: None, interface, name: "mfsmaster".into() };
         assert!(text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"), "{}", text(&world, "node1"));
         world.facts_mut("node1").network.addresses.push(InterfaceAddress {

@@ -129,8 +129,8 @@ fn clear_upgrade_markers_action(view: &StepView) -> Option<HostAction> {
 fn obsolete_mount_points(view: &StepView) -> Vec<String> {
     let listed = |path: &str| view.node.mounts.iter().any(|m| m.path == path);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
-    let (begin, end) =
-        (managed_block::begin_line(FstabBlock::ClientMounts.name()), managed_block::end_line(FstabBlock::ClientMounts.name()));
+    let begin = managed_block::begin_line(FstabBlock::ClientMounts.name());
+    let end = managed_block::end_line(FstabBlock::ClientMounts.name());
     let managed_lines = fstab.lines().skip_while(|l| *l != begin).skip(1).take_while(|l| *l != end);
     let dropped = managed_lines.filter_map(|l| l.split(' ').nth(1)).map(crate::fact::mount::unescape_octal).filter(|path| !listed(path));
     let absent = view.node.mounts.iter().filter(|m| !m.present).map(|m| m.path.clone());

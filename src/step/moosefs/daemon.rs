@@ -141,7 +141,8 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
 /// the lock and the port, so the unit would fail repeatedly.
 pub fn stop_stray_daemon_action(view: &StepView, unit: &str) -> Option<HostAction> {
     let process = view.facts.moosefs.process_blocking_unit(unit, &view.facts.units.get(unit))?;
-    let (name, pid) = (process.name.as_str(), process.pid.to_string());
+    let name = process.name.as_str();
+    let pid = process.pid.to_string();
     let title = format!("stop {name} (process {pid}), which was started by hand, outside its unit");
     Some(
         HostAction::run(title, script_command(STOP_STRAY_SCRIPT, &[pid.as_str(), name, unit]))

@@ -78,7 +78,8 @@ pub fn render_daemon_config(
     defaults: &[(&str, &str)],
     overrides: &DaemonSettings,
 ) -> Result<ManagedFile, StepRefusal> {
-    let (program, cluster) = (daemon.program(), &view.cluster.name);
+    let program = daemon.program();
+    let cluster = &view.cluster.name;
     let defaults = [&[("WORKING_USER", "mfs"), ("WORKING_GROUP", "mfs")][..], defaults].concat();
     let override_for = |key: &str| overrides.get(key).map(String::as_str);
     let mut settings: Vec<(&str, &str)> = defaults.iter().map(|(k, v)| (*k, override_for(k).unwrap_or(v))).collect();

@@ -148,7 +148,8 @@ pub fn stays_removed(view: &StepView) -> bool {
 /// Returns the node as its configuration files should describe it. Leaving disks are marked `*`, disks that have left are omitted, and a
 /// leaving node mounts nothing.
 pub fn node_after_departures(view: &StepView) -> Node {
-    let (departure, mut node) = (effective_departures(view), view.node.clone());
+    let departure = effective_departures(view);
+    let mut node = view.node.clone();
     let is_node_leaving = departure.stage(None).is_some();
     node.disks.retain(|d| departure.stage(Some(&d.path)) != Some(DepartureStage::Left));
     for disk in node.disks.iter_mut().filter(|d| is_node_leaving || departure.stage(Some(&d.path)).is_some()) {
@@ -218,7 +219,8 @@ fn plan_record_departure(view: &StepView) -> StepOutcome {
 /// `AUTH_CODE`.
 fn plan_disable_daemons(view: &StepView) -> StepOutcome {
     let stop = |unit: &str| {
-        let (fact, name) = (view.facts.units.get(unit), unit.trim_end_matches(".service"));
+        let fact = view.facts.units.get(unit);
+        let name = unit.trim_end_matches(".service");
         let action = HostAction::run(format!("stop and disable {name}"), daemon::disable_and_stop_command(&[unit]));
         let unit_stop = (fact.is_active() || fact.is_enabled()).then(|| action.with_timeout(STOP_TIMEOUT));
         unit_stop.into_iter().chain(daemon::stop_stray_daemon_action(view, unit))
@@ -239,7 +241,9 @@ fn plan_disable_daemons(view: &StepView) -> StepOutcome {
 
 /// Plans `disk-detached`: unmounts the devices of data directories that have left the cluster.
 fn plan_unmount_removed_disks(view: &StepView) -> StepOutcome {
-    let (departure, interval, timeout) = (effective_departures(view), Duration::from_secs(2), Duration::from_secs(180));
+    let departure = effective_departures(view);
+    let interval = Duration::from_secs(2);
+    let timeout = Duration::from_secs(180);
     let disks = view.node.disks.iter().filter(|disk| disk.device.is_some() && view.facts.mounts.mounted_at(&disk.path).is_some());
     let left = disks.map(|disk| &disk.path).filter(|path| departure.stage(Some(path)) == Some(DepartureStage::Left));
     let detach = |path: &String| HostAction::poll(format!("unmount {path}"), script_command(UNMOUNT_SCRIPT, &[path]), interval, timeout);

@@ -73,7 +73,8 @@ fn revoked_exports(view: &StepView, transitional: &[ExportRule]) -> Vec<String> 
     let stays = |network: &str, path: &str| view.cluster.exports.iter().chain(transitional).any(|e| e.network == network && e.path == path);
     let place = |line: &str| {
         let mut words = line.split_whitespace();
-        let (network, path) = (words.next().filter(|word| !word.starts_with('#'))?, words.next()?);
+        let network = words.next().filter(|word| !word.starts_with('#'))?;
+        let path = words.next()?;
         (!stays(network, path)).then(|| format!("{path} from {network}"))
     };
     text.lines().filter_map(place).collect()

@@ -102,7 +102,8 @@ fn plan_require_existing_metadata(view: &StepView, traces: &StepRefusal) -> Step
 
 /// Plans the action that creates the first metadata. A guard skips it if metadata has appeared since the survey.
 fn plan_create_metadata(view: &StepView, title: &str) -> StepOutcome {
-    let (mount, data) = (&view.cluster.mount_point, view.cluster.data_path());
+    let mount = &view.cluster.mount_point;
+    let data = view.cluster.data_path();
     let port = hex_port(master_client_port(view.cluster));
     let arguments = [mount.as_str(), &data, moosefs_layout::MASTER_CFG, &port];
     let action = HostAction::run(title, script_command(FIRST_METADATA_SCRIPT, &arguments)).with_timeout(Duration::from_secs(300));

@@ -67,7 +67,9 @@ pub fn check_metadata_id(view: &StepView) -> Result<(), StepRefusal> {
 /// there. Only a connection to the other master counts as proof. Any other difference may stem from an earlier name or virtual IP of this
 /// cluster.
 pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
-    let (cluster, node, facts) = (view.cluster, view.node, view.facts);
+    let cluster = view.cluster;
+    let node = view.node;
+    let facts = view.facts;
     // A master that could not be surveyed may still have an earlier virtual IP.
     let masters: Option<Vec<&HostFacts>> =
         cluster.nodes_with_role(NodeRole::Master).map(|master| facts_of(view.state, &master.name)).collect();
@@ -83,7 +85,8 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
         (NodeRole::Metalogger, "mfsmetalogger", moosefs_layout::port_for_metaloggers(cluster)),
         (NodeRole::Client, "mfsmount", master_client_port(cluster)),
     ];
-    let (begin, end) = (managed_block::begin_line(""), managed_block::end_line(""));
+    let begin = managed_block::begin_line("");
+    let end = managed_block::end_line("");
     let hosts = facts.files.content(HOSTS).unwrap_or_default();
     let block = hosts.lines().skip_while(|line| *line != begin).take_while(|line| *line != end);
     for (address, name) in block.filter_map(|line| line.split_once(' ')) {
@@ -106,7 +109,8 @@ pub fn check_not_in_other_cluster(view: &StepView) -> Result<(), StepRefusal> {
 /// Refuses a machine that the inventory lists as two chunkservers under different addresses. It runs only one, which would get the settings
 /// of both in turn. If both are connected to the master, they count as separate machines however alike they look.
 pub fn check_no_duplicate_machine(view: &StepView) -> Result<(), StepRefusal> {
-    let (node, system) = (view.node, &view.facts.system);
+    let node = view.node;
+    let system = &view.facts.system;
     let is_same = |other: &&Node| {
         let machine = facts_of(view.state, &other.name).map(|facts| &facts.system.instance_id);
         other.name != node.name && !system.instance_id.is_empty() && machine == Some(&system.instance_id)

@@ -73,7 +73,8 @@ fn render_topology_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
 ///
 /// A stopped master counts only if its directory is on the metadata volume, which excludes the packages' default.
 fn find_data_path_mismatch<'a>(cluster: &'a Cluster, state: &'a ClusterState) -> Option<(&'a Node, &'a str)> {
-    let (expected, volume) = (cluster.data_path(), format!("{}/", cluster.mount_point));
+    let expected = cluster.data_path();
+    let volume = format!("{}/", cluster.mount_point);
     cluster.nodes_with_role(NodeRole::Master).find_map(|node| {
         let facts = facts_of(state, &node.name)?;
         let configured =
@@ -142,7 +143,8 @@ fn check_ports_free(view: &StepView) -> Result<(), StepRefusal> {
     if view.facts.files.content(HA_CONF).is_some() {
         return Ok(());
     }
-    let (cluster, name) = (view.cluster, &view.node.name);
+    let cluster = view.cluster;
+    let name = &view.node.name;
     let ports = [
         ("MATOML_LISTEN_PORT", moosefs_layout::port_for_metaloggers(cluster)),
         ("MATOCS_LISTEN_PORT", moosefs_layout::port_for_chunkservers(cluster)),
@@ -209,7 +211,8 @@ mod tests {
         let mut world = StepFixture::new();
         world.cluster.moosefs.master.insert("ATIME_MODE".into(), "2".into());
         world.cluster.topology.push(TopologyEntry { network: "172.16.0.43".into(), switch: 2 });
-        let (two, one) = (world.plan("node2", plan_master_config), world.apply_and_assert_converged("node1", plan_master_config));
+        let two = world.plan("node2", plan_master_config);
+        let one = world.apply_and_assert_converged("node1", plan_master_config);
         assert_eq!(one, two);
         insta::assert_snapshot!(render_outcome(&one));
     }

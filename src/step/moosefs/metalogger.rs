@@ -118,7 +118,8 @@ pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
         moosefs_layout::METALOGGER_UNIT,
         moosefs_layout::metalogger_dir(view.node),
     ]);
-    let (vip, port) = (view.cluster.vip.address.to_string(), moosefs_layout::port_for_metaloggers(view.cluster).to_string());
+    let vip = view.cluster.vip.address.to_string();
+    let port = moosefs_layout::port_for_metaloggers(view.cluster).to_string();
     let action = HostAction::run(format!("save moosefs-metalogger's copy from before the restore {run_id}, and begin a new one"), argv);
     // Without a master to download from, the old copy may be the best there is.
     Some(action.with_timeout(DOWNLOAD_TIMEOUT).require(format!("a master serves at {vip}"), script_command(CHECK_PORT_OPEN, &[vip, port])))

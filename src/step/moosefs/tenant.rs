@@ -216,7 +216,8 @@ fn plan_delete_tenant_directory(view: &StepView) -> Result<StepOutcome, StepRefu
 
 /// Returns an export through which this client may mount `/` as root, and set quotas if `needs_quota` is set. Refuses if there is none.
 fn find_admin_export<'a>(view: &StepView<'a>, needs_quota: bool) -> Result<&'a ExportRule, StepRefusal> {
-    let (name, address) = (&view.node.name, view.node.address);
+    let name = &view.node.name;
+    let address = view.node.address;
     let purpose = match needs_quota {
         true => "to mount / as root and set quotas, so tenants' quotas cannot be set",
         false => "to mount / as root, so tenants' directories cannot be created",
@@ -307,7 +308,10 @@ mod tests {
     #[test]
     fn a_directory_that_was_there_before_its_tenant_keeps_its_permissions() {
         let mut world = cluster_with_two_tenants();
-        world.cluster.tenants.iter_mut().for_each(|tenant| (tenant.keeps_mode, tenant.owner) = (true, None));
+        world.cluster.tenants.iter_mut().for_each(|tenant| {
+            tenant.keeps_mode = true;
+            tenant.owner = None;
+        });
         assert!(
             render_outcome(&world.plan("node6", plan_tenant_directories)).contains(" /business1 '' "),
             "the volume may only not be mounted yet"

@@ -286,7 +286,8 @@ fn opening_actions(
     Ok(match &firewall_facts.backend {
         FirewallBackend::Inactive | FirewallBackend::Iptables => Vec::new(),
         FirewallBackend::Firewalld(interface_zone) => {
-            let (mut actions, other_nodes) = (Vec::new(), other_node_addresses(view.cluster, view.node));
+            let mut actions = Vec::new();
+            let other_nodes = other_node_addresses(view.cluster, view.node);
             for (zone, zone_openings) in openings_by_zone(view.cluster, firewall_facts, interface_zone, required) {
                 let [now, permanent] = [&firewall_facts.runtime_rules, &firewall_facts.permanent_rules]
                     .map(|lines| missing_openings(&other_nodes, lines_of_zone(lines, zone), &zone_openings, is_open_in_zone));
@@ -471,7 +472,8 @@ fn nft_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening) -> bool {
 /// Returns the source addresses of an nftables rule if it accepts all traffic, or TCP to `port`, with no further condition. An example is
 /// `ip saddr { 10.0.0.0/24, 10.1.0.0/24 } tcp dport 9419-9422 accept`.
 fn nft_rule_sources(rule: &str, port: Option<u16>) -> Option<&str> {
-    let (mut from, mut rest) = (None, rule.split(" comment ").next()?);
+    let mut from = None;
+    let mut rest = rule.split(" comment ").next()?;
     while rest != "accept" {
         let (selector, after) = rest.split_at(rest.match_indices(' ').nth(1)?.0);
         let after = after.trim_start();
@@ -663,7 +665,8 @@ mod tests {
         };
         // The list lacks node3's own address, because no administrator adds a rule for a node on that node itself.
         let others = [41, 42, 44, 45, 11, 12, 13].map(|last| format!("Anywhere ALLOW 172.16.0.{last}")).join("\n");
-        let (others, but_one) = (others.as_str(), others.rsplit_once('\n').unwrap().0);
+        let others = others.as_str();
+        let but_one = others.rsplit_once('\n').unwrap().0;
         for (rule, enough) in [
             ("Anywhere ALLOW 172.16.0.0/24", true),
             ("Anywhere ALLOW 172.16.0.0/24/tcp", true),

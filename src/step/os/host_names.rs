@@ -28,7 +28,8 @@ const CLOUD_INIT_KEYWORD: &str = "manage_etc_hosts";
 ///
 /// The step never changes a host name, because DRBD, certificates and monitoring may all depend on the current one.
 fn plan_hostname(view: &StepView) -> StepOutcome {
-    let (actual, expected) = (&view.facts.system.hostname, &view.node.name);
+    let actual = &view.facts.system.hostname;
+    let expected = &view.node.name;
     // If the host names were changed to match, each master would use the other one's section of DRBD's configuration.
     let are_names_swapped = || crate::step::facts_of(view.state, actual).is_some_and(|other| other.system.hostname == *expected);
     if view.node.has_role(NodeRole::Master) && actual != expected && are_names_swapped() {
@@ -98,7 +99,8 @@ fn plan_hosts_file(view: &StepView) -> StepOutcome {
 /// one of the names to an address of another machine.
 fn hosts_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     if let Some(other) = non_master_with_vip(view.cluster, view.state).filter(|_| view.node.has_role(NodeRole::Master)) {
-        let (vip, name) = (view.cluster.vip.address, &other.name);
+        let vip = view.cluster.vip.address;
+        let name = &other.name;
         return Err(StepRefusal {
             found: format!("{name} has the virtual IP {vip}, but is not a master in the inventory: two machines would have it"),
             fix: format!(
@@ -354,7 +356,8 @@ mod tests {
         let mut world = StepFixture::new();
         world.set_file("node6", HOSTS, "10.0.0.9 printer\n", 0o644);
         world.plan_and_apply("node6", plan_hosts_file);
-        (world.cluster.vip.name, world.cluster.vip.address) = ("mfs".into(), Ipv4Addr::new(172, 16, 0, 48));
+        world.cluster.vip.name = "mfs".into();
+        world.cluster.vip.address = Ipv4Addr::new(172, 16, 0, 48);
         let block = |world: &StepFixture| {
             render_outcome(&world.plan("node6", plan_hosts_file)).split_once("# mfsctl begin\n").unwrap().1.to_owned()
         };
@@ -391,7 +394,8 @@ mod tests {
 
     #[test]
     fn new_vip_is_published_only_once_a_master_has_it() {
-        let (old, new) = (Ipv4Addr::new(172, 16, 0, 47), Ipv4Addr::new(172, 16, 0, 48));
+        let old = Ipv4Addr::new(172, 16, 0, 47);
+        let new = Ipv4Addr::new(172, 16, 0, 48);
         for recorded in [true, false] {
             let mut world = StepFixture::new();
             world.add_vip("node1");

@@ -219,8 +219,9 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
     };
     let not_upgraded =
         view.cluster.nodes.iter().map(|n| n.name.as_str()).filter(|name| facts_of(view.state, name).is_some_and(is_fully_on_line));
-    let (not_upgraded, line, upstream) =
-        (not_upgraded.collect::<Vec<_>>().join(", "), prefix.trim_end_matches('.'), release::upstream_version(version));
+    let not_upgraded = not_upgraded.collect::<Vec<_>>().join(", ");
+    let line = prefix.trim_end_matches('.');
+    let upstream = release::upstream_version(version);
     if !not_upgraded.is_empty() && release::compare_versions(upstream, line) == Ordering::Greater {
         return Err(StepRefusal {
             found: format!("an upgrade from MooseFS {line} to {upstream} is not finished: {not_upgraded} still have {line}"),

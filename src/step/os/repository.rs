@@ -172,7 +172,8 @@ fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
 
 /// Builds the refusal for a system that has no official repository of the inventory's version line.
 fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
-    let (line, system) = (view.cluster.moosefs.version.as_str(), &view.facts.system.os.pretty);
+    let line = view.cluster.moosefs.version.as_str();
+    let system = &view.facts.system.os.pretty;
     StepRefusal {
         found: format!("there is no official repository of MooseFS {line} for {system}"),
         fix: "choose another moosefs.version, or set repositories.moosefs to distribution or to a mirror".to_owned(),
@@ -316,7 +317,8 @@ fn rpm_mirror_actions(
     path: &str,
     key_path: &str,
 ) -> Result<Vec<HostAction>, StepRefusal> {
-    let (url, mut actions) = (&mirror.url, Vec::new());
+    let url = &mirror.url;
+    let mut actions = Vec::new();
     let mut text =
         format!("# written by mfsctl\n[{id}]\nname={name} (mirror)\nbaseurl={url}\nenabled=1\ngpgcheck=1\nskip_if_unavailable=0\n");
     if let Some(key) = mirror_key_file(mirror, key_path) {
@@ -466,7 +468,8 @@ mod tests {
         let curl = r#"[ "$https_proxy" != http://packages:3142 ] || exit 56
 while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         let fetched = |proxy: &str| {
-            let (apt, file) = (format!("echo \"proxy='{proxy}'\""), dir.path().join("key"));
+            let apt = format!("echo \"proxy='{proxy}'\"");
+            let file = dir.path().join("key");
             assert!(
                 run_with_stubs(dir.path(), &[("curl", curl), ("apt-config", &apt), ("chown", "exit 0")], &download_command(&file))
                     .status

@@ -239,7 +239,8 @@ fn describe_signature(view: &StepView, path: &str, fs: &str, label: Option<&str>
 /// lvm2 may be missing, and from Enterprise Linux 9 on LVM uses only what its devices file lists (lvmdevices(8)). Correcting either does
 /// not activate the volumes, so the advice includes that.
 fn lvm_activation_advice(view: &StepView, probe: &DeviceScan) -> Option<&'static str> {
-    let (blocks, os) = (&view.facts.blocks, &view.facts.system.os);
+    let blocks = &view.facts.blocks;
+    let os = &view.facts.system.os;
     let mut parts = std::iter::once(probe).chain(&probe.partitions);
     if !parts.any(|part| part.signature_type() == Some("LVM2_member") && blocks.physical_volume(&part.path).is_none()) {
         return None;

@@ -83,7 +83,8 @@ pub(in crate::step) fn drbd_state_command(cluster: &Cluster, body: &str) -> Vec<
 /// Returns the action that takes the resource down with `program` (`drbdadm` or `drbdsetup`). Its guard stops the run on this host if the
 /// node is Primary.
 fn take_down_action(cluster: &Cluster, program: &str) -> HostAction {
-    let (name, not_primary) = (&cluster.drbd.resource, r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#);
+    let name = &cluster.drbd.resource;
+    let not_primary = r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#;
     HostAction::run(format!("take resource {name} down"), [program, "down", name])
         .require("not primary", drbd_state_command(cluster, not_primary))
 }
@@ -132,7 +133,8 @@ fn module_downgrade_refusal(view: &StepView) -> Option<StepRefusal> {
 /// Returns a refusal if DRBD's packages for Enterprise Linux 8 remain after an upgrade of the system and no module is loaded. They have no
 /// module for the new kernel, and ELRepo's newer packages have other names but share files with them.
 pub fn leftover_el8_packages_refusal(view: &StepView) -> Option<StepRefusal> {
-    let (name, facts) = (&view.node.name, view.facts);
+    let name = &view.node.name;
+    let facts = view.facts;
     let is_for_el8 = |package: &&str| facts.packages.version(package).is_some_and(|version| version.contains(".el8"));
     let old: Vec<&str> = ["drbd90-utils", "kmod-drbd90"].into_iter().filter(is_for_el8).collect();
     let is_left_over = !old.is_empty() && facts.system.os.major() > 8 && facts.drbd.status.version.is_none();
@@ -158,7 +160,9 @@ pub fn incompatible_modules_refusal(view: &StepView) -> Option<StepRefusal> {
 /// Plans the step `drbd-config`, which writes DRBD's configuration files. Refuses a wrong host name, a port in use, a changed backing
 /// volume and conflicts with other DRBD resources.
 fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let (name, hostname, port) = (&view.node.name, &view.facts.system.hostname, view.cluster.drbd.port);
+    let name = &view.node.name;
+    let hostname = &view.facts.system.hostname;
+    let port = view.cluster.drbd.port;
     if hostname != name {
         return Err(StepRefusal {
             found: format!("`uname -n` says {hostname}, the inventory says {name}: DRBD needs the same name in both"),
@@ -221,7 +225,9 @@ fn foreign_resource_refusal(view: &StepView) -> Option<StepRefusal> {
 /// Returns a refusal if other DRBD resources rely on common settings in the file that mfsctl must replace. They would lose these settings
 /// when they are next brought up.
 fn common_settings_refusal(view: &StepView) -> Option<StepRefusal> {
-    let (others, name, path) = (&view.facts.drbd.other_resource_files, &view.node.name, ha_layout::DRBD_COMMON);
+    let others = &view.facts.drbd.other_resource_files;
+    let name = &view.node.name;
+    let path = ha_layout::DRBD_COMMON;
     if view.options.adopting || others.is_empty() {
         return None;
     }
@@ -240,7 +246,8 @@ fn common_settings_refusal(view: &StepView) -> Option<StepRefusal> {
 ///
 /// With both resources defined, drbdadm refuses every command, and the other resource would not come up at the next boot.
 fn resource_conflict_refusal(view: &StepView) -> Option<StepRefusal> {
-    let (drbd, node) = (&view.cluster.drbd, view.node);
+    let drbd = &view.cluster.drbd;
+    let node = view.node;
     if view.options.adopting {
         return None;
     }
@@ -276,7 +283,8 @@ fn old_resource_name<'a>(view: &StepView<'a>) -> Option<&'a str> {
 /// `drbdadm create-md` refuses the new volume meanwhile, and with its name in the resource file both masters would come back from a power
 /// cut without data.
 fn changed_volume_refusal(view: &StepView) -> Option<StepRefusal> {
-    let (node, storage) = (view.node, view.node.storage.as_ref()?);
+    let node = view.node;
+    let storage = view.node.storage.as_ref()?;
     let defined = ha_config::parse_drbd_resources(view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster))?);
     let own_section = defined.iter().flat_map(|resource| &resource.hosts).find(|host| host.name == node.name)?;
     let (vg, lv) = ha_config::parse_lv_path(own_section.disk.as_deref()?).filter(|(vg, lv)| *vg != storage.vg || *lv != storage.lv)?;
@@ -1019,14 +1027,16 @@ mod tests {
     /// During the initial sync the source can be written to, while the target cannot take over.
     #[test]
     fn only_the_standby_waits_for_the_first_synchronisation() {
-        let (source, target) = (SYNC_SOURCE, "cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----");
+        let source = SYNC_SOURCE;
+        let target = "cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----";
         let world = pair_in_states(source, target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
         assert!(matches!(world.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)));
         let waits = |world: &StepFixture| sync::wait_until_standby_synced(&world.view("node2")).is_some();
         assert!(waits(&world) && waits(&StepFixture::new()));
         assert!(!waits(&pair_in_states(SYNCED[0], SYNCED[1], [None, None])));
         // The source has rebooted, so no side is Primary. It is promoted again at once.
-        let (source, target) = (source.replace("Primary", "Secondary"), target.replace("Primary", "Secondary"));
+        let source = source.replace("Primary", "Secondary");
+        let target = target.replace("Primary", "Secondary");
         let world = pair_in_states(&source, &target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
         assert_eq!(planned_actions(&world.plan("node1", sync::plan_initial_sync))[0].title, "make this side primary");
         assert!(

@@ -66,7 +66,8 @@ pub fn describe_unusable_space(sizes: &VolumeSizes) -> Vec<String> {
     for (path, partition) in
         sizes.physical_volumes.iter().filter_map(|physical_volume| Some((&physical_volume.path, physical_volume.partition.as_ref()?)))
     {
-        let (disk, free) = (&partition.disk, partition.disk_bytes.saturating_sub(partition.last_partition_end));
+        let disk = &partition.disk;
+        let free = partition.disk_bytes.saturating_sub(partition.last_partition_end);
         if can_grow_partition(partition) || free < MIN_REPORTED_BYTES {
             continue;
         }
@@ -87,7 +88,8 @@ pub fn describe_unusable_space(sizes: &VolumeSizes) -> Vec<String> {
 pub fn resize_physical_volume_actions(sizes: &VolumeSizes, extent_size: u64) -> Vec<HostAction> {
     let mut actions = Vec::new();
     for physical_volume in sizes.physical_volumes.iter().filter(|physical_volume| physical_volume_gain(physical_volume, extent_size) > 0) {
-        let (path, bytes) = (&physical_volume.path, max_device_bytes(physical_volume));
+        let path = &physical_volume.path;
+        let bytes = max_device_bytes(physical_volume);
         if let Some(partition) = physical_volume.partition.as_ref().filter(|_| bytes > physical_volume.device_bytes) {
             actions.push(enlarge_partition_action(physical_volume, partition, bytes));
             actions.push(HostAction::run(format!("tell the kernel the new size of {path}"), ["partx", "-u", &partition.disk]));
@@ -106,7 +108,9 @@ pub fn resize_physical_volume_actions(sizes: &VolumeSizes, extent_size: u64) -> 
 /// Returns the action that enlarges a partition in use to `bytes`. It changes only the table on the disk, which the kernel does not reread
 /// by itself.
 fn enlarge_partition_action(physical_volume: &PhysicalVolumeSize, partition: &PartitionGeometry, bytes: u64) -> HostAction {
-    let (path, disk, sector) = (&physical_volume.path, &partition.disk, partition.sector_size.max(512));
+    let path = &physical_volume.path;
+    let disk = &partition.disk;
+    let sector = partition.sector_size.max(512);
     let number = path.strip_prefix(disk.as_str()).unwrap_or_default().trim_start_matches('p');
     let title = format!("enlarge partition {path} from {} to {}", format_size(physical_volume.device_bytes), format_size(bytes));
     let action = if partition.tool == PartitionTool::Parted {

@@ -141,7 +141,8 @@ fn ensure_mount_directory(view: &StepView, path: &str) -> Result<Option<HostActi
 /// Plans the step `filesystem`, which creates XFS on the DRBD device of the active master and mounts it. Mounting is left to the HA agent
 /// once that runs. Refuses a device that holds other data.
 fn plan_metadata_filesystem(view: &StepView) -> StepOutcome {
-    let (device, path) = (&view.cluster.drbd.device, &view.cluster.mount_point);
+    let device = &view.cluster.drbd.device;
+    let path = &view.cluster.mount_point;
     if view.facts.mounts.mounted_at(path).is_some_and(|m| m.source == *device) {
         return StepOutcome::Unchanged(format!("{device} is mounted at {path}"));
     }
@@ -219,7 +220,8 @@ fn masters_run_different_systems(view: &StepView) -> bool {
 /// # Errors
 /// Refuses at the first disk that holds other data, is missing or is in use. Nothing is then planned for the other disks.
 pub fn prepare_chunk_disks(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let (mut actions, mut mounts) = (Vec::new(), Vec::new());
+    let mut actions = Vec::new();
+    let mut mounts = Vec::new();
     for chunk in &view.node.disks {
         let (preparation, mount) = prepare_chunk_disk(view, chunk)?;
         actions.extend(preparation);
@@ -246,7 +248,9 @@ pub fn chunk_fstab_entries(view: &StepView) -> Vec<FstabEntry> {
 /// was adopted or the operator allowed it to be erased.
 fn prepare_chunk_disk(view: &StepView, chunk: &ChunkDisk) -> Result<(Vec<HostAction>, Option<HostAction>), StepRefusal> {
     let (Some(device), Some(volume)) = (&chunk.device, chunk_volume_path(chunk)) else { return Ok((Vec::new(), None)) };
-    let (path, fs, label) = (chunk.path.as_str(), chunk.fs.as_str(), chunk_disk_label(&view.node.name, &chunk.path));
+    let path = chunk.path.as_str();
+    let fs = chunk.fs.as_str();
+    let label = chunk_disk_label(&view.node.name, &chunk.path);
     let mut actions = Vec::new();
     if let Some(mounted) = view.facts.mounts.mounted_at(path) {
         let blocks = &view.facts.blocks;
@@ -274,7 +278,8 @@ fn prepare_chunk_disk(view: &StepView, chunk: &ChunkDisk) -> Result<(Vec<HostAct
     let probe = match &chunk.lvm {
         None => Some(disk::require_writable_device(view, device, "chunkservers.disks")?),
         Some((vg, lv)) => {
-            let (vg, lv) = (vg.clone(), lv.clone());
+            let vg = vg.clone();
+            let lv = lv.clone();
             let storage = MasterStorage { disk: device.clone(), layout: DiskLayout::WholeDisk, vg, lv, size: None };
             actions.extend(lvm::ensure_logical_volume(
                 view,
@@ -401,8 +406,9 @@ fn refuse_volume_of_other_directory(view: &StepView, volume: &str, found_label: 
 /// A file system that mfsctl created is named by its label, and one that existed before by its UUID. An inventory that was reconstructed
 /// from the machines names no device. The existing line is then kept, or the chunks would be missing after the next boot.
 fn chunk_fstab_entry(view: &StepView, chunk: &ChunkDisk) -> Option<FstabEntry> {
-    let (path, label, text) =
-        (&chunk.path, chunk_disk_label(&view.node.name, &chunk.path), view.facts.files.content(FSTAB).unwrap_or_default());
+    let path = &chunk.path;
+    let label = chunk_disk_label(&view.node.name, &chunk.path);
+    let text = view.facts.files.content(FSTAB).unwrap_or_default();
     let mounted = view.facts.mounts.mounted_at(path);
     let has_foreign_entry = fstab::foreign_entries(text).iter().any(|(_, _, target)| fstab::is_same_mount_point(target, path));
     let Some(volume) = chunk_volume_path(chunk) else { return fstab::find_managed_entry(text, path).filter(|_| !has_foreign_entry) };
@@ -501,7 +507,8 @@ mod tests {
         let planned = |volume: &str| {
             let mut world = StepFixture::new();
             let nodes = &mut world.cluster.nodes;
-            (nodes[0].disks, nodes[0].mounts) = (nodes[2].disks.clone(), nodes[5].mounts.clone());
+            nodes[0].disks = nodes[2].disks.clone();
+            nodes[0].mounts = nodes[5].mounts.clone();
             nodes[0].disks[0].path = "/srv/chunks/a".into();
             nodes[0].mounts[0].path = "/srv/mfs".into();
             world.cluster.mount_point = volume.into();
@@ -837,7 +844,8 @@ mod tests {
         blocks.vgs.push(VolumeGroup { name: "vg-chunks".into(), attributes: "wz--n-".into(), ..VolumeGroup::default() });
         blocks.pvs.push(PhysicalVolume { path: "/dev/ubdb".into(), vg: "vg-chunks".into() });
         blocks.lvs.push(LogicalVolume { name: "c1".into(), vg: "vg-chunks".into(), size: 1, attributes: "-wi-a-----".into() });
-        let (name, parent) = ("vg--chunks-c1".into(), "ubdb".into());
+        let name = "vg--chunks-c1".into();
+        let parent = "ubdb".into();
         blocks.devices.push(BlockDevice { name, parent, kname: "dm-0".into(), kind: "lvm".into(), ..BlockDevice::default() });
         assert!(render_outcome(&plan_chunks(&world, "node3")).contains("--overwrite node3:/dev/vg-chunks/c1"));
         world.add_mount("node3", "/dev/mapper/vg--chunks-c1", "/mnt/mfs1", "ext4");

@@ -78,7 +78,8 @@ fn drbd_metadata_bytes(volume_bytes: u64, peers: u64) -> u64 {
 /// Returns the smallest size that the DRBD device has if it uses all of a volume of `volume_bytes`. DRBD 9 reserves metadata for more peers
 /// than exist and does not report how many, so eight are assumed.
 fn min_drbd_device_bytes(view: &StepView, volume_bytes: u64) -> u64 {
-    let (page, peers) = (4096, if view.facts.drbd.is_drbd9() == Some(true) { 8 } else { 1 });
+    let page = 4096;
+    let peers = if view.facts.drbd.is_drbd9() == Some(true) { 8 } else { 1 };
     volume_bytes.saturating_sub(drbd_metadata_bytes(volume_bytes, peers) + page)
 }
 
@@ -98,7 +99,8 @@ pub fn compute_target_size(
     sizes_by_node: &BTreeMap<String, VolumeSizes>,
 ) -> Result<u64, StepRefusal> {
     let mut granularity = 1;
-    let (mut largest_volume, mut inventory_size) = (0, None);
+    let mut largest_volume = 0;
+    let mut inventory_size = None;
     let mut capacities: Vec<(&str, u64, u64)> = Vec::new();
     for view in views {
         let (storage, volume, capacity) = volume_size_and_capacity(view, &request.disks)?;
@@ -164,7 +166,8 @@ fn volume_size_and_capacity<'a>(
 
 /// Returns the least common multiple of `a` and `b`.
 fn least_common_multiple(a: u64, b: u64) -> u64 {
-    let (mut x, mut y) = (a, b);
+    let mut x = a;
+    let mut y = b;
     while y > 0 {
         (x, y) = (y, x % y);
     }
@@ -276,7 +279,8 @@ fn plan_wait_for_standby_device(view: &StepView) -> StepOutcome {
 /// Plans the step `grow-filesystem`, which grows XFS over the whole DRBD device and then waits for the resync of the new part.
 fn plan_grow_filesystem(view: &StepView) -> StepOutcome {
     let Some((growth, _)) = growth_and_storage(view) else { return no_size_refusal() };
-    let (device, path) = (&view.cluster.drbd.device, &view.cluster.mount_point);
+    let device = &view.cluster.drbd.device;
+    let path = &view.cluster.mount_point;
     let sizes = measured_sizes(view, growth);
     let filled = sizes.filesystem.zip(sizes.device).is_some_and(|(fs, device)| filesystem_fills_device(fs, device));
     if filled && are_both_volumes_grown(view, growth) && is_drbd_device_grown(view, growth) {
@@ -444,7 +448,8 @@ mod tests {
         let mut world = pair_with_volumes(512, 512, 0);
         world.device_probe_mut("node1", "/dev/ubdb").sector_size = 512;
         let new = world.device_probe_mut("node1", "/dev/ubdc");
-        (new.sectors, new.sector_size) = ((256 * MIB) / 512, 4096);
+        new.sectors = (256 * MIB) / 512;
+        new.sector_size = 4096;
         let disks = [("node1".to_owned(), "/dev/ubdc".to_owned())].into();
         world.options.volume_growth = Some(VolumeGrowth { target_bytes: 764 * MIB, disks, ..VolumeGrowth::default() });
         let refused = render_outcome(&world.plan("node1", plan_add_disk));
@@ -545,7 +550,9 @@ mod tests {
         ] {
             let mut layers = sizes_on_enlarged_disk(2048);
             let partition = layers.physical_volumes[0].partition.as_mut().unwrap();
-            (partition.partition_count, partition.kind, partition.tool) = (count, kind.into(), tool);
+            partition.partition_count = count;
+            partition.kind = kind.into();
+            partition.tool = tool;
             let (world, layers) = pair_with_enlarged_disks(layers, sizes_on_enlarged_disk(2048));
             assert_eq!(target_mib_with_sizes(&world, &GrowRequest::default(), &layers), Ok(1020));
             let refused = target_mib_with_sizes(&world, &request_for_mib(1100), &layers).unwrap_err();

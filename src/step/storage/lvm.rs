@@ -46,7 +46,8 @@ fn metadata_volume_actions(view: &StepView, storage: &MasterStorage) -> Result<V
 /// DRBD would detach such a disk at the first small write, and no kernel would mount the file system. An older blkid does not report the
 /// file system's sector size; the standby then detects the problem itself.
 fn check_sector_size(view: &StepView, storage: &MasterStorage) -> Result<(), StepRefusal> {
-    let (blocks, peer) = (&view.facts.blocks, &view.cluster.peer(view.node).name);
+    let blocks = &view.facts.blocks;
+    let peer = &view.cluster.peer(view.node).name;
     let peer_device = view.peer_facts().and_then(|facts| facts.blocks.scans.get(&view.cluster.drbd.device));
     let filesystem_sector = peer_device
         .filter(|probe| probe.signature_type() == Some("xfs"))
@@ -287,10 +288,12 @@ fn create_partition_actions(view: &StepView, probe: &DeviceScan) -> [HostAction;
     let bytes = partition_bytes(probe.sectors * 512);
     // Both tools count in the disk's own sectors, which have 4096 bytes on some.
     let sector = probe.sector_size.max(512);
-    let (start, sectors) = (FIRST_SECTOR * 512 / sector, bytes / sector);
+    let start = FIRST_SECTOR * 512 / sector;
+    let sectors = bytes / sector;
     let title = format!("create one partition of type Linux LVM over all of {disk} ({})", format_size(bytes));
     let make = if view.facts.system.os.family() == Some(PackageFamily::Yum) {
-        let (first, last) = (format!("{start}s"), format!("{}s", start + sectors - 1));
+        let first = format!("{start}s");
+        let last = format!("{}s", start + sectors - 1);
         HostAction::run(title, ["parted", "-s", disk, "mklabel", "gpt", "mkpart", PARTITION_NAME, &first, &last, "set", "1", "lvm", "on"])
             .with_impact(ActionImpact::Formats)
     } else {
@@ -312,7 +315,8 @@ fn partition_bytes(disk_bytes: u64) -> u64 {
 /// Refuses an existing volume group that lacks one of its disks or, unless the layout is `existing-vg`, is not on the disk that the
 /// inventory names.
 fn check_existing_group(view: &StepView, storage: &MasterStorage, group: &VolumeGroup, setting: &str) -> Result<(), StepRefusal> {
-    let (blocks, vg) = (&view.facts.blocks, &storage.vg);
+    let blocks = &view.facts.blocks;
+    let vg = &storage.vg;
     if group.attributes.chars().nth(3) == Some('p') {
         return Err(StepRefusal {
             found: format!("volume group {vg} lacks one of its disks (vgs shows {})", group.attributes),
@@ -451,7 +455,8 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
 /// Returns the remedy for a new master that has less space than the peer's volume needs. That volume cannot shrink, and `mfsctl grow
 /// --disk` may have given it disks that the inventory does not name.
 fn insufficient_space_remedy(view: &StepView, storage: &MasterStorage) -> String {
-    let (node, MasterStorage { vg, disk, .. }) = (&view.node.name, storage);
+    let node = &view.node.name;
+    let MasterStorage { vg, disk, .. } = storage;
     if view.facts.blocks.volume_group(vg).is_some() {
         return format!("the other master's volume cannot shrink: add a disk on {node} (`vgextend {vg} DISK`), then run this again");
     }

@@ -154,7 +154,9 @@ fn parse_pinned_files(line: &str) -> Option<Vec<PinnedFile>> {
     let pid: u32 = fields.next()?.parse().ok()?;
     let file = |field: &str| {
         let mut parts = field.splitn(3, ':');
-        let (fd, size, name) = (parts.next()?.parse::<u32>().ok()?, parts.next()?.parse().ok()?, parts.next()?);
+        let fd = parts.next()?.parse::<u32>().ok()?;
+        let size = parts.next()?.parse().ok()?;
+        let name = parts.next()?;
         let plain = archive::is_safe_file_name(name) && !name.starts_with('.');
         plain.then(|| PinnedFile { path: format!("/proc/{pid}/fd/{fd}"), size, name: name.to_owned() })
     };

@@ -45,7 +45,8 @@ impl Operation<'_> {
             command: self.masker.mask(&remote::shell::shell_join(&command)),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        (self.start_journaled, self.changed) = (true, true);
+        self.start_journaled = true;
+        self.changed = true;
         self.write_journal_entry(&JournalEntry::Begin(begin))
     }
 
@@ -97,7 +98,9 @@ impl Operation<'_> {
                 (node.clone(), HostRunRecord { done, stopped })
             })
             .collect();
-        let (result, timings, drill) = (record.result.as_str(), record.receipt.cloned(), record.drill.cloned().map(Box::new));
+        let result = record.result.as_str();
+        let timings = record.receipt.cloned();
+        let drill = record.drill.cloned().map(Box::new);
         let end = RunEnd {
             run: self.run_id.clone(),
             time: timestamp_now(),

@@ -105,9 +105,11 @@ pub fn with_gap_measurement<T>(
     work: impl FnOnce(&mut Operation) -> T,
 ) -> (T, Option<u64>) {
     let stop = AtomicBool::new(false);
-    let (cluster, connector) = (operation.cluster, operation.fleet.connector());
+    let cluster = operation.cluster;
+    let connector = operation.fleet.connector();
     let observer = choose_gap_observer(cluster, before);
-    let (vip, port) = (cluster.vip.address.to_string(), master_client_port(cluster));
+    let vip = cluster.vip.address.to_string();
+    let port = master_client_port(cluster);
     thread::scope(|scope| {
         let probe = observer.map(|node| scope.spawn(|| gap_probe::measure_gap(connector, node, &vip, port, &stop)));
         let stop_guard = StopOnDrop(&stop);
@@ -149,7 +151,8 @@ impl UndoAttempt {
             return None;
         }
         operation.monitor.print_note("not finished; rolling back");
-        let (monitor, failures) = (&operation.monitor, Mutex::new(Vec::new()));
+        let monitor = &operation.monitor;
+        let failures = Mutex::new(Vec::new());
         let results = run::roll_back_plan(plan, results, &mut operation.fleet, &|event| match event.kind {
             EngineEventKind::Failed { .. } => failures.lock().unwrap_or_else(PoisonError::into_inner).push(event),
             _ => monitor.show_event(&event),

@@ -49,7 +49,9 @@ fn parse_samples(text: &str) -> Vec<GapSample> {
 
 /// Returns the longest time between two responses that have at least one failed poll between them.
 fn longest_gap_ms(samples: &[GapSample]) -> Option<u64> {
-    let (mut last, mut missed, mut gap) = (None, false, None);
+    let mut last = None;
+    let mut missed = false;
+    let mut gap = None;
     for (at, answered) in samples {
         if !answered {
             missed = true;
@@ -59,7 +61,8 @@ fn longest_gap_ms(samples: &[GapSample]) -> Option<u64> {
             let now: f64 = (at - last) * 1000.0;
             gap = gap.max(Some(now.round() as u64));
         }
-        (last, missed) = (Some(*at), false);
+        last = Some(*at);
+        missed = false;
     }
     gap
 }

@@ -23,7 +23,9 @@ pub fn collect_switchover_timings(
     gap_ms: Option<u64>,
     before: &ClusterReport,
 ) -> SwitchoverTimings {
-    let (from, to, mut phases) = (&direction.from.name, &direction.to.name, Vec::new());
+    let from = &direction.from.name;
+    let to = &direction.to.name;
+    let mut phases = Vec::new();
     for node in [from, to] {
         let Some(Ok(output)) = fleet.run_if_connected(
             node,
@@ -85,7 +87,8 @@ pub fn describe_expected_pause(history: &[SwitchoverTimings], report: Option<&Cl
         [] => "clients will stall for some seconds (no earlier switchover was measured from this control node)".to_owned(),
         gaps => {
             let seconds = |ms: &u64| *ms as f64 / 1000.0;
-            let (first, last) = (gaps.first().map_or(0.0, seconds), gaps.last().map_or(0.0, seconds));
+            let first = gaps.first().map_or(0.0, seconds);
+            let last = gaps.last().map_or(0.0, seconds);
             let median = gaps.get(gaps.len() / 2).map_or(0.0, seconds);
             format!("clients will stall for about {median:.0} s ({first:.0} to {last:.0} s in {} earlier switchovers)", gaps.len())
         }

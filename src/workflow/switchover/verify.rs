@@ -97,7 +97,8 @@ pub fn await_switchover_result(
     before: &ClusterSnapshot,
     results: &HostResults,
 ) -> (SwitchoverStatus, String, Vec<CheckResult>) {
-    let (started, mut stall) = (Instant::now(), StallTimer::default());
+    let started = Instant::now();
+    let mut stall = StallTimer::default();
     loop {
         let now = take_snapshot(operation);
         let checks = direction.run_verification_checks(&playbook.verify, before, &now);
@@ -201,7 +202,8 @@ mod tests {
 
     #[test]
     fn the_check_that_is_waited_for_is_shown() {
-        let (world, mut operation) = (StepFixture::new(), fake_operation(&FakeConnector::new()));
+        let world = StepFixture::new();
+        let mut operation = fake_operation(&FakeConnector::new());
         let before = ClusterSnapshot { report: healthy_report(), state: world.state.clone() };
         let direction = SwitchoverDirection::from_active(&world.cluster, &before.state);
         let results = wait_for_checks(&mut operation, direction, &before, &[PostChangeCheck::OneMasterAnswers], Duration::ZERO);

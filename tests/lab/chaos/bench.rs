@@ -304,7 +304,8 @@ impl<'a, 'b> UnmanagedPair<'a, 'b> {
     /// Makes the first master active, then measures the outage that `action` causes while a client writes.
     fn measure(&self, name: &str, action: BenchAction) -> Result<OutageMeasurement, String> {
         self.demote_both()?;
-        let (active, standby) = (MASTERS[0], MASTERS[1]);
+        let active = MASTERS[0];
+        let standby = MASTERS[1];
         self.start_keepalived(active)?;
         self.arena.wait_until("the hand-made pair serves", 120, || is_master_listening(self.arena, active))?;
         self.arena.sh(active, "for i in $(seq 50); do [ -e /run/naive-active ] && break; sleep 0.2; done")?;

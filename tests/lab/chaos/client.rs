@@ -130,10 +130,12 @@ impl RecorderReport {
     pub fn failed_operations(&self, from: u64, to: u64) -> Vec<String> {
         let describe = |span: &str| {
             let mut fields = span.splitn(3, ':');
-            let (end, took) = (fields.next()?.parse::<u64>().ok()?, fields.next()?.parse::<u64>().ok()?);
+            let end = fields.next()?.parse::<u64>().ok()?;
+            let took = fields.next()?.parse::<u64>().ok()?;
             let began = (from..to).contains(&end.saturating_sub(took));
             began.then(|| {
-                let (took, begun) = (took as f64 / 1000.0, end.saturating_sub(took).saturating_sub(from) as f64 / 1000.0);
+                let begun = end.saturating_sub(took).saturating_sub(from) as f64 / 1000.0;
+                let took = took as f64 / 1000.0;
                 format!(
                     "an operation failed after {took:.1} s (operation:errno {}), begun {begun:.1} s after the fault",
                     fields.next().unwrap_or("?")
@@ -217,7 +219,8 @@ impl<'a> RecorderRun<'a> {
     /// Stops writing and reads everything back. Returns `None` if a write in progress does not finish within `timeout`.
     pub fn finish_within(&self, timeout: Duration) -> Option<RecorderReport> {
         self.world.sh(self.writer, &format!(": >{}.stop", self.log_path()));
-        let (begin, ended) = (Instant::now(), format!("! systemctl is-active -q recorder-{}", self.name));
+        let begin = Instant::now();
+        let ended = format!("! systemctl is-active -q recorder-{}", self.name);
         while self.world.try_sh(self.writer, &ended, 20).0 != 0 {
             if begin.elapsed() > timeout {
                 return None;

@@ -37,7 +37,8 @@ pub fn add_chunks(world: &LabWorld, active: &str, chunks: u64) {
         assert!(code == 0, "{node}: {command}: {output}");
         output.trim().to_owned()
     };
-    let (files, file_mib) = (chunks / CHUNKS_PER_FILE, CHUNKS_PER_FILE * 64);
+    let files = chunks / CHUNKS_PER_FILE;
+    let file_mib = CHUNKS_PER_FILE * 64;
     let create = format!("mkdir /mnt/mfs/chunks && cd /mnt/mfs/chunks && truncate -s {file_mib}M $(seq {files}) && echo $(stat -c %i *)");
     let inodes = run(WRITER_NODE, &format!("{create} && printf '{CONTENT}' >template && sync template"), "");
     let template_id: u64 = run(active, &format!("grep -F '|WRITE(' {CHANGELOG} | tail -n 1 | sed 's/.*://'"), "").parse().unwrap();
@@ -57,7 +58,8 @@ pub fn add_chunks(world: &LabWorld, active: &str, chunks: u64) {
         for (number, node) in CHUNKSERVERS.into_iter().enumerate() {
             let clone = format!("base64 -d | runuser -u mfs -- perl -e '{CLONE_CHUNK}' {template_id} {chunks} {number}");
             // Without its cached list, the chunkserver scans the disk.
-            let (command, template) = (format!("{clone} && rm -f /mnt/mfs1/.chunkdb && sync"), &template);
+            let command = format!("{clone} && rm -f /mnt/mfs1/.chunkdb && sync");
+            let template = &template;
             scope.spawn(move || run(node, &command, template));
         }
     });

@@ -9,8 +9,10 @@ const FILES_PER_SNAPSHOT: u64 = 10_000;
 /// Boots and provisions a lab whose masters can hold twice as many files as `files`. Half of each master's disk stays unallocated.
 pub fn provision_for_file_count(world: &mut LabWorld, files: u64) {
     // The sizes are in MiB. For each file, mfsmaster needs 200 bytes of memory, and 100 bytes on the volume for each copy of its metadata.
-    let (memory, volume) = (1024 + files / 2_000, 512 + files / 1_250);
-    let (disk, volume) = (format!("size: {}MiB", 2 * volume), format!("size: {volume}MiB"));
+    let memory = 1024 + files / 2_000;
+    let volume = 512 + files / 1_250;
+    let disk = format!("size: {}MiB", 2 * volume);
+    let volume = format!("size: {volume}MiB");
     world.edit_inventory("size: 512MiB", &disk);
     world.boot_lab_with(&["--master-memory", &memory.to_string()]);
     world.edit_inventory(&disk, &volume);

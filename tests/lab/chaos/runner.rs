@@ -370,7 +370,8 @@ impl<'a> ChaosRunner<'a> {
     /// was delayed by a failover, or by a lost connection before it.
     fn describe_client_delays(&self, report: &RecorderReport, from: u64, to: u64) -> String {
         let [outages, operations] = ["gaps", "long"].map(|key| report.describe_spans(key, from, to));
-        let (since, until) = (from / 1000, to.div_ceil(1000));
+        let since = from / 1000;
+        let until = to.div_ceil(1000);
         let command = format!("journalctl --since @{since} --until @{until} --no-pager -o short-unix | grep -v ' sshd' | head -n 100");
         let log = self.world.try_sh(WRITER_NODE, &command, 60).1;
         format!("---- outages since {since}\n{outages}---- slow operations\n{operations}---- {WRITER_NODE}\n{log}")

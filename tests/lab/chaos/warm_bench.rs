@@ -38,7 +38,8 @@ const RESTART_WITHOUT_HOLD: BenchAction = |runner, active| {
 /// with `CHUNKS` chunks. Returns whether all limits for which the sizes suffice are met.
 pub fn run_warm_benchmark() -> bool {
     let sizes: Vec<u64> = std::env::var("FILES").unwrap_or_default().split_whitespace().map(|size| size.parse().unwrap()).collect();
-    let (sizes, rounds) = (if sizes.is_empty() { vec![SMALL, MEDIUM, LARGE] } else { sizes }, env_number("ROUNDS", 5));
+    let sizes = if sizes.is_empty() { vec![SMALL, MEDIUM, LARGE] } else { sizes };
+    let rounds = env_number("ROUNDS", 5);
     let chunks = env_number("CHUNKS", CHUNK_COUNT);
     let waits_with_chunks = if chunks > 0 { measure_with_chunks(chunks, rounds) } else { MedianWaits::new() };
     let world = provision_warm_lab(sizes.iter().copied().max().unwrap());

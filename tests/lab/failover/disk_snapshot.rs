@@ -35,7 +35,8 @@ impl DiskSnapshot {
                 if *copied_version != version {
                     let status = Command::new("cp").arg("--sparse=always").arg(image).arg(copy_path(image)).status().unwrap();
                     assert!(status.success(), "{} cannot be copied", image.display());
-                    (*copied_version, is_current) = (version, false);
+                    *copied_version = version;
+                    is_current = false;
                 }
             }
             if is_current {

@@ -32,7 +32,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_frozen_agent_is_restarted_and_the_service_stays", |w| {
         let active = active_master(w);
-        let (agent, elected) = (w.sh(&active, &format!("echo {AGENT_PID}")), w.sh(&active, "cat /run/mfs-ha/wish-born"));
+        let agent = w.sh(&active, &format!("echo {AGENT_PID}"));
+        let elected = w.sh(&active, "cat /run/mfs-ha/wish-born");
         w.sh(&active, &format!("kill -STOP {AGENT_PID}"));
         thread::sleep(Duration::from_secs(38));
         assert_ne!(w.sh(&active, &format!("echo {AGENT_PID}")), agent);

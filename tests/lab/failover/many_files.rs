@@ -37,7 +37,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         sizes.dedup();
         let costs: Vec<(u64, Vec<CommandCost>)> = sizes.into_iter().map(|files| (files, measure_command_costs(w, files))).collect();
         for pair in costs.windows(2) {
-            let ((fewer, before), (more, after)) = (&pair[0], &pair[1]);
+            let (fewer, before) = &pair[0];
+            let (more, after) = &pair[1];
             for (before, after) in before.iter().zip(after) {
                 // Allow twice the linear time, because the machines share their CPUs.
                 let most = 2.0 * before.seconds * (more / fewer) as f64;
@@ -118,9 +119,11 @@ fn assert_file_count(w: &LabWorld, directory: &str, files: u64) {
 /// Runs mfsctl and returns the run with its peak resident memory in MiB.
 fn run_with_peak_memory(w: &LabWorld, args: &[&str]) -> (MfsctlRun, u64) {
     let child = w.spawn_mfsctl(&w.inventory_arg(), args);
-    let (status, limit) = (format!("/proc/{}/status", child.id()), Duration::from_secs(3600));
+    let status = format!("/proc/{}/status", child.id());
+    let limit = Duration::from_secs(3600);
     let watch = thread::spawn(move || {
-        let (begin, mut peak_mib) = (Instant::now(), 0);
+        let begin = Instant::now();
+        let mut peak_mib = 0;
         let peak = |text: String| text.split_once("VmHWM:")?.1.split_whitespace().next()?.parse::<u64>().ok();
         while let Some(kib) = std::fs::read_to_string(&status).ok().and_then(peak).filter(|_| begin.elapsed() < limit) {
             peak_mib = kib / 1024;

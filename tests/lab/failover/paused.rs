@@ -28,7 +28,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "alerts-unsent");
     }),
     ("disconnected_standby_raises_no_critical_alert", |w| {
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         hold_and_clear_alerts(w);
         w.sh(&standby, "drbdadm disconnect mfs");
         w.wait_until(&active, "grep replication-lost /run/mfs-alert/queue/*", 60);
@@ -59,7 +60,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&active, WAIT_SERVING, 180);
     }),
     ("the_active_master_loses_power_and_the_release_lets_the_other_one_serve", |w| {
-        let (lost, standby) = (active_master(w), standby_master(w));
+        let lost = active_master(w);
+        let standby = standby_master(w);
         w.wait_until(&standby, &format!("mfs-ha check && {DRBD_CONNECTED_AND_IN_SYNC}"), 180);
         hold_and_clear_alerts(w);
         w.lab().cut_power(&lost).unwrap();

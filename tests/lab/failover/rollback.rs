@@ -280,7 +280,8 @@ impl<'a> Partition<'a> {
     #[track_caller]
     fn assert_standby_was_never_primary(&self, w: &LabWorld) {
         let standby = &self.pair.standby;
-        let (state, kernel_log) = (w.sh(standby, "drbd"), w.sh(standby, "dmesg"));
+        let state = w.sh(standby, "drbd");
+        let kernel_log = w.sh(standby, "dmesg");
         let was_promoted = state.contains("ro:Primary/") || kernel_log.contains("role( Secondary -> Primary )");
         assert!(!was_promoted, "{standby} became Primary beside the active master:\n{state}{kernel_log}");
         assert!(state.contains("ro:Secondary/"), "{standby}: {state}");

@@ -39,7 +39,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&active, IS_SERVING);
     }),
     ("the_standby_takes_over_and_a_second_run_has_nothing_to_do", |w| {
-        let (from, to) = (serving_master(w), non_serving_master(w));
+        let from = serving_master(w);
+        let to = non_serving_master(w);
         let ran = w.mfsctl(&["failover", "--yes", "--format", "json"], TIMEOUT_SECS).assert_exit(0);
         let told = ran.json();
         assert_eq!((told["result"].as_str(), told["to"].as_str()), (Some("done"), Some(to.as_str())));
@@ -52,7 +53,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_all_writes_present(w);
     }),
     ("switchover_is_refused_while_out_of_sync", |w| {
-        let (from, to) = (serving_master(w), non_serving_master(w));
+        let from = serving_master(w);
+        let to = non_serving_master(w);
         w.sh(&to, "drbdadm disconnect mfs");
         w.mfsctl(&["failover", "--yes"], 180).assert_exit(3).assert_output(&["replication-in-sync", "nothing was changed"]);
         w.sh(&from, IS_SERVING);
@@ -60,7 +62,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_ready_to_take_over(w, &to);
     }),
     ("old_master_keeps_serving_if_the_standby_is_not_elected", |w| {
-        let (from, to) = (serving_master(w), non_serving_master(w));
+        let from = serving_master(w);
+        let to = non_serving_master(w);
         let served = w.sh(&from, "cut -d' ' -f22 /proc/$(pgrep -x mfsmaster | head -n 1)/stat");
         w.sh(&to, "pkill -STOP keepalived");
         w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(6).assert_output(&["keepalived elects this node", "serves as before"]);
@@ -79,7 +82,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("killed_switchover_is_finished_by_the_next_run", |w| {
         for (number, point) in KILL_POINTS.iter().enumerate() {
-            let (from, to) = (serving_master(w), non_serving_master(w));
+            let from = serving_master(w);
+            let to = non_serving_master(w);
             wait_until_ready_to_take_over(w, &to);
             w.wait_until_unlocked(["m1", "m2"]);
             // The timeline of an earlier switchover would meet a condition at once.
@@ -261,7 +265,8 @@ fn assert_all_writes_present(w: &LabWorld) {
 /// Switches over while the final save outlasts `STOP_WAIT`, and asserts that mfsmaster was not killed. Returns what the new master logged
 /// about its metadata.
 fn switch_over_with_slow_save(w: &LabWorld) -> String {
-    let (from, to) = (serving_master(w), non_serving_master(w));
+    let from = serving_master(w);
+    let to = non_serving_master(w);
     wait_until_ready_to_take_over(w, &to);
     w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
     // Whether a switchover skips the final save depends on measured times. It never does so after an interrupted save.

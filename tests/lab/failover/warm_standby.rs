@@ -23,7 +23,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["failover", "--dry-run"], 60).assert_exit(0).assert_output(&[" is warm"]);
     }),
     ("a_promoted_process_behaves_like_one_that_the_unit_has_started", |w| {
-        let (runner, active) = (ChaosRunner::new(w), active_master(w));
+        let runner = ChaosRunner::new(w);
+        let active = active_master(w);
         let promoted = ChaosRunner::peer_of(&active);
         let attributes = "p=$(systemctl show -P MainPID moosefs-master); cat /proc/$p/cgroup /proc/$p/oom_score_adj /proc/$p/comm; \
             readlink /proc/$p/cwd; cut -d' ' -f19 /proc/$p/stat; grep -E '^(Uid|Gid|Umask|NoNewPrivs)' /proc/$p/status; grep files /proc/$p/limits";
@@ -82,7 +83,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_faults_lose_nothing(w, &["change-unreadable", "warm-power-cut"])
     }),
     ("a_master_that_dies_as_soon_as_it_listens_fails_over", |w| {
-        let (runner, active) = (ChaosRunner::new(w), active_master(w));
+        let runner = ChaosRunner::new(w);
+        let active = active_master(w);
         // Without its chunkservers, the start is still waiting for them when mfsmaster is killed for the second time.
         let block = "ip xfrm policy update src 0.0.0.0/0 dst 0.0.0.0/0 proto tcp dport 9420 dir in action block limit time-hard 20";
         let kill = "pkill -KILL -x mfsmaster";
@@ -93,7 +95,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until_healthy(420);
     }),
     ("the_background_writer_is_refused_until_a_promoted_process_was_restarted", |w| {
-        let (runner, active) = (ChaosRunner::new(w), active_master(w));
+        let runner = ChaosRunner::new(w);
+        let active = active_master(w);
         runner.wait_until_warm(ChaosRunner::peer_of(&active)).unwrap();
         expect_warm_promotion(&runner, ChaosRunner::peer_of(&active), || SWITCHOVER(&runner, &active)).unwrap();
         let setting = "\nmoosefs: {auth: chaos-auth-code, master: {CHANGELOG_SAVE_MODE: 0}} #";
@@ -104,7 +107,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_dead_agent_does_not_leave_the_port_blocked", clients_are_admitted_without_the_agent),
     ("stop_ends_the_warm_process_and_start_brings_it_back", |w| {
-        let (runner, standby) = (ChaosRunner::new(w), ChaosRunner::peer_of(&active_master(w)));
+        let runner = ChaosRunner::new(w);
+        let standby = ChaosRunner::peer_of(&active_master(w));
         runner.wait_until_warm(standby).unwrap();
         w.mfsctl(&["stop", "--yes"], 600).assert_exit(0);
         w.wait_until(standby, "! pgrep -x mfsmaster", 10);

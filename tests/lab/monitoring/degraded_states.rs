@@ -44,7 +44,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
     ("the_active_is_off_and_the_other_serves", |w| {
-        let (gone, other) = (active_master(w), standby_master(w));
+        let gone = active_master(w);
+        let other = standby_master(w);
         w.lab().cut_power(&gone).unwrap();
         w.wait_until(&other, "mfs-ha status | grep -qx listening=yes", 120);
         assert_all_commands_report(w, &["master-unreachable"], 2);

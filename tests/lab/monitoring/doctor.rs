@@ -149,7 +149,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
     ("virtual_ip_and_mfsmaster_on_different_nodes", |w| {
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         // The HA agents would repair these faults within seconds without a hold.
         w.mfsctl(&["ha", "hold", "--for", "30m", "--reason", "doctor"], 180).assert_exit(0);
         let own = format!("ip -o -4 addr show | grep ' {VIP}/' | sed 's/^[0-9]*: *\\([^ ]*\\) *inet \\([^ ]*\\).*/\\1 \\2/'");

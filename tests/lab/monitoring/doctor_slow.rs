@@ -23,7 +23,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         );
     }),
     ("saturated_cpu", |w| {
-        let (node, programs) = (["m1", "cs1", "cs2"][load_intensity(1)], load_intensity(1) + 1);
+        let node = ["m1", "cs1", "cs2"][load_intensity(1)];
+        let programs = load_intensity(1) + 1;
         start_load(w, node, &"sha256sum /dev/zero & ".repeat(programs), "wait");
         assert_first_cause(w, "slow-processor", node, "sha256sum");
         stop_load(w, node);
@@ -44,7 +45,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("one_large_writer", |w| {
         // Each dd must run for seconds. One that ends within a sampling period is correctly counted among the "short-lived processes".
-        let (size, file) = (["64k", "256k", "1M"][load_intensity(4)], "count=300M iflag=count_bytes");
+        let size = ["64k", "256k", "1M"][load_intensity(4)];
+        let file = "count=300M iflag=count_bytes";
         start_load(w, "cl2", "", &format!("while :; do dd if=/dev/zero of=/mnt/mfs/large bs={size} {file} conv=fsync; done"));
         assert_first_cause(w, "slow-transfer", "cl2", "dd (user root)");
         stop_load(w, "cl2");

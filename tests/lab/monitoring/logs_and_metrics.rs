@@ -39,7 +39,8 @@ pub const SCENARIOS: &[LabScenario] = &[
             let fits = |l: &serde_json::Value| l["node"] == node && l["message"].as_str().is_some_and(|m| m.contains(part));
             lines.iter().position(fits).unwrap_or_else(|| panic!("nothing of {node} says {part:?}:\n{}", ran.stdout))
         };
-        let (before, after) = (at("m2", "seeing: before"), at("m2", "seeing: after"));
+        let before = at("m2", "seeing: before");
+        let after = at("m2", "seeing: after");
         let stopped =
             lines.iter().position(|l| l["node"] == "m2" && l["unit"] == "keepalived.service").expect("keepalived's lines are there");
         assert!(before < stopped && before < after && stopped < after, "{before} {stopped} {after}");
@@ -147,7 +148,8 @@ fn send_signal(child: &Child, signal: &str) {
 /// Reads lines until one contains `part`. Panics after the timeout.
 #[track_caller]
 fn wait_for_line(lines: &Receiver<String>, part: &str, timeout: Duration) {
-    let (deadline, mut other_lines) = (Instant::now() + timeout, Vec::new());
+    let deadline = Instant::now() + timeout;
+    let mut other_lines = Vec::new();
     while let Ok(line) = lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
         if line.contains(part) {
             return;

@@ -120,7 +120,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
     ("standby_elected_during_a_hold", |w| {
-        let (before, other) = (active_master(w), standby_master(w));
+        let before = active_master(w);
+        let other = standby_master(w);
         w.mfsctl(&["ha", "hold", "--for", "30m", "--reason", "advice"], 180).assert_exit(0);
         w.sh(&before, "systemctl stop keepalived");
         w.wait_until(&other, "grep -qx master /run/mfs-ha/wish", 60);
@@ -208,7 +209,8 @@ pub const SCENARIOS: &[LabScenario] = &[
 
 /// Starts a throttled DRBD resync and calls `action` with the standby's name while it runs. Restores the normal rate afterwards.
 pub fn during_slow_resync(w: &LabWorld, action: impl FnOnce(&str)) {
-    let (active, standby) = (active_master(w), standby_master(w));
+    let active = active_master(w);
+    let standby = standby_master(w);
     for node in ["m1", "m2"] {
         w.sh(node, "drbdadm disk-options --c-plan-ahead=0 --resync-rate=100k mfs");
     }

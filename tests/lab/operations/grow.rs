@@ -187,7 +187,8 @@ fn volume_and_device_sizes(w: &LabWorld, node: &str) -> (u64, u64) {
 /// Asserts that the logical volume has `mib` MiB on both masters and that the DRBD device uses all of it.
 #[track_caller]
 fn assert_volume_size(w: &LabWorld, mib: u64) {
-    let (on_m1, on_m2) = (volume_and_device_sizes(w, "m1"), volume_and_device_sizes(w, "m2"));
+    let on_m1 = volume_and_device_sizes(w, "m1");
+    let on_m2 = volume_and_device_sizes(w, "m2");
     assert_eq!(on_m1, on_m2);
     assert_eq!(on_m1.0, mib << 20);
     assert!(on_m1.1 + (1 << 20) > on_m1.0, "the device uses all of the volume: {on_m1:?}");

@@ -14,7 +14,8 @@ const TIMEOUT_SECS: u64 = 1200;
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("rolling_reboot_refuses_a_kernel_without_drbd", |w| {
-        let (standby, boot_ids) = (standby_master(w), read_boot_ids(w));
+        let standby = standby_master(w);
+        let boot_ids = read_boot_ids(w);
         let install_kernel = "mkdir -p /boot && touch /boot/vmlinuz-99.0";
         let update = ["reboot", &standby, "--yes", "--if-needed", "--before", install_kernel];
         w.mfsctl(&update, TIMEOUT_SECS).assert_exit(4).assert_output(&["kernel 99.0, which has no DRBD module"]);
@@ -24,7 +25,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_eq!(read_boot_ids(w), boot_ids);
     }),
     ("rolling_reboot_that_is_killed_three_times_gives_the_client_no_error", |w| {
-        let (active, standby, old_ids) = (active_master(w), standby_master(w), read_boot_ids(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
+        let old_ids = read_boot_ids(w);
         install_recorder(w, &["cl"], "", &[]);
         let client = RecorderRun::start(w, "cl", "cl", "reboot".to_owned());
         let log_boot_id = "cat /proc/sys/kernel/random/boot_id >>/root/hook-calls";
@@ -45,7 +48,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert!(!status.contains("reboot"), "{status}");
     }),
     ("rolling_reboot_if_needed_reboots_only_the_node_that_asks", |w| {
-        let (old_ids, command) = (read_boot_ids(w), ["reboot", "all", "--yes", "--if-needed"]);
+        let old_ids = read_boot_ids(w);
+        let command = ["reboot", "all", "--yes", "--if-needed"];
         w.sh("cl", "touch /run/reboot-required");
         let open_in_container = "unshare -m sh -c 'mount --bind /mnt/mfs /srv && exec sleep 600 >/srv/in-use'";
         w.sh("cl", &format!("systemd-run --unit container {open_in_container}"));
@@ -68,7 +72,8 @@ fn read_boot_ids(w: &LabWorld) -> [String; 4] {
 #[track_caller]
 fn kill_after_message(w: &LabWorld, args: &[&str], message: &str) {
     let mut child = w.spawn_mfsctl(&w.inventory_arg(), args);
-    let (lines, mut output) = (stream_lines(child.stderr.take().unwrap()), String::new());
+    let lines = stream_lines(child.stderr.take().unwrap());
+    let mut output = String::new();
     while !output.contains(message)
         && let Ok(line) = lines.recv_timeout(Duration::from_secs(TIMEOUT_SECS))
     {

@@ -77,7 +77,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         // The cluster is only healthy while its heartbeats arrive, also if this scenario runs alone.
         web_servers(w);
         w.wait_until_healthy(300);
-        let (first, second) = (active_master(w), standby_master(w));
+        let first = active_master(w);
+        let second = standby_master(w);
         install_recorder(w, &["cl"], "", &[]);
         let client = RecorderRun::start(w, "cl", "cl", "verify".to_owned());
         let previous = read_record(w, &first, "verify").last_success;
@@ -94,7 +95,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         client.finish_and_assert_no_loss("verify");
     }),
     ("a_verification_finds_damage_on_the_standby", |w| {
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         // These unused blocks lie on both sides of the border between two slices.
         w.sh(&standby, "dd if=/dev/urandom of=/dev/vgdrbr/mfs bs=4k seek=$((448 * 256 - 1)) count=2 oflag=direct status=none");
         w.sh(&active, "systemctl start mfs-job@verify");

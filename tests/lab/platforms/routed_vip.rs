@@ -42,7 +42,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_routed_virtual_ip_moves_after_a_power_cut", |w| assert_survives_power_cut(w, &active_master(w), &standby_master(w))),
     ("a_failing_vip_command_is_reported_and_retried", |w| {
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         w.sh(&active, "echo : >/etc/mfs-ha-vip-command");
         IS_API_DOWN.store(true, Ordering::Relaxed);
         w.sh(&active, "systemctl stop keepalived");
@@ -66,7 +67,8 @@ pub const SCENARIOS: &[LabScenario] = &[
 
 /// Makes the lab's bridge a router, and serves its API: `GET /ADDRESS/NEXT_HOP` sets a route.
 fn start_router(w: &LabWorld) {
-    let (namespace, listener) = (w.lab().namespace_path(), w.listen_at_gateway(2581));
+    let namespace = w.lab().namespace_path();
+    let listener = w.listen_at_gateway(2581);
     let no_redirects = ["net.ipv4.conf.all.send_redirects=0", "net.ipv4.conf.br0.send_redirects=0"];
     run_on_router(&namespace, &[&["sysctl", "-q", "net.ipv4.ip_forward=1"], no_redirects.as_slice()].concat());
     std::thread::spawn(move || {

@@ -35,7 +35,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_nothing_denied(w);
     }),
     ("selinux_allows_the_failover_after_a_network_cut", |w| {
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         w.lab().disconnect(&active, &[]).unwrap();
         w.wait_until(&standby, "mfs-ha await serving 5", 120);
         write_files(w, "network-cut");

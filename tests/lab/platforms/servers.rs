@@ -58,7 +58,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_nft_rules(w, "delete table bridge site");
     }),
     ("a_killed_failover_test_reconnects_and_is_repeated", |w| {
-        let (standby, mut provision) = (standby_master(w), w.spawn_mfsctl(&w.inventory_arg(), PROVISION));
+        let standby = standby_master(w);
+        let mut provision = w.spawn_mfsctl(&w.inventory_arg(), PROVISION);
         assert_eq!(w.try_sh(&standby, "until [ -e /run/systemd/transient/mfs-fence-test.service ]; do sleep 0.05; done", 300).0, 0);
         provision.kill().unwrap();
         provision.wait().unwrap();

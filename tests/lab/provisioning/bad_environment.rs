@@ -100,11 +100,13 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_changed_host_key", |w| {
         let known = w.lab().known_hosts_path();
         let text = fs::read_to_string(&known).unwrap();
-        let (m1, m2) = (host_key_of(&text, "172.16.1.41"), host_key_of(&text, "172.16.1.42"));
+        let m1 = host_key_of(&text, "172.16.1.41");
+        let m2 = host_key_of(&text, "172.16.1.42");
         // The other master is not given a new volume while its peer cannot be inspected.
         w.mfsctl_with_file_edit(&known, &m1, &m2, DRY_RUN, 120).assert_exit(3).assert_output(&["m1: HOST KEY CHANGED"]);
         // A changed key is refused even if new keys are accepted.
-        let (cs, welcome) = (host_key_of(&text, "172.16.1.43"), ["provision", "--dry-run", "--accept-new-host-keys"]);
+        let cs = host_key_of(&text, "172.16.1.43");
+        let welcome = ["provision", "--dry-run", "--accept-new-host-keys"];
         w.mfsctl_with_file_edit(&known, &cs, &m2, &welcome, 120).assert_exit(4).assert_output(&["cs: HOST KEY CHANGED"]);
     }),
     ("a_host_key_never_seen", |w| {

@@ -59,7 +59,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
         stop_client_and_assert_no_errors(w);
         assert_converged_and_healthy(w);
-        let (active, standby) = (active_master(w), standby_master(w));
+        let active = active_master(w);
+        let standby = standby_master(w);
         w.lab().cut_power(&active).unwrap();
         let took = w.wait_until(&standby, "mfs-ha await serving 10", 120);
         println!("  {standby} serves {:.0} s after the power cut of {active}", took.as_secs_f64());

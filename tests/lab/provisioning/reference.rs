@@ -60,7 +60,8 @@ pub const SCENARIOS: &[LabScenario] = &[
             let log = w.sh(node, &format!("journalctl -q --no-pager -t sshd --since=@{since}"));
             let ours = |what: &str| log.lines().filter(|l| l.contains(what) && l.contains("172.16.0.254")).count();
             // The test's own query accounts for one connection and one command.
-            let (connections, commands) = (ours("Accepted publickey") - 1, ours("Starting session: command") - 1);
+            let connections = ours("Accepted publickey") - 1;
+            let commands = ours("Starting session: command") - 1;
             assert_eq!(connections, 1, "{node}:\n{log}");
             assert!((1..=2).contains(&commands), "{node}: {commands} commands\n{log}");
         }
@@ -119,7 +120,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
     }),
     ("a_changed_export_password_reloads_only_that", |w| {
-        let (masters, mounts) = (pids_and_start_times(w, "node1", "mfsmaster"), w.sh("node8", PRINT_TENANT_MOUNT_PROCESS));
+        let masters = pids_and_start_times(w, "node1", "mfsmaster");
+        let mounts = w.sh("node8", PRINT_TENANT_MOUNT_PROCESS);
         w.edit_inventory("password: lab-business-2", "password: changed-word-2");
         let diff =
             w.mfsctl(&["provision", "--dry-run", "--diff"], 120).assert_exit(0).assert_output(&["mfsexports.cfg", "only a secret changes"]);

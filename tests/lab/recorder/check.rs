@@ -62,7 +62,9 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
         match fields.as_slice() {
             ["A", kind, ..] => {
                 let kind = kind.chars().next().unwrap_or('?');
-                let (id, end, took) = (number(3), number(4), number(5));
+                let id = number(3);
+                let end = number(4);
+                let took = number(5);
                 if kind == 'r' {
                     log.records.entry(thread).and_modify(|n| *n = (*n).max(id + 1)).or_insert(id + 1);
                     log.times.push(end);
@@ -74,7 +76,9 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
                 }
             }
             ["E", kind, ..] => {
-                let (end, took, what) = (number(4), number(5), format!("{kind}:{}", number(6)));
+                let end = number(4);
+                let took = number(5);
+                let what = format!("{kind}:{}", number(6));
                 if took >= MIN_REPORTED_MS {
                     log.slow_operations.push((end, took));
                 }
@@ -114,7 +118,8 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
         unreadable.extend(unreadable_for.map(|seconds| format!("{}:{seconds}", path.display())));
         io::Result::Ok(bytes)
     };
-    let (mut lost, mut damaged) = (0_u64, 0_u64);
+    let mut lost = 0_u64;
+    let mut damaged = 0_u64;
     let mut total = 0;
     for (thread, count) in &log.records {
         total += count;
@@ -143,7 +148,8 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
             }
         }
     }
-    let (mut files_lost, mut files_damaged) = (0_u64, 0_u64);
+    let mut files_lost = 0_u64;
+    let mut files_damaged = 0_u64;
     // A thread's last file may be one step further than was acknowledged.
     let last: BTreeMap<usize, u64> = log.files.keys().copied().collect();
     let load_files = list_load_files(dir, last.keys().copied());

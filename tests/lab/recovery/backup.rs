@@ -66,7 +66,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     restore::QUICK_BACKUP_SCENARIOS[0],
     ("killed_and_concurrent_backups_leave_no_partial_backup", |w| {
-        let (to, before) = (backup_dir(w), list_backups(w));
+        let to = backup_dir(w);
+        let before = list_backups(w);
         for wait in [300, 900, 1500, 2500] {
             let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["backup-meta", "--to", &to]);
             thread::sleep(Duration::from_millis(wait));

@@ -83,7 +83,8 @@ pub const REHEARSAL_SCENARIOS: &[LabScenario] = &[
         }
         let ended = now_ms();
         let report = client.finish();
-        let (before, during) = (report.longest_span_secs("long", quiet, begun), report.longest_span_secs("long", begun, ended));
+        let before = report.longest_span_secs("long", quiet, begun);
+        let during = report.longest_span_secs("long", begun, ended);
         println!(
             "  the longest client operation: {before:.1} s in {} s before, {during:.1} s in {} s of rehearsals",
             (begun - quiet) / 1000,

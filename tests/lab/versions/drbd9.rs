@@ -77,7 +77,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("split_brain_is_reported_and_resolved", |w| {
         wait_until_in_sync(w, 120);
-        let (discarded, kept) = (active_master(w), standby_master(w));
+        let discarded = active_master(w);
+        let kept = standby_master(w);
         // Without the hold, the standby might be the first to request the votes on a busy host.
         w.sh(&kept, "mfs-ha hold 600 'a split brain' test");
         w.lab().disconnect(&discarded, &[&kept]).unwrap();

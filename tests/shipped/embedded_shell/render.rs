@@ -221,7 +221,8 @@ impl<'a> Renderer<'a> {
     /// Returns the shell that a call of `function` or `module::function` yields. Its parameters become placeholders.
     fn render_call(&self, function: &syn::Path) -> Option<RenderedScript> {
         let mut segments = function.segments.iter().rev().map(|segment| segment.ident.to_string());
-        let (name, module) = (segments.next()?, segments.next());
+        let name = segments.next()?;
+        let module = segments.next();
         let is_meant = |file: &Path| module.as_ref().map_or(file == self.file, |module| file.with_extension("").ends_with(module));
         let (file, body) = self.definitions.functions.get(&name)?.iter().find(|(file, _)| is_meant(file))?;
         longest_script([Renderer { is_shell_argument: false, ..self.enter_definition(file)? }.render_block(body)])
@@ -229,7 +230,8 @@ impl<'a> Renderer<'a> {
 
     /// Makes a script of `text`, which is the value of `literal` with its format arguments filled in.
     fn render_literal(&self, literal: &LitStr, text: String) -> RenderedScript {
-        let (value, start) = (literal.value(), literal.span().start());
+        let value = literal.value();
+        let start = literal.span().start();
         // A single word, such as `$schema`, is no script.
         let has_syntax = || value.contains(char::is_whitespace) && SHELL_SYNTAX.is_match(&QUOTED_COMMAND.replace_all(&value, ""));
         let is_shell = self.is_shell_argument || has_syntax();
@@ -268,8 +270,10 @@ impl<'a> Renderer<'a> {
     /// Renders the arguments of `format!`.
     fn render_format(&self, arguments: &[Expr]) -> Option<RenderedScript> {
         let [Expr::Lit(syn::ExprLit { lit: Lit::Str(literal), .. }), values @ ..] = arguments else { return None };
-        let (template, mut script) = (literal.value(), self.render_literal(literal, String::new()));
-        let (mut copied, mut positional) = (0, values.iter());
+        let template = literal.value();
+        let mut script = self.render_literal(literal, String::new());
+        let mut copied = 0;
+        let mut positional = values.iter();
         for found in FORMAT_ARGUMENT.captures_iter(&template) {
             let range = found.get(0)?.range();
             script.text += &template[copied..range.start];

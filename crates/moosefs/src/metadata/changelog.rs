@@ -215,7 +215,8 @@ impl ChangelogScanner {
         };
         let summary = &mut self.summary;
         summary.damaged += self.pending_damaged;
-        (self.pending_damaged, self.saw_nul) = (0, false);
+        self.pending_damaged = 0;
+        self.saw_nul = false;
         summary.valid_length = self.offset;
         let last = summary.last.map(|l| l.id);
         if last.is_some_and(|last| line.id <= last) {

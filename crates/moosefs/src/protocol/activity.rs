@@ -64,7 +64,8 @@ impl OperationCounters {
         let same_hour = self.last_hour == before.last_hour;
         let grown = |(at, kind): (usize, &&'static str)| {
             let count = |counters: &[u32]| counters.get(at).copied().unwrap_or(0);
-            let (earlier, now) = (count(&before.this_hour), count(&self.this_hour));
+            let earlier = count(&before.this_hour);
+            let now = count(&self.this_hour);
             let rest = if same_hour { 0 } else { now };
             let end = if same_hour { now } else { count(&self.last_hour) };
             Some((*kind, u64::from(end.checked_sub(earlier)?) + u64::from(rest)))
@@ -130,9 +131,11 @@ mod tests {
     #[test]
     fn operations_are_counted_per_session() {
         for (version, line, snapshots) in [([0, 3, 0, 234], "3.0.117", 0), ([0, 4, 57, 10], "4.57.5", 1)] {
-            let (info, sessions) = (read_hex_fixture(&format!("{line}-info")), read_hex_fixture(&format!("{line}-sessions")));
+            let info = read_hex_fixture(&format!("{line}-info"));
+            let sessions = read_hex_fixture(&format!("{line}-sessions"));
             let chart = |count: u64| [&[0; 4][..], &[0, 0, 0, 1], &count.to_be_bytes()].concat();
-            let (copied, deleted) = (chart(7), chart(u64::MAX));
+            let copied = chart(7);
+            let deleted = chart(u64::MAX);
             let mut peer = ScriptedPeer::from_frames(&[(11, &version), (511, &info), (509, &sessions), (507, &copied), (507, &deleted)]);
             let activity = MasterClient::query_activity(peer.as_mut()).unwrap();
             assert_eq!((activity.info.version.to_string().as_str(), activity.copied, activity.deleted), (line, Some(7), None));

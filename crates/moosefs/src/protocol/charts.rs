@@ -24,10 +24,8 @@ pub(super) fn decode_memory_growth(payload: &[u8]) -> Result<Option<u64>, Protoc
     let days = (0..count).map(|_| reader.read_u64()).collect::<Result<Vec<u64>, _>>()?;
     let recorded: Vec<(u64, u64)> = (0..).zip(days).filter(|(_, bytes)| !matches!(*bytes, 0 | u64::MAX)).collect();
     let peak = |week: &[(u64, u64)]| week.iter().max_by_key(|(_, bytes)| *bytes).copied();
-    let (last, first) = (
-        peak(recorded.get(..PEAK_WINDOW_DAYS).unwrap_or_default()),
-        recorded.len().checked_sub(PEAK_WINDOW_DAYS).and_then(|at| peak(&recorded[at..])),
-    );
+    let last = peak(recorded.get(..PEAK_WINDOW_DAYS).unwrap_or_default());
+    let first = recorded.len().checked_sub(PEAK_WINDOW_DAYS).and_then(|at| peak(&recorded[at..]));
     let grown = last.zip(first).filter(|((now, _), (then, _))| then.saturating_sub(*now) >= MIN_DAYS - PEAK_WINDOW_DAYS as u64);
     Ok(grown.map(|((now, bytes), (then, before))| bytes.saturating_sub(before) / (then - now)))
 }

@@ -194,7 +194,8 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
     if described {
         reader.read_short_bytes()?;
     }
-    let (files, directories) = (reader.read_u32()?, reader.read_u32()?);
+    let files = reader.read_u32()?;
+    let directories = reader.read_u32()?;
     // counters of keep and archive, of the trash in 4.x, and of all three in erasure coding
     let states = match format {
         ClassInfoFormat::V3 => 2,
@@ -202,7 +203,9 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
         ClassInfoFormat::Described => 6,
     };
     let sum = |reader: &mut PayloadReader| (0..states).try_fold(0_u64, |sum, _| reader.read_u64().map(|n| sum.saturating_add(n)));
-    let (under, exact, over) = (sum(reader)?, sum(reader)?, sum(reader)?);
+    let under = sum(reader)?;
+    let exact = sum(reader)?;
+    let over = sum(reader)?;
     if described {
         reader.read_bytes(5)?; // priority, export group
     }
@@ -219,7 +222,8 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
     })?;
     // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels that must differ, and a label mode.
     let state = |reader: &mut PayloadReader, coded: bool| -> Result<PhaseHeader, ProtocolError> {
-        let (fulfilled, count) = (reader.read_u8()?, reader.read_u8()?);
+        let fulfilled = reader.read_u8()?;
+        let count = reader.read_u8()?;
         let code = if is_v4 && coded { ErasureCode::from_wire(reader.read_u8()?) } else { None };
         let apart = if is_v4 { reader.read_u32()? } else { 0 };
         let own_mode = reader.read_bytes(usize::from(described))?.first().copied().and_then(LabelMode::from_wire);
@@ -231,13 +235,17 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
             mode: own_mode.or(LabelMode::from_wire(mode)).unwrap_or(LabelMode::Standard),
         })
     };
-    let (create, keep, archive) = (state(reader, false)?, state(reader, false)?, state(reader, true)?);
+    let create = state(reader, false)?;
+    let keep = state(reader, false)?;
+    let archive = state(reader, true)?;
     let none = PhaseHeader { fulfilled: 0, count: 0, code: None, distinct_mask: 0, mode: LabelMode::Standard };
     let trash = if is_v4 { state(reader, true)? } else { none };
     let places = |reader: &mut PayloadReader, state: &PhaseHeader| {
         ChunkPlacement::read(reader, state.count, state.code, state.distinct_mask, !is_v4)
     };
-    let (create_on, keep_on, archive_on) = (places(reader, &create)?, places(reader, &keep)?, places(reader, &archive)?);
+    let create_on = places(reader, &create)?;
+    let keep_on = places(reader, &keep)?;
+    let archive_on = places(reader, &archive)?;
     let trash_on = places(reader, &trash)?;
     // In 3.0 every class has an archive placement. Without archiving, it equals the keep placement.
     let archived = if is_v4 { archive.is_set() } else { delay > 0 && archive_on != keep_on };

@@ -95,7 +95,8 @@ impl DiskIoStats {
         if reader.is_empty() {
             return Ok(Self::default());
         }
-        let (bytes_read, bytes_written) = (reader.read_u64()?, reader.read_u64()?);
+        let bytes_read = reader.read_u64()?;
+        let bytes_written = reader.read_u64()?;
         let sums = [reader.read_u64()?, reader.read_u64()?, reader.read_u64()?];
         let counts = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
         let longest = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
@@ -157,9 +158,13 @@ pub(super) fn decode_disks(payload: &[u8]) -> Result<Vec<ChunkserverDisk>, Proto
         let mut entry = PayloadReader::new(REQUEST.name, reader.read_bytes(size)?);
         let path = entry.read_short_string()?;
         let flags = entry.read_u8()?;
-        let (chunk, time) = (entry.read_u64()?, entry.read_u32()?);
-        let (used, total, chunks) = (entry.read_u64()?, entry.read_u64()?, entry.read_u32()?);
-        let (work, last_hour) = (DiskIoStats::decode(&mut entry)?, DiskIoStats::decode(&mut entry)?.read_stats());
+        let chunk = entry.read_u64()?;
+        let time = entry.read_u32()?;
+        let used = entry.read_u64()?;
+        let total = entry.read_u64()?;
+        let chunks = entry.read_u32()?;
+        let work = DiskIoStats::decode(&mut entry)?;
+        let last_hour = DiskIoStats::decode(&mut entry)?.read_stats();
         let scanning = flags & 4 != 0;
         Ok(ChunkserverDisk {
             path,

@@ -60,9 +60,12 @@ pub(super) fn exports_request_for(master_version: ReleaseVersion) -> Option<Prot
 /// Decodes the `EXPORTS_INFO` response of a master of this version.
 pub(super) fn decode_exports(master_version: ReleaseVersion, payload: &[u8]) -> Result<Vec<ExportEntry>, ProtocolError> {
     PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
-        let (from, to, path) = (reader.read_ipv4()?, reader.read_ipv4()?, reader.read_string()?);
+        let from = reader.read_ipv4()?;
+        let to = reader.read_ipv4()?;
+        let path = reader.read_string()?;
         reader.read_u32()?; // lowest client version allowed
-        let (export, allowed) = (reader.read_u8()?, ExportAccessOptions::read_flags(reader)?);
+        let export = reader.read_u8()?;
+        let allowed = ExportAccessOptions::read_flags(reader)?;
         reader.read_bytes(if master_version >= UMASK_SINCE { 2 } else { 0 })?; // umask
         let allowed = allowed.read_user_mappings(reader)?;
         reader.read_bytes(if master_version >= DISABLE_OPTION_SINCE { 14 } else { 10 })?; // bounds of goals and trash times, disabled operations

@@ -297,7 +297,8 @@ impl<'a> FileSystemSession<'a> {
         let mut responses = Vec::with_capacity(requests.len());
         let mut rest = requests.as_slice();
         while !rest.is_empty() {
-            let (mut count, mut batch) = (0, Vec::new());
+            let mut count = 0;
+            let mut batch = Vec::new();
             let first = self.next_request_id;
             for (message, payload) in rest.iter().take(MAX_REQUESTS_IN_FLIGHT) {
                 if count > 0 && batch.len() + payload.len() + 12 > MAX_BYTES_IN_FLIGHT {
@@ -395,7 +396,8 @@ mod tests {
     fn new_class_is_encoded_for_each_master_version() {
         let places = |text: &str| ChunkPlacement::parse(text).unwrap();
         let mut class = NewStorageClass { name: "x".into(), create_on: None, keep_on: places("A"), archive: None };
-        let (three, four) = (ReleaseVersion::new(3, 0, 97), ReleaseVersion::new(4, 57, 5));
+        let three = ReleaseVersion::new(3, 0, 97);
+        let four = ReleaseVersion::new(4, 57, 5);
         let a = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         assert_eq!(class.encode_request(three).unwrap(), [&[1, b'x', 0, 0, 1, 0, 0, 1, 1, 1][..], &a, &a, &a].concat());
         class.archive = Some(ArchiveRule { placement: places("EC4+1"), after_hours: 48 });
@@ -476,7 +478,9 @@ mod tests {
     fn snapshot_attribute_is_set_where_the_master_omits_it() {
         let folder = [&[0_u8, 0, 0, 2, 0, 0, 0, 9, 0, 0x21, 0xC0][..], &[0; 33]].concat();
         let changed = |number: u8| [&[0, 0, 0, number][..], &[0; 12]].concat();
-        let (lowered, raised, registered) = (changed(3), changed(4), registration_response(0, 0));
+        let lowered = changed(3);
+        let raised = changed(4);
+        let registered = registration_response(0, 0);
         for (last, marks) in [(194, false), (202, true), (206, false)] {
             let version = [0, 3, 0, last];
             let peer = ScriptedPeer::from_frames(&[
@@ -651,7 +655,8 @@ mod tests {
             let copy = |&(part, state): &(u8, CopyState)| ChunkCopy { address: std::net::Ipv4Addr::LOCALHOST, port: 9422, state, part };
             ChunkCopies { index: 0, span: 1, chunk: 7, version: 2, copies: copies.iter().map(copy).collect() }.has_only_outdated_copies()
         };
-        let (old, valid) = (CopyState::Outdated, CopyState::Valid);
+        let old = CopyState::Outdated;
+        let valid = CopyState::Valid;
         assert!(is_only_old(&[(0, old)]) && is_only_old(&[(0x10, valid), (0x11, old), (0x12, old), (0x13, old)]));
         assert!(!is_only_old(&[(0x10, old), (0x11, old), (0x12, old)]) && !is_only_old(&[(0, valid), (0x10, old)]));
     }
@@ -662,7 +667,9 @@ mod tests {
         let number = |n: u32| n.to_be_bytes();
         let counts = [vec![number(0), number(1), number(1)], vec![number(0); 9], vec![number(1)]].concat().concat();
         let answer = |at: u32, chunk: u64| [&number(at)[..], &chunk.to_be_bytes(), &number(1)].concat();
-        let (first, hole, lost) = (answer(1, 7), answer(2, 0), [&number(3)[..], &[13]].concat());
+        let first = answer(1, 7);
+        let hole = answer(2, 0);
+        let lost = [&number(3)[..], &[13]].concat();
         let four: (u32, &[u8]) = (11, &[0, 4, 57, 10, b'4', 0]);
         let frames = [four, (401, &session), (441, &counts), (441, &first), (441, &hole), (441, &lost)];
         let mut files = FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap();
@@ -711,7 +718,8 @@ mod tests {
             let order = &received[received.len() - 69..];
             u32::from_be_bytes([order[9], order[10], order[11], order[12]])
         };
-        let (three, four) = ([0, 3, 0, 194], [0, 4, 59, 4]);
+        let three = [0, 3, 0, 194];
+        let four = [0, 4, 59, 4];
         assert_eq!([sent_grace(&three, None), sent_grace(&three, Some(60)), sent_grace(&four, None)], [604_800, 60, 0]);
         assert_eq!([sent_grace(&three, Some(0)), sent_grace(&four, Some(0))], [604_800, 0], "3.x would keep the old period");
     }

@@ -67,7 +67,8 @@ pub(super) fn receive_frame<S: ProtocolStream + ?Sized>(stream: &mut S, message:
     let mut head = [0; 8];
     receive_exact(stream, message, &mut head)?;
     let [c0, c1, c2, c3, l0, l1, l2, l3] = head;
-    let (command, length) = (u32::from_be_bytes([c0, c1, c2, c3]), u32::from_be_bytes([l0, l1, l2, l3]));
+    let command = u32::from_be_bytes([c0, c1, c2, c3]);
+    let length = u32::from_be_bytes([l0, l1, l2, l3]);
     if length > MAX_PAYLOAD_LENGTH {
         return Err(ProtocolError::TooLarge { message, length, limit: MAX_PAYLOAD_LENGTH });
     }

@@ -39,7 +39,8 @@ impl ErasureCode {
     ///
     /// The first versions supported only 8 data parts and left the upper bits zero.
     pub(super) fn from_wire(byte: u8) -> Option<Self> {
-        let (data, parity) = (byte >> 4, byte & 15);
+        let data = byte >> 4;
+        let parity = byte & 15;
         (parity > 0).then_some(Self { data: if data == 0 { 8 } else { data }, parity })
     }
 

@@ -37,7 +37,8 @@ mod tests {
     #[test]
     fn a_warm_standby_is_not_a_metalogger() {
         let (major, minor, patch) = WARM_STANDBY_PROTOCOL_VERSION;
-        let (warm, real) = (ReleaseVersion::new(major, minor, patch), ReleaseVersion::new(3, 0, 117));
+        let warm = ReleaseVersion::new(major, minor, patch);
+        let real = ReleaseVersion::new(3, 0, 117);
         let payload = [warm.to_wire(), [10, 0, 0, 1], real.to_wire(), [10, 0, 0, 2], warm.to_wire(), [10, 0, 0, 2]].concat();
         assert_eq!(decode_metaloggers(&payload).unwrap(), [MetaloggerInfo { address: Ipv4Addr::new(10, 0, 0, 2), version: real }]);
     }

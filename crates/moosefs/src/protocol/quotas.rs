@@ -92,7 +92,9 @@ impl QuotaState {
         let mut read_four = || -> Result<[u64; 4], ProtocolError> {
             Ok([u64::from(reader.read_u32()?), reader.read_u64()?, reader.read_u64()?, reader.read_u64()?])
         };
-        let (soft, hard, used) = (read_four()?, read_four()?, read_four()?);
+        let soft = read_four()?;
+        let hard = read_four()?;
+        let used = read_four()?;
         let [inodes, length, size, real_size] = [0, 1, 2, 3].map(|at| QuotaUsage {
             used: used[at],
             soft: (flags & (1 << at) != 0).then_some(soft[at]),
@@ -120,7 +122,9 @@ pub(super) fn decode_quotas(payload: &[u8], now: Option<u32>) -> Result<Vec<Dire
         let inode = reader.read_u32()?;
         let path = reader.read_string()?;
         let grace = reader.read_u32()?;
-        let (state_bits, flags, left) = (reader.read_u8()?, reader.read_u8()?, reader.read_u32()?);
+        let state_bits = reader.read_u8()?;
+        let flags = reader.read_u8()?;
+        let left = reader.read_u32()?;
         let state = QuotaState::read(reader, flags, grace, state_bits & 2 != 0)?;
         let blocked_in = (left != NEVER_BLOCKED).then_some(left);
         let passed = blocked_in.filter(|left| *left > 0).and_then(|left| grace.checked_sub(left));

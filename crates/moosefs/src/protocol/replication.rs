@@ -124,10 +124,12 @@ impl ChangeDecoder {
     pub fn decode(&mut self, received: &[u8]) -> Result<Vec<Vec<u8>>, ProtocolError> {
         const MESSAGE: &str = "METACHANGES_LOG";
         self.pending.extend_from_slice(received);
-        let (mut lines, mut rest) = (Vec::new(), &self.pending[..]);
+        let mut lines = Vec::new();
+        let mut rest = &self.pending[..];
         while let Some((header, body)) = rest.split_first_chunk::<8>() {
             let mut header = PayloadReader::new(MESSAGE, header);
-            let (command, length) = (header.read_u32()?, header.read_u32()?);
+            let command = header.read_u32()?;
+            let length = header.read_u32()?;
             if length as usize > MAX_LINE_LENGTH {
                 return Err(ProtocolError::TooLarge { message: MESSAGE, length, limit: MAX_LINE_LENGTH as u32 });
             }

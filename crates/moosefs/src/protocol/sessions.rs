@@ -63,7 +63,11 @@ impl ExportAccessOptions {
     pub(super) fn read_flags(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
         let flags = reader.read_u8()?;
         let has = |bit: u8| flags & bit != 0;
-        let (read_only, any_address, ignore_gid, admin, map_all) = (has(1), has(2), has(4), has(8), has(16));
+        let read_only = has(1);
+        let any_address = has(2);
+        let ignore_gid = has(4);
+        let admin = has(8);
+        let map_all = has(16);
         Ok(Self { read_only, any_address, ignore_gid, admin, map_all, ..Self::default() })
     }
 

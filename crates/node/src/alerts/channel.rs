@@ -118,7 +118,9 @@ impl<'a> AlertChannel<'a> {
         if pending.is_empty() || self.remaining_backoff().is_some() {
             return false;
         }
-        let (conf, sent, now) = (self.conf, self.recent_send_times(), uptime_seconds());
+        let conf = self.conf;
+        let sent = self.recent_send_times();
+        let now = uptime_seconds();
         let within = |time: Option<&i64>, span: i64| time.is_some_and(|time| now - time < span);
         let is_throttled =
             sent.len() >= conf.burst_limit && within(sent.first(), conf.burst_window) && within(sent.last(), conf.throttled_interval);

@@ -135,7 +135,10 @@ fn send_test_alert(conf: &AlertConfig, route: TestRoute, time: i64, scratch: &Pa
 fn run_and_format_attempt(channel_kind: &str, account: &str, to: &str, attempt: impl FnOnce() -> DeliveryResult) -> String {
     let begin = Instant::now();
     let DeliveryResult { succeeded: ok, curl_status: curl, detail } = attempt();
-    let (account, to, detail_json, seconds) = (quote_json(account), quote_json(to), quote_json(&detail), begin.elapsed().as_secs_f64());
+    let account = quote_json(account);
+    let to = quote_json(to);
+    let detail_json = quote_json(&detail);
+    let seconds = begin.elapsed().as_secs_f64();
     format!(
         r#"{{"way":"{channel_kind}","account":{account},"to":{to},"ok":{ok},"curl":{curl},"words":{detail_json},"seconds":{seconds:.2}}}"#
     )

@@ -106,11 +106,14 @@ impl<'a> CurlRequest<'a> {
 
     /// Starts curl, passes it the options, and collects its output until it exits or is killed for overrunning its timeout.
     fn spawn_and_capture(&self) -> io::Result<CurlOutput> {
-        let (connect, deadline) = (self.conf.connect_timeout, self.conf.attempt_timeout);
+        let connect = self.conf.connect_timeout;
+        let deadline = self.conf.attempt_timeout;
         let mut curl = self.conf.system_command("curl");
         curl.args(["-q", "-s", "-S", "-v", "-K", "-", "--connect-timeout", &connect.to_string(), "--max-time", &deadline.to_string()]);
         let mut child = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let stdin = child.stdin.take();
+        let stdout = child.stdout.take();
+        let stderr = child.stderr.take();
         thread::scope(|scope| {
             let body = thread::Builder::new().spawn_scoped(scope, || {
                 let mut body = Vec::new();

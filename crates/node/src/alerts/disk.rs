@@ -99,7 +99,8 @@ fn try_all<T>(items: impl IntoIterator<Item = T>, action: impl Fn(T) -> io::Resu
 
 /// Copies a queued alert to `VAR/queue`, atomically and durably.
 fn persist_alert(conf: &AlertConfig, name: &str) -> io::Result<()> {
-    let (line, copies) = (fs::read(queue::queue_file_path(conf, name))?, conf.var_dir.join("queue"));
+    let line = fs::read(queue::queue_file_path(conf, name))?;
+    let copies = conf.var_dir.join("queue");
     fs::create_dir_all(&copies)?;
     // Each alert has its own temporary file, because an earlier write may still be blocked.
     let draft = conf.var_dir.join(format!("new.{name}"));
@@ -141,7 +142,8 @@ fn import_self_fence_alert(conf: &AlertConfig, file: &Path) -> io::Result<()> {
 fn copy_into_run_dir(conf: &AlertConfig, from: &Path, to: &Path) -> io::Result<()> {
     let draft = conf.run_dir.join(format!("load.{}", std::process::id()));
     let write = || {
-        let (mut old, mut new) = (File::open(from)?, File::create(&draft)?);
+        let mut old = File::open(from)?;
+        let mut new = File::create(&draft)?;
         io::copy(&mut old, &mut new)?;
         new.set_modified(old.metadata()?.modified()?)?;
         fs::rename(&draft, to)
@@ -166,7 +168,8 @@ fn load_persisted_alerts(conf: &AlertConfig) -> io::Result<()> {
 fn remove_stale_copies(conf: &AlertConfig) -> io::Result<()> {
     // Until all copies are loaded, none of them is known to be stale.
     fs::metadata(conf.run_dir.join("loaded"))?;
-    let (copies, disk_inbox) = (conf.var_dir.join("queue"), conf.var_dir.join("in"));
+    let copies = conf.var_dir.join("queue");
+    let disk_inbox = conf.var_dir.join("in");
     let drafts = list_entries(&conf.var_dir).into_iter().filter(|file| file_name_of(file).starts_with("new."));
     let persisted = list_entries(&copies).into_iter().chain(list_subdirectory_entries(&conf.var_dir.join("done"))).chain(drafts);
     let sent = persisted.filter(|file| !queue::queue_file_path(conf, file_name_of(file).trim_start_matches("new.")).exists());

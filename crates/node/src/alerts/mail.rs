@@ -79,7 +79,8 @@ fn ehlo_hostname(conf: &AlertConfig) -> String {
 /// Returns the headers and the body of the mail, with the CRLF line ends that SMTP requires. A body of plain ASCII stays readable, and any
 /// other is encoded in base64.
 fn compose_mail(conf: &AlertConfig, from: &str, message: &AlertMessage) -> String {
-    let (node, from) = (to_single_line(&conf.node), to_single_line(from));
+    let node = to_single_line(&conf.node);
+    let from = to_single_line(from);
     let mut body = message.body_lines(conf);
     let signature = format!("mfs-alert on {node}, cluster {}. More there: journalctl -t mfs-ha; and: mfsctl status", conf.cluster);
     body.extend([String::new(), "-- ".to_owned(), signature]);

@@ -81,7 +81,8 @@ impl AlertMessage {
 
     /// Returns the body as lines of text, with each alert's local time, severity and repeat count.
     pub fn body_lines(&self, conf: &AlertConfig) -> Vec<String> {
-        let (zone, mut body) = (text::local_time_zone(), Vec::new());
+        let zone = text::local_time_zone();
+        let mut body = Vec::new();
         let hidden = LEADING_GROUPS_SHOWN..self.groups.len().saturating_sub(TRAILING_GROUPS_SHOWN);
         for (number, AlertGroup { first_time: first, count, latest: last }) in self.groups.iter().enumerate() {
             if hidden.contains(&number) {

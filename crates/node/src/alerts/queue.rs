@@ -37,7 +37,8 @@ impl QueuedAlert {
         let bytes = fs::read(queue_file_path(conf, name)).ok()?;
         let line = bytes.split(|byte| *byte == b'\n').next()?;
         let mut fields = line.splitn(4, |byte| *byte == b'\t').map(|field| sanitize_line(field, MAX_TEXT_BYTES));
-        let (time, severity) = (fields.next()?.parse().ok()?, AlertSeverity::parse(&fields.next()?)?);
+        let time = fields.next()?.parse().ok()?;
+        let severity = AlertSeverity::parse(&fields.next()?)?;
         Some(Self { time, severity, kind: fields.next()?, text: fields.next()? })
     }
 

@@ -148,7 +148,8 @@ fn render_payload(conf: &AlertConfig, hook: &WebhookTarget, message: &AlertMessa
 fn render_generic_fields(conf: &AlertConfig, message: &AlertMessage, text: &str) -> String {
     let [id, cluster, node, kind, subject] =
         [&message.id, &conf.cluster, &conf.node, &message.kind, &message.subject(conf)].map(|s| quote_json(s));
-    let (severity, dropped) = (message.severity.as_str(), message.dropped_count);
+    let severity = message.severity.as_str();
+    let dropped = message.dropped_count;
     let alerts = message.groups.iter().map(render_alert_group).collect::<Vec<_>>().join(",");
     format!(r#""format":1,"id":{id},"cluster":{cluster},"node":{node},"severity":"{severity}","kind":{kind},"#)
         + &format!(r#""subject":{subject},"text":{text},"dropped":{dropped},"alerts":[{alerts}]"#)
@@ -157,7 +158,9 @@ fn render_generic_fields(conf: &AlertConfig, message: &AlertMessage, text: &str)
 /// Renders one element of the array `alerts` as a JSON object.
 fn render_alert_group(group: &AlertGroup) -> String {
     let [first, last] = [group.first_time, group.latest.time].map(|time| text::format_time(time, &TimeZone::UTC, "%Y-%m-%dT%H:%M:%SZ"));
-    let (count, severity, kind, text) =
-        (group.count, group.latest.severity.as_str(), quote_json(&group.latest.kind), quote_json(&group.latest.text));
+    let count = group.count;
+    let severity = group.latest.severity.as_str();
+    let kind = quote_json(&group.latest.kind);
+    let text = quote_json(&group.latest.text);
     format!(r#"{{"first":"{first}","last":"{last}","count":{count},"severity":"{severity}","kind":{kind},"text":{text}}}"#)
 }

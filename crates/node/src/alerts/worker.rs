@@ -121,7 +121,8 @@ fn shrink_batch(names: &[String], failure_count: i64) -> &[String] {
 
 /// Sends `message` on `channel`. For mail, the accounts are tried in turn until one succeeds, and the error lists the failure of each.
 fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), String> {
-    let (conf, scratch) = (channel.conf, channel.state_file("try"));
+    let conf = channel.conf;
+    let scratch = channel.state_file("try");
     if let Some(hook) = conf.webhook.as_ref().filter(|_| channel.name == WEBHOOK_CHANNEL) {
         let DeliveryResult { succeeded: ok, detail: error, .. } = webhook::send_webhook(conf, hook, message, &scratch);
         return if ok { Ok(()) } else { Err(error) };
@@ -144,7 +145,8 @@ fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), 
 ///
 /// The default is five days, as with mail servers. It is measured in uptime, so that a jump of the clock expires nothing early.
 fn give_up_expired_alerts(channel: AlertChannel, error: &str) {
-    let (conf, now) = (channel.conf, uptime_seconds());
+    let conf = channel.conf;
+    let now = uptime_seconds();
     let mut expired = Vec::new();
     for name in channel.pending_alerts() {
         let first_failure_file = conf.run_dir.join("tried").join(&name);

@@ -82,7 +82,9 @@ fn list_directory(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::
 /// A chunkserver that scans its disks reports their chunks gradually, so `timeout` starts again whenever the number of missing chunks
 /// falls.
 pub fn wait_until_no_chunk_missing(master: &DaemonEndpoint, timeout: Duration) -> ChunksResult<()> {
-    let (mut began, mut was_complete, mut last_missing) = (Instant::now(), false, 0);
+    let mut began = Instant::now();
+    let mut was_complete = false;
+    let mut last_missing = 0;
     loop {
         let missing = master.query(MasterClient::query_chunk_matrix).map(|chunks| chunks.all.missing);
         if missing == Ok(0) && was_complete {

@@ -61,7 +61,8 @@ impl ChunkserverRejoin<'_> {
     /// Waits until the chunkserver has reconnected and registered all its chunks, or has kept `old_connections` for [`DISCONNECT_TIMEOUT`].
     fn wait_until_reconnected(&self, old_connections: &BTreeSet<String>) -> ChunksResult<()> {
         let began = Instant::now();
-        let (mut last_progress_at, mut last_progress) = (began, Vec::new());
+        let mut last_progress_at = began;
+        let mut last_progress = Vec::new();
         loop {
             let current = self.master_connections();
             if !current.is_empty() && current == *old_connections && began.elapsed() >= DISCONNECT_TIMEOUT {
@@ -83,7 +84,8 @@ impl ChunkserverRejoin<'_> {
                 if progress == last_progress {
                     break;
                 }
-                (last_progress_at, last_progress) = (Instant::now(), progress);
+                last_progress_at = Instant::now();
+                last_progress = progress;
             }
             sleep(SECOND / 5);
         }

@@ -24,7 +24,8 @@ pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandRes
     let DrbdResourceState { role, connection, disk, peer_disk, .. } = LocalMachine::new(&settings.proc).read_drbd_state(settings);
     let message = format!("{description} ({role}, {connection}, {disk}/{})", non_empty_or(&peer_disk, "DUnknown"));
     log_message(&format!("drbd: {message}"));
-    let (is_split_brain, record) = (handler == "split-brain", settings.run_dir.join(SPLIT_BRAIN_ALERT_FILE));
+    let is_split_brain = handler == "split-brain";
+    let record = settings.run_dir.join(SPLIT_BRAIN_ALERT_FILE);
     if is_split_brain && record.exists() {
         return Ok(());
     }

@@ -39,7 +39,9 @@ enum PeerLossOutcome {
 pub fn render_explanation(settings: &HaSettings) -> String {
     let HaSettings { node, peer, .. } = settings;
     let holders = query_vote_holders(settings, Duration::from_secs(3));
-    let (mut machine, mut files, now) = (LocalMachine::new(&settings.proc), StateFiles::new(settings), uptime_ms());
+    let mut machine = LocalMachine::new(&settings.proc);
+    let mut files = StateFiles::new(settings);
+    let now = uptime_ms();
     let mut memory = RuntimeState { requested_role: files.requested_role(), ..RuntimeState::default() };
     files.restore_runtime_state(&mut memory);
     // The agent waits only seconds for the first round of the rollback check, so that is no obstacle to report.
@@ -71,7 +73,8 @@ pub fn render_explanation(settings: &HaSettings) -> String {
     };
     let votes: Vec<WitnessReply> = holders.iter().map(|(_, status)| vote(status)).collect();
     let agree = votes.iter().filter(|vote| matches!(vote, WitnessReply::Answered { granted: true, .. })).count();
-    let (count, total) = (count_answering_witnesses(settings, &holders), votes.len());
+    let count = count_answering_witnesses(settings, &holders);
+    let total = votes.len();
     let outcome =
         simulate_peer_loss(core, observation, now, &|witness| votes.get(usize::from(witness)).copied().unwrap_or(WitnessReply::Silent));
 
@@ -159,11 +162,14 @@ fn simulate_peer_loss(
     now: Millis,
     votes: &dyn Fn(u8) -> WitnessReply,
 ) -> PeerLossOutcome {
-    let (mut inputs, mut last_message, mut frozen) = (Vec::new(), "", false);
+    let mut inputs = Vec::new();
+    let mut last_message = "";
+    let mut frozen = false;
     for second in 0..MAX_SIMULATED_SECONDS {
         // The peer is still present at the first tick, because the core must observe its disappearance.
         if second == 1 && observation.is_connected() {
-            (observation.link, observation.peer_role) = (DrbdLinkState::Connecting, DrbdRole::Unknown);
+            observation.link = DrbdLinkState::Connecting;
+            observation.peer_role = DrbdRole::Unknown;
             if !observation.is_peer_known_stale() {
                 observation.peer_disk = DrbdDiskState::Unknown;
                 frozen = observation.is_primary();
@@ -192,7 +198,8 @@ fn simulate_peer_loss(
                     CoreAction::RunStep(FailoverStep::PromoteDrbd) | CoreAction::AnswerFence(_) if !observation.is_primary() => {
                         let ok = action != CoreAction::AnswerFence(false) && observation.disk >= DrbdDiskState::Consistent;
                         if ok {
-                            (observation.role, observation.disk) = (DrbdRole::Primary, DrbdDiskState::UpToDate);
+                            observation.role = DrbdRole::Primary;
+                            observation.disk = DrbdDiskState::UpToDate;
                         }
                         inputs.push(CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: ok });
                     }
@@ -227,9 +234,18 @@ fn simulate_peer_loss(
 fn apply_simulated_step(step: FailoverStep, observation: &mut NodeObservation) {
     match step {
         FailoverStep::AddVip => observation.has_vip = true,
-        FailoverStep::MountVolume => (observation.mounted, observation.writable) = (true, true),
-        FailoverStep::StartMaster => (observation.master_running, observation.master_listening) = (true, true),
-        FailoverStep::StopMaster => (observation.master_running, observation.master_listening) = (false, false),
+        FailoverStep::MountVolume => {
+            observation.mounted = true;
+            observation.writable = true;
+        }
+        FailoverStep::StartMaster => {
+            observation.master_running = true;
+            observation.master_listening = true;
+        }
+        FailoverStep::StopMaster => {
+            observation.master_running = false;
+            observation.master_listening = false;
+        }
         FailoverStep::RemoveVip => observation.has_vip = false,
         FailoverStep::UnmountVolume => observation.mounted = false,
         FailoverStep::DemoteDrbd => observation.role = DrbdRole::Secondary,

@@ -82,11 +82,13 @@ fn write_verified_image(settings: &HaSettings, replication: AllowedReplication) 
     require_idle(settings, replication)?;
     let written_before = volume_view::written_counter(settings).ok_or("DRBD's count of written data cannot be read")?;
     let volume = BackingVolume::open(settings)?;
-    let (images, draft) = (images_directory(settings), draft_directory(settings));
+    let images = images_directory(settings);
+    let draft = draft_directory(settings);
     let _ = fs::remove_dir_all(&draft);
     let estimate = estimate_space(settings, &volume)?;
     if estimate.free_kib < estimate.needed_kib {
-        let (free, needed) = (estimate.free_kib >> 10, estimate.needed_kib.div_ceil(1024));
+        let free = estimate.free_kib >> 10;
+        let needed = estimate.needed_kib.div_ceil(1024);
         return Err(format!("{} has {free} MiB free, {needed} MiB are needed", images.display()));
     }
     let is_saved = estimate.existing_checksum.is_some();

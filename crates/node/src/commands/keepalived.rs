@@ -31,7 +31,8 @@ fn was_started_before(stamp: &str, other_stamp: &str) -> bool {
 pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResult {
     let known = ["master", "backup", "fault", "stop"].into_iter().find(|state| state_name == *state || state_name == state.to_uppercase());
     let Some(state) = known else { return usage_error(format!("notify: unknown state {state_name}")) };
-    let (run, start_stamp) = (&settings.run_dir, process_start_stamp());
+    let run = &settings.run_dir;
+    let start_stamp = process_start_stamp();
     // The notification takes effect even if the lock cannot be taken.
     let lock = files::acquire_lock_file(&run.join("wish.lock"), Duration::from_secs(5));
     if files::read_first_line(&run.join("wish-born")).is_some_and(|last| was_started_before(&start_stamp, &last)) {
@@ -53,7 +54,8 @@ pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResu
 /// Runs `before-keepalived`, which waits until the node has its own IP address, because keepalived does not notice an address that appears
 /// after its start. After a minute it lets keepalived start anyway.
 pub(super) fn run_before_keepalived(settings: &HaSettings) -> CommandResult {
-    let (machine, deadline) = (LocalMachine::new(&settings.proc), uptime_seconds() + 60);
+    let machine = LocalMachine::new(&settings.proc);
+    let deadline = uptime_seconds() + 60;
     while !machine.has_address(&settings.address) && uptime_seconds() < deadline {
         sleep(POLL_INTERVAL);
     }

@@ -51,8 +51,10 @@ pub fn query_unit_state(name: &str) -> String {
 
 /// Returns the output of `mfs-ha status`: this node's requested role, DRBD state, health, fault and pause as `key=value` lines.
 pub fn render_status(settings: &HaSettings) -> String {
-    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
-    let (volume, local_state) = (LocalMachine::new(&settings.proc).read_drbd_state(settings), LocalServiceState::read(settings));
+    let files = StateFiles::new(settings);
+    let now = uptime_ms() / 1000;
+    let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
+    let local_state = LocalServiceState::read(settings);
     let first_line_of = |name: &str| files.read_value(name).unwrap_or_default();
     let reason = |name: &str| files.active_timer(name, now).map(|(_, why)| why).unwrap_or_default();
     let master = systemctl_output(&["show", "-p", "ActiveState", &settings.master_unit]);
@@ -91,7 +93,8 @@ pub fn render_status(settings: &HaSettings) -> String {
 /// Returns the output of `mfs-ha report`: the status, followed by the remaining times of pauses and faults, the states of the units, the
 /// standby's readiness, and the vote of each witness.
 pub fn render_report(settings: &HaSettings) -> String {
-    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
+    let files = StateFiles::new(settings);
+    let now = uptime_ms() / 1000;
     let mut report = KeyValueReport(render_status(settings));
     let left = |name: &str| files.active_timer(name, now).map(|(left, _)| left.to_string()).unwrap_or_default();
     let text = |name: &str| std::fs::read_to_string(settings.run_dir.join(name)).unwrap_or_default();

@@ -82,13 +82,15 @@ fn copy_metadata_files(settings: &HaSettings, data: &Path, draft: &Path) -> Resu
     if LocalServiceState::read(settings).listening {
         return Err("mfsmaster runs here, its files change: demote this node first".to_owned());
     }
-    let (parent, all_names) = (copies_directory(settings), list_file_names(data)?);
+    let parent = copies_directory(settings);
+    let all_names = list_file_names(data)?;
     let parent_name = parent.display();
     let _ = fs::remove_dir_all(draft);
     files::create_private_directory(&parent).map_err(|_| format!("{parent_name} cannot be written"))?;
     let selected: Vec<String> =
         ["metadata", "changelog"].iter().flat_map(|kind| all_names.iter().filter(move |name| name.starts_with(kind))).cloned().collect();
-    let (needed, free) = (selected.iter().map(|name| disk_usage_kib(&data.join(name))).sum::<u64>() + SPARE_KIB, free_kib(&parent));
+    let needed = selected.iter().map(|name| disk_usage_kib(&data.join(name))).sum::<u64>() + SPARE_KIB;
+    let free = free_kib(&parent);
     if free < needed {
         return Err(format!("{parent_name} has {} MiB free, {} MiB are needed", free >> 10, needed >> 10));
     }

@@ -25,8 +25,9 @@ const MAX_CHANGES_SHOWN: usize = 20_000;
 /// Runs `side`, which prints this node's state, its DRBD generations, its metadata files and its newest changes. A volume that cannot be
 /// read is reported as `unread=REASON`, and is no failure.
 pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
-    let (files, volume, local_state) =
-        (StateFiles::new(settings), LocalMachine::new(&settings.proc).read_drbd_state(settings), LocalServiceState::read(settings));
+    let files = StateFiles::new(settings);
+    let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
+    let local_state = LocalServiceState::read(settings);
     let mut report = KeyValueReport::default();
     report.add("node", &settings.node);
     report.add("time", jiff::Timestamp::now().as_second());
@@ -103,7 +104,8 @@ fn render_data_directory(settings: &HaSettings, data: &Path, source: &str) -> Re
 ///
 /// Only the ends of the changelogs are read, because two days of changes may be a hundred gigabytes.
 fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
-    let (mut ends, mut remaining) = (Vec::new(), MAX_CHANGES_SHOWN);
+    let mut ends = Vec::new();
+    let mut remaining = MAX_CHANGES_SHOWN;
     for log in changes::list_changelogs(data) {
         if remaining == 0 {
             break;

@@ -18,7 +18,8 @@ use crate::settings::HaSettings;
 /// release's changelogs.
 pub(super) fn run_yield(settings: &HaSettings, arguments: CommandArguments) -> CommandResult {
     let seconds = arguments.duration_seconds("yield", 600)?;
-    let (run, store) = (to_single_line(arguments.get_or(1, "")), !arguments.get_or(2, "").is_empty());
+    let run = to_single_line(arguments.get_or(1, ""));
+    let store = !arguments.get_or(2, "").is_empty();
     submit_to_core(settings, &OperatorRequest::BeginSwitchover { seconds, run, store })
 }
 

@@ -53,9 +53,11 @@ pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> R
     let deadline = uptime_ms().saturating_add(seconds.saturating_mul(1000));
     let mut machine = LocalMachine::new(&settings.proc);
     let needs_process = drbd::is_drbd9(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
-    let (mut previous_state, mut next_query_at) = (None, 0);
+    let mut previous_state = None;
+    let mut next_query_at = 0;
     loop {
-        let (local_state, timed_out) = (LocalServiceState::read(settings), uptime_ms() >= deadline);
+        let local_state = LocalServiceState::read(settings);
+        let timed_out = uptime_ms() >= deadline;
         if !needs_process || timed_out || previous_state.as_ref() != Some(&local_state) || uptime_ms() >= next_query_at {
             let volume = machine.read_drbd_state(settings);
             if state.is_reached(settings, &local_state, &volume, &mut machine) {
@@ -65,7 +67,8 @@ pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> R
                 return Ok(print_with_status((reason, 3)));
             }
             if timed_out {
-                let (role, connection) = (non_empty_or(&volume.role, "no role"), non_empty_or(&volume.connection, "not connected"));
+                let role = non_empty_or(&volume.role, "no role");
+                let connection = non_empty_or(&volume.connection, "not connected");
                 let disks = format!("{}/{}", volume.disk, non_empty_or(&volume.peer_disk, "DUnknown"));
                 return Ok(print_with_status((
                     format!("not {name}: requested role {}, {role}, {connection}, {disks}", local_state.requested_role),

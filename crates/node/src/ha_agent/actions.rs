@@ -36,14 +36,17 @@ impl HaAgent {
         }
         let finished_query = self.with_monitors(|monitors, tick, _, _| monitors.before_core_event(tick, event, witnesses));
         self.note_requested_master_stop(event);
-        let (votes_before, was_in_grace, mut actions) = (self.core.persistent.held_votes, self.core.is_in_reelection_grace(), Vec::new());
+        let votes_before = self.core.persistent.held_votes;
+        let was_in_grace = self.core.is_in_reelection_grace();
+        let mut actions = Vec::new();
         self.core.handle_event(uptime_ms(), &self.observed, event, &mut actions);
         CoreDecision { actions, event, finished_query, votes_before, was_in_grace }
     }
 
     /// Saves the state that a decision has changed, and executes and logs its actions.
     pub(super) fn carry_out(&mut self, decision: CoreDecision) {
-        let (CoreDecision { actions, event, finished_query, votes_before, was_in_grace }, witnesses) = (decision, self.witnesses);
+        let CoreDecision { actions, event, finished_query, votes_before, was_in_grace } = decision;
+        let witnesses = self.witnesses;
         self.queries.last_held_token = self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
         self.files.save_persistent_state(&self.core.persistent, &self.tokens);
         // The requests to the witnesses go first, because clients are waiting for them.
@@ -98,7 +101,8 @@ impl HaAgent {
     /// Logs a fault that the core has just set, raises its alert, and ends the timeline of the promotion.
     fn report_new_fault(&mut self, message: &str) {
         self.steps.role_change.abandon_promotion();
-        let ((count, since), until) = (self.core.runtime.fault_history, self.core.runtime.fault.map_or(0, |(until, _)| until));
+        let (count, since) = self.core.runtime.fault_history;
+        let until = self.core.runtime.fault.map_or(0, |(until, _)| until);
         self.with_monitors(|_, tick, _, _| transitions::report_fault(tick, count, until.saturating_sub(since) / 1000, message));
     }
 

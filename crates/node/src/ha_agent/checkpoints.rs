@@ -63,7 +63,8 @@ impl HaAgent {
         if self.mode != AgentMode::Daemon && self.core.runtime.rollback_check.trusted_position.is_some() {
             return;
         }
-        let (settings, backing_disk) = (Arc::clone(&self.settings), Arc::clone(&self.checkpoint_tasks.backing_disk));
+        let settings = Arc::clone(&self.settings);
+        let backing_disk = Arc::clone(&self.checkpoint_tasks.backing_disk);
         let is_in_use = self.observed.role != DrbdRole::Unknown;
         self.answer_in_background(CoreEvent::DiskPositionRead, move || {
             read_backing_disk(&settings, &backing_disk, DISK_READ_TIMEOUT, move |device| xfs_log::read_disk_position(device, is_in_use))
@@ -72,7 +73,8 @@ impl HaAgent {
 
     /// Sends `report` to the peer in the background, and passes the reply to the core.
     pub(super) fn send_peer_report(&mut self, report: MasterReport, compares_journals: bool, timeout: Millis) {
-        let (settings, backing_disk) = (Arc::clone(&self.settings), Arc::clone(&self.checkpoint_tasks.backing_disk));
+        let settings = Arc::clone(&self.settings);
+        let backing_disk = Arc::clone(&self.checkpoint_tasks.backing_disk);
         self.answer_in_background(CoreEvent::PeerReplied, move || {
             let read_end = || read_backing_disk(&settings, &backing_disk, DISK_READ_TIMEOUT, read_journal_end).flatten();
             let journal_end = if compares_journals { read_end() } else { None };
@@ -153,7 +155,8 @@ fn read_backing_disk<T: Send + 'static>(
     timeout: Duration,
     read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Option<T> {
-    let (settings, cached_path) = (Arc::clone(settings), Arc::clone(cached_path));
+    let settings = Arc::clone(settings);
+    let cached_path = Arc::clone(cached_path);
     let read_at_path = move || {
         let mut cached_path = cached_path.try_lock().ok()?;
         let path = cached_path.take().or_else(|| query_backing_disk(&settings, BACKING_DISK_QUERY_TIMEOUT).ok().map(PathBuf::from))?;

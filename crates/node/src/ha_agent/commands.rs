@@ -271,7 +271,8 @@ fn demote_unless_paused(settings: &HaSettings) {
 /// starts.
 fn run_master_exited(settings: &HaSettings) -> ExitCode {
     let exit_description = transitions::record_master_exit(settings);
-    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
+    let files = StateFiles::new(settings);
+    let now = uptime_ms() / 1000;
     if files.requested_role() != RequestedRole::Master || files.exists("busy") || files.active_timer("stopping", now).is_some() {
         return ExitCode::SUCCESS;
     }

@@ -137,11 +137,18 @@ pub fn send_request(
 ) -> Result<ControlResponse, ControlRequestError> {
     let mut stream = connect_to_agent(settings).map_err(|_| ControlRequestError::NotRunning)?;
     stream.write_all(request.encode().as_bytes()).map_err(|_| ControlRequestError::NotRunning)?;
-    let (mut reader, mut line_buffer, mut silent_seconds, mut heartbeats) = (BufReader::new(stream), String::new(), 0, 0);
+    let mut reader = BufReader::new(stream);
+    let mut line_buffer = String::new();
+    let mut silent_seconds = 0;
+    let mut heartbeats = 0;
     while heartbeats <= max_heartbeats {
         match reader.read_line(&mut line_buffer) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => silent_seconds += 1,
-            Ok(_) if line_buffer == "\n" => (line_buffer, silent_seconds, heartbeats) = (String::new(), 0, heartbeats + 1),
+            Ok(_) if line_buffer == "\n" => {
+                line_buffer = String::new();
+                silent_seconds = 0;
+                heartbeats = heartbeats + 1;
+            }
             _ => {
                 let (status, message) = line_buffer
                     .strip_suffix('\n')

@@ -67,7 +67,8 @@ impl HaAgent {
 
     /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation.
     fn poll_master_liveness(&mut self) {
-        let (now, runtime) = (uptime_ms(), &self.core.runtime);
+        let now = uptime_ms();
+        let runtime = &self.core.runtime;
         // The measurement starts over when a hold begins or ends.
         let was_on_hold = std::mem::replace(&mut self.observation_state.on_hold, now < runtime.hold_until);
         let busy = self.core.has_job() || self.core.externally_controlled || now < runtime.restarting_until;

@@ -71,7 +71,9 @@ impl HaAgent {
             return OperatorProgress::Finished(self.outcome_of_refusal(&request, reason));
         }
         self.requests.last_write_id += 1;
-        let (write_id, settings, sender) = (self.requests.last_write_id, Arc::clone(&self.settings), self.sender.clone());
+        let write_id = self.requests.last_write_id;
+        let settings = Arc::clone(&self.settings);
+        let sender = self.sender.clone();
         let write = move || {
             let _lock = STOP_MARKER_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
             let result = write_stop_marker(&settings, &request);
@@ -143,7 +145,8 @@ impl HaAgent {
     /// Writes the run files of an accepted request, raises its alert, and logs and returns its line for the journal. `stop_message`
     /// describes the stop for a `stay-down`.
     fn store_and_report(&mut self, request: &OperatorRequest, stop_message: &str) -> std::io::Result<String> {
-        let (runtime, peer) = (&self.core.runtime, &self.settings.peer);
+        let runtime = &self.core.runtime;
+        let peer = &self.settings.peer;
         let line = match request {
             OperatorRequest::Hold { seconds, reason, operator } => {
                 self.files.save_hold(runtime, reason, operator)?;

@@ -35,7 +35,9 @@ impl ReportDetails {
 impl HaAgent {
     /// Returns the core's current health problem and its message, which is empty for a healthy node.
     pub(super) fn describe_health_problem(&self) -> (Option<HealthProblem>, String) {
-        let (settings, now, problem) = (&self.settings, uptime_ms(), self.core.health_problem());
+        let settings = &self.settings;
+        let now = uptime_ms();
+        let problem = self.core.health_problem();
         let message = match problem {
             None => String::new(),
             Some(HealthProblem::PeerHasNewerData) => self.describe_newer_peer_data(),
@@ -98,7 +100,8 @@ impl HaAgent {
 
     /// Returns the kind and the message of a fault that the core has just raised.
     pub(super) fn describe_fault(&self, cause: FaultCause) -> (FaultKind, String) {
-        let (peer, failed) = (&self.settings.peer, self.report_details.step_error_message());
+        let peer = &self.settings.peer;
+        let failed = self.report_details.step_error_message();
         let (kind, why) = match cause {
             FaultCause::Declined => return (FaultKind::Other, format!("declined: {}", self.report_details.decline_reason)),
             FaultCause::MasterHung => return (FaultKind::Other, self.describe_master_hang()),
@@ -189,8 +192,11 @@ impl HaAgent {
     /// Logs what the last event has changed in the core's state. The two flags describe the state before it: this node held no votes, and
     /// it was not serving on after a lost election.
     pub(super) fn log_state_changes(&mut self, had_no_votes: bool, was_outside_grace: bool) {
-        let (peer, drbd_state, observed) = (&self.settings.peer, &self.drbd_state, self.observed);
-        let (before, runtime) = (self.files.runtime_before(), &self.core.runtime);
+        let peer = &self.settings.peer;
+        let drbd_state = &self.drbd_state;
+        let observed = self.observed;
+        let before = self.files.runtime_before();
+        let runtime = &self.core.runtime;
         if std::mem::take(&mut self.report_details.fence_request_unlogged) {
             log_message(&format!("fence: asked as {}, {}, {}", drbd_state.role, drbd_state.connection, drbd_state.disk));
         }

@@ -77,7 +77,8 @@ impl PendingRequests {
     fn advance_conditions(&mut self, next_condition: impl Fn(&CompletionCondition) -> Option<CompletionCondition>) {
         for waiting in &mut self.waiting {
             if let Some(condition) = next_condition(&waiting.condition) {
-                (waiting.condition, waiting.since) = (condition, uptime_ms());
+                waiting.condition = condition;
+                waiting.since = uptime_ms();
             }
         }
     }
@@ -142,7 +143,8 @@ impl HaAgent {
 
     /// Executes or refuses the immediate part of `request`, and returns the condition under which it is complete.
     fn start_request(&mut self, request: ControlRequest) -> CompletionCondition {
-        let (observed, now) = (self.observed, uptime_ms());
+        let observed = self.observed;
+        let now = uptime_ms();
         match request {
             ControlRequest::Fence => {
                 let refusal = self.files.read_value("refusal").and_then(|centis| centis.parse::<Millis>().ok());
@@ -236,7 +238,8 @@ impl HaAgent {
         }
         self.core.set_observation(uptime_ms(), &self.observed);
         let (problem, why) = self.describe_health_problem();
-        (self.core.externally_controlled, self.core.runtime.requested_role) = (externally_controlled, requested_role);
+        self.core.externally_controlled = externally_controlled;
+        self.core.runtime.requested_role = requested_role;
         CompletionCondition::Immediately((u8::from(problem.is_some()), why))
     }
 
@@ -348,7 +351,8 @@ impl HaAgent {
     /// Returns whether the agent has done all it can to reach the requested role: the node has that role, or a pause, a switchover or a
     /// fault prevents it. `waited` is the age of the request.
     fn is_role_settled(&self, waited: Millis) -> bool {
-        let (core, now) = (&self.core, uptime_ms() / 1000);
+        let core = &self.core;
+        let now = uptime_ms() / 1000;
         if core.has_job() || self.steps.is_changing_role() {
             return false;
         }

@@ -100,8 +100,9 @@ impl HaAgent {
             self.retries.last_received.lock().into_iter().for_each(|mut received| *received = None);
         } else if now >= self.retries.next_peer_save_check_at {
             self.retries.next_peer_save_check_at = now + 5_000;
-            let (settings, sender, last_received) =
-                (Arc::clone(&self.settings), self.sender.clone(), Arc::clone(&self.retries.last_received));
+            let settings = Arc::clone(&self.settings);
+            let sender = self.sender.clone();
+            let last_received = Arc::clone(&self.retries.last_received);
             self.retries.peer_save_task.spawn_if_idle(move || {
                 let received = volume_view::received_counter(&settings);
                 let previous = last_received.lock().ok().and_then(|mut last_received| last_received.replace(received.clone()));

@@ -28,7 +28,8 @@ impl HaAgent {
             RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
         };
         // Neither the journal nor a hanging disk may delay the reboot.
-        let (message, file) = (format!("SELF-FENCE: {reason}"), self.settings.var_dir.join("self-fence.log"));
+        let message = format!("SELF-FENCE: {reason}");
+        let file = self.settings.var_dir.join("self-fence.log");
         let _ = try_spawn_thread(move || log_message(&message));
         let _ = try_spawn_thread(move || {
             if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(file) {

@@ -103,7 +103,8 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
     };
     // The state is still being written, and votes released. DRBD waits for this process to exit, so a successful fence request hardly waits
     // for witnesses that it does not need.
-    let (started_at, witness_wait) = (uptime_ms(), if response.0 == control_socket::FENCE_GRANTED_STATUS { 300 } else { 2_000 });
+    let started_at = uptime_ms();
+    let witness_wait = if response.0 == control_socket::FENCE_GRANTED_STATUS { 300 } else { 2_000 };
     let has_pending_work = |agent: &HaAgent, elapsed: Millis| {
         (elapsed < 5_000 && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
             || (elapsed < witness_wait && agent.queries.outstanding_replies > 0)

@@ -96,7 +96,8 @@ impl HaAgent {
             let connection = if self.drbd_state.connection.is_empty() { "not configured" } else { &self.drbd_state.connection };
             log_message(&format!("resource {} is {connection}: trying again", self.settings.resource));
         }
-        let (run_step, sender) = (self.steps.role_change.prepare_step(step, in_place, &self.settings), self.sender.clone());
+        let run_step = self.steps.role_change.prepare_step(step, in_place, &self.settings);
+        let sender = self.sender.clone();
         self.steps.running.push(step);
         self.steps.awaiting_thread.push((
             step,
@@ -154,7 +155,8 @@ impl HaAgent {
     /// Adds the withdrawn virtual IP again as soon as the fence request is granted or the peer is back. During a pause, the core would not
     /// do it.
     pub(super) fn restore_withdrawn_vip(&mut self) {
-        let (core, observed) = (&self.core, self.observed);
+        let core = &self.core;
+        let observed = self.observed;
         let should_have_vip = self.steps.vip_withdrawn
             && self.requested_role == RequestedRole::Master
             && observed.is_primary()

@@ -24,7 +24,8 @@ pub type StopMarkerResult = Result<StopMarkerChange, String>;
 
 /// Durably creates the stop marker. An existing one is kept, with the operator and the version of the first stop.
 pub fn create_stop_marker(settings: &HaSettings, version: u64, reason: &str, operator: &str) -> StopMarkerResult {
-    let (var, marker) = (&settings.var_dir, settings.var_dir.join("down"));
+    let var = &settings.var_dir;
+    let marker = settings.var_dir.join("down");
     if files::read_optional(&marker).map_err(|error| format!("stay-down: refused: cannot read {}: {error}", marker.display()))?.is_some() {
         return Ok(StopMarkerChange::Unchanged);
     }
@@ -38,7 +39,8 @@ pub fn create_stop_marker(settings: &HaSettings, version: u64, reason: &str, ope
 
 /// Durably removes the stop marker.
 pub fn remove_stop_marker(settings: &HaSettings) -> StopMarkerResult {
-    let (var, marker) = (&settings.var_dir, settings.var_dir.join("down"));
+    let var = &settings.var_dir;
+    let marker = settings.var_dir.join("down");
     if !files::may_exist(&marker) {
         return Ok(StopMarkerChange::Unchanged);
     }

@@ -71,14 +71,16 @@ impl HaAgent {
         if verb == WitnessVerb::Seize {
             self.queries.seize_query_id = Some(query_id);
         }
-        let (settings, tokens, sender) = (Arc::clone(&self.settings), Arc::clone(&self.tokens), self.sender.clone());
+        let settings = Arc::clone(&self.settings);
+        let tokens = Arc::clone(&self.tokens);
+        let sender = self.sender.clone();
         let connected = Arc::clone(&self.queries.peer_connected);
         let send = move |timeout: Millis| {
             // Connecting in advance would use up the head start of the peer, which has to open its own connection.
             thread::sleep(Duration::from_millis(not_before.saturating_sub(uptime_ms())));
             let HaSettings { resource, node, witness_secret: secret, .. } = &*settings;
-            let (request, timeout) =
-                (WitnessRequest { resource, node, secret, verb, token, context: Some(context) }, Duration::from_millis(timeout));
+            let request = WitnessRequest { resource, node, secret, verb, token, context: Some(context) };
+            let timeout = Duration::from_millis(timeout);
             // A claim that a standby began during a network outage may get through when its peer is back. That peer serves, and will need
             // the votes.
             let is_still_needed = || not_before == 0 || !connected.load(Ordering::Relaxed);

@@ -85,7 +85,10 @@ impl ActivityMonitor {
     /// Compares `counters` with the previous ones, and returns the uptime of the last progress.
     fn record_sample(&mut self, now: Millis, window_seconds: u64, counters: Option<ActivityCounters>) -> Millis {
         match (self.counters, counters) {
-            (None, Some(first)) => (self.counters, self.cpu_allowance_centis) = (counters, first.cpu_allowance_centis),
+            (None, Some(first)) => {
+                self.counters = counters;
+                self.cpu_allowance_centis = first.cpu_allowance_centis;
+            }
             // The sums decrease when a child process has exited.
             (Some(before), Some(new))
                 if new.cpu_centis >= before.cpu_centis + window_seconds * 2
@@ -105,7 +108,10 @@ impl ActivityMonitor {
 
     /// Sums the counters of all mfsmaster processes and of those in the session. Returns `None` if there is no such process.
     fn read_counters(&self) -> Option<ActivityCounters> {
-        let (mut found, mut cpu_centis, mut bytes, mut memory) = (false, 0, 0, 0);
+        let mut found = false;
+        let mut cpu_centis = 0;
+        let mut bytes = 0;
+        let mut memory = 0;
         for pid in list_pids(&self.proc) {
             let text = |name: &str| fs::read(self.proc.join(format!("{pid}/{name}"))).unwrap_or_default();
             let stat = String::from_utf8_lossy(&text("stat")).into_owned();

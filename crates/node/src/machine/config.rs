@@ -23,11 +23,12 @@ pub fn read_config_value(file: &Path, key: &str) -> Option<String> {
 /// The account or the group does not exist on this machine, or `passwd` cannot be read.
 pub fn resolve_master_account(cfg: &Path, passwd: &Path) -> Result<(u32, u32, Option<String>), String> {
     let name = |key: &str| read_config_value(cfg, key).unwrap_or_else(|| "mfs".to_owned());
-    let (user, group) = (name("WORKING_USER"), name("WORKING_GROUP"));
+    let user = name("WORKING_USER");
+    let group = name("WORKING_GROUP");
     // Without the account's home, emergency metadata in it would go unexamined.
     crate::files::read_optional(passwd).map_err(|e| format!("cannot read {}: {e}", passwd.display()))?;
-    let (account, group_entry) =
-        (find_account_entry(passwd, "passwd", &user), find_account_entry(Path::new("/etc/group"), "group", &group));
+    let account = find_account_entry(passwd, "passwd", &user);
+    let group_entry = find_account_entry(Path::new("/etc/group"), "group", &group);
     let number = |kind: &str, name: &str, entry: Option<&str>| {
         let number = name.strip_prefix('#').or_else(|| entry?.split(':').nth(2)).and_then(|number| number.parse().ok());
         number.ok_or_else(|| format!("mfsmaster cannot run: there is no {kind} {name} here"))

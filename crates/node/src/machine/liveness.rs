@@ -79,15 +79,18 @@ impl LivenessMonitor {
     /// Updates the measurements at the uptime `now`, and returns the result of [`Self::poll`].
     fn evaluate(&mut self, now: Millis, machine: &mut LocalMachine) -> (Millis, bool) {
         let Some(timestamps) = &self.timestamps else { return (0, false) };
-        let (requested_at, responded_at) =
-            (timestamps.last_request_at.load(Ordering::Relaxed), timestamps.last_response_at.load(Ordering::Relaxed));
+        let requested_at = timestamps.last_request_at.load(Ordering::Relaxed);
+        let responded_at = timestamps.last_response_at.load(Ordering::Relaxed);
         // Time in which the whole machine was stalled does not count, because mfsmaster could not answer then.
         let stalled_for = if now > self.polled_at + 5_000 { now - self.polled_at - 1_000 } else { 0 };
-        (self.polled_at, self.responded_at) = (now, responded_at.max(self.responded_at + stalled_for));
+        self.polled_at = now;
+        self.responded_at = responded_at.max(self.responded_at + stalled_for);
         self.active_at = self.responded_at.max(self.active_at + stalled_for);
         // Only a request that was sent can go unanswered.
         if self.unanswered_for() < 2_000 || requested_at <= responded_at {
-            (self.last_sample, self.hung, self.activity) = (None, false, None);
+            self.last_sample = None;
+            self.hung = false;
+            self.activity = None;
             return (now.saturating_sub(self.active_at), false);
         }
         // A snapshot of millions of files is one long computation.

@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_socket_is_remembered_until_it_is_closed() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let (port, mut socket) = (listener.local_addr().unwrap().port(), MasterSocketCache::default());
+        let port = listener.local_addr().unwrap().port();
+        let mut socket = MasterSocketCache::default();
         assert!(socket.is_port_listening(Path::new("/proc"), port, Some(std::process::id())));
         assert!(socket.is_port_listening(Path::new("/no/table"), port, None));
         drop(listener);

@@ -107,8 +107,12 @@ fn number_at(sector: &Sector, offset: usize, length: usize) -> u64 {
 /// Returns the first sector and the number of sectors of the internal log, or `None` if `superblock` describes no such log.
 fn locate_log(superblock: &Sector) -> Option<(u64, u64)> {
     let field = |offset, length| number_at(superblock, offset, length);
-    let (block_bytes, log_start, blocks_per_group, log_blocks) = (field(4, 4), field(48, 8), field(84, 4), field(96, 4));
-    let (group_shift, is_being_created) = (field(124, 1), field(126, 1) != 0);
+    let block_bytes = field(4, 4);
+    let log_start = field(48, 8);
+    let blocks_per_group = field(84, 4);
+    let log_blocks = field(96, 4);
+    let group_shift = field(124, 1);
+    let is_being_created = field(126, 1) != 0;
     let is_plausible = block_bytes.is_power_of_two() && (512..=65_536).contains(&block_bytes) && group_shift < 32 && log_blocks != 0;
     if !superblock.starts_with(SUPERBLOCK_MAGIC) || !is_plausible || is_being_created || log_start == 0 {
         return None;
@@ -145,10 +149,12 @@ fn find_log_head(device: &File) -> io::Result<DiskPosition> {
 /// the sector's number in the log.
 fn find_cycle_change(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64) -> io::Result<u64> {
     let cycle = cycle_of(&read_log(0)?);
-    let (mut written, mut head) = (0, log_sectors - 1);
+    let mut written = 0;
+    let mut head = log_sectors - 1;
     if cycle_of(&read_log(head)?) == cycle {
         // The pass is complete, and the next one begins at the first sector. A log of zeros has had no pass.
-        (written, head) = (head, log_sectors);
+        written = head;
+        head = log_sectors;
     }
     while head - written > 1 {
         let middle = written.midpoint(head);
@@ -163,7 +169,8 @@ fn find_cycle_change(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_s
 
 /// Returns the index of the first record before `cycle_change` of which a sector is missing, or `cycle_change` if all are complete.
 fn skip_incomplete_records(read_log: &mut impl FnMut(u64) -> io::Result<Sector>, log_sectors: u64, cycle_change: u64) -> io::Result<u64> {
-    let (mut head, mut buffer_bytes) = (cycle_change, MAX_BUFFER_BYTES);
+    let mut head = cycle_change;
+    let mut buffer_bytes = MAX_BUFFER_BYTES;
     // The first cycle is 1.
     for index in (log_sectors..cycle_change).rev() {
         if cycle_change - index > log_sectors.min((MAX_BUFFERS_IN_FLIGHT + 1) * buffer_bytes / SECTOR_BYTES as u64) {
@@ -209,7 +216,8 @@ mod tests {
     #[test]
     fn finds_the_same_head_as_xfsprogs_in_a_new_and_in_a_wrapped_log() {
         let dir = tempfile::tempdir().unwrap();
-        let (image, mut identities) = (dir.path().join("image"), Vec::new());
+        let image = dir.path().join("image");
+        let mut identities = Vec::new();
         for options in [["-b", "size=4096"], ["-b", "size=1024"], ["-s", "size=4096"], ["-l", "su=64k"]] {
             // The size of an allocation group is then no power of two.
             File::create(&image).unwrap().set_len(333 << 20).unwrap();
@@ -278,7 +286,8 @@ mod tests {
     #[test]
     fn finds_the_head_at_every_sector_of_the_log() {
         let dir = tempfile::tempdir().unwrap();
-        let (image, mut disk) = (dir.path().join("image"), disk_with_empty_log());
+        let image = dir.path().join("image");
+        let mut disk = disk_with_empty_log();
         for (cycle, sector) in (1..=2).flat_map(|cycle| (0..24).map(move |sector| (cycle, sector))) {
             std::fs::write(&image, &disk).unwrap();
             assert_eq!(read_disk_position(&image, false).unwrap(), DiskPosition { file_system: 1, offset: cycle << 32 | sector as u64 });

@@ -85,12 +85,15 @@ pub struct MetadataSection {
 /// Finds a section of a metadata file by its name. Sections follow the file's header, each with a name, a version and a length in front of
 /// its content.
 pub fn find_section(file: &File, name: &[u8; 4]) -> io::Result<Option<MetadataSection>> {
-    let (size, mut offset) = (file.metadata()?.len(), 24_u64);
+    let size = file.metadata()?.len();
+    let mut offset = 24_u64;
     while offset.saturating_add(16) < size {
-        let (mut title, mut length) = ([0; 8], [0; 8]);
+        let mut title = [0; 8];
+        let mut length = [0; 8];
         file.read_exact_at(&mut title, offset)?;
         file.read_exact_at(&mut length, offset + 8)?;
-        let ([.., major, dot, minor], length) = (title, u64::from_be_bytes(length));
+        let [.., major, dot, minor] = title;
+        let length = u64::from_be_bytes(length);
         if title.starts_with(name) {
             return Ok(Some(MetadataSection { version: [major, dot, minor], offset: offset + 16, length }));
         }

@@ -208,8 +208,9 @@ impl ChangelogCorrector {
     /// The locks of a client that is gone end with its session, SESDEL. Its flocks have changes of their own, which releases before 3.0.116
     /// log after the SESDEL. Later releases log the POSIXLOCK that another client gets in turn before the SESDEL (`sessions_check`).
     fn finish_lock_run(&mut self) {
-        let (run, order, ended) =
-            (std::mem::take(&mut self.lock_run), std::mem::take(&mut self.replayable_order), std::mem::take(&mut self.run_ends_session));
+        let run = std::mem::take(&mut self.lock_run);
+        let order = std::mem::take(&mut self.replayable_order);
+        let ended = std::mem::take(&mut self.run_ends_session);
         for ((line, original), sorted) in run.into_iter().zip(order) {
             let change = if ended { sorted } else { original.clone() };
             if change != original {
@@ -237,7 +238,9 @@ impl ChangelogCorrector {
     fn track_flock(&mut self, line: u64, change: String) {
         let fields = split_change(&change);
         let field = |at: usize| fields.get(at).copied().unwrap_or_default().to_owned();
-        let (file, owner, kind) = (field(1), format!("{} {}", field(2), field(3)), field(4));
+        let file = field(1);
+        let owner = format!("{} {}", field(2), field(3));
+        let kind = field(4);
         if let Some((writer, line, lock)) = self.write_flocks.remove(&file) {
             if kind == "R" && writer != owner {
                 let read_lock = lock.strip_suffix("W)").map_or_else(|| lock.clone(), |lock| format!("{lock}R)"));
@@ -279,7 +282,8 @@ fn split_change(change: &str) -> Vec<&str> {
 
 /// Returns whether the lock change `change` must be replayed before `other`, which was logged earlier.
 fn must_precede(change: &str, other: &str) -> bool {
-    let (a, b) = (split_change(change), split_change(other));
+    let a = split_change(change);
+    let b = split_change(other);
     match (a.first(), b.first()) {
         (Some(&"FLOCK"), Some(other)) => *other != "FLOCK",
         (Some(&"SESDEL"), Some(&"POSIXLOCK")) => b.get(2) != a.get(1) && b.get(4) != Some(&"U"),
@@ -311,8 +315,10 @@ pub fn is_same_change(line: &[u8], other: &[u8]) -> bool {
     if line == other {
         return true;
     }
-    let (line, other) = (String::from_utf8_lossy(line), String::from_utf8_lossy(other));
-    let (line, other) = (line.trim_end_matches('\n'), other.trim_end_matches('\n'));
+    let line = String::from_utf8_lossy(line);
+    let other = String::from_utf8_lossy(other);
+    let line = line.trim_end_matches('\n');
+    let other = other.trim_end_matches('\n');
     is_correction_of(line, other) || is_correction_of(other, line)
 }
 
@@ -321,9 +327,11 @@ fn is_correction_of(corrected: &str, original: &str) -> bool {
     let (Some((corrected_head, corrected)), Some((original_head, original))) = (corrected.split_once('|'), original.split_once('|')) else {
         return false;
     };
-    let (new, old) = (split_change(corrected), split_change(original));
+    let new = split_change(corrected);
+    let old = split_change(original);
     let field = |fields: &[&str], at: usize| fields.get(at).copied().unwrap_or_default().to_owned();
-    let (new_operation, old_operation) = (field(&new, 0), field(&old, 0));
+    let new_operation = field(&new, 0);
+    let old_operation = field(&old, 0);
     // A corrected CHUNKADD gets an earlier time, so the times are not compared.
     if old_operation == "CHUNKADD"
         && new_operation == "CHUNKADD"

@@ -60,8 +60,8 @@ impl ChangelogEdits {
         let path = &self.log.path;
         if let Some(tail) = self.tail.as_ref().filter(|tail| tail.length > 0) {
             quarantine.create()?;
-            let (mut source, mut copy) =
-                (no_follow::open(path)?, File::create(quarantine.path().join(format!("{}.cut-at-{}", self.log.file_name(), tail.offset)))?);
+            let mut source = no_follow::open(path)?;
+            let mut copy = File::create(quarantine.path().join(format!("{}.cut-at-{}", self.log.file_name(), tail.offset)))?;
             source.seek(SeekFrom::Start(tail.offset))?;
             io::copy(&mut source, &mut copy)?;
             copy.sync_all()?;
@@ -125,7 +125,8 @@ pub fn append_all_or_nothing(path: &Path, owner_reference: &Path, text: &[u8]) -
 
 /// Writes the file `from` to `to` with `edits` applied, which must be ordered by offset.
 pub fn write_edited_copy(from: &Path, edits: impl Iterator<Item = io::Result<ByteRangeEdit>>, to: &Path) -> io::Result<()> {
-    let (mut source, mut out) = (no_follow::open(from)?, BufWriter::new(no_follow::create(to)?));
+    let mut source = no_follow::open(from)?;
+    let mut out = BufWriter::new(no_follow::create(to)?);
     let mut offset = 0;
     for edit in edits {
         let edit = edit?;

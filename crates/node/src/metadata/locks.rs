@@ -37,7 +37,8 @@ pub struct WritesInProgress {
 /// # Errors
 /// Which changelog cannot be read.
 pub fn find_writes_in_progress(data: &Path, next: u64) -> Result<(WritesInProgress, Vec<CreatedChunk>), String> {
-    let (mut writes, mut creations) = (WritesInProgress::default(), new_chunks::ChunkCreationTracker::default());
+    let mut writes = WritesInProgress::default();
+    let mut creations = new_chunks::ChunkCreationTracker::default();
     let tails = select_changelog_tails(data)?;
     let mut bytes_left = tails.iter().map(|(_, bytes)| bytes).sum();
     for (path, bytes) in tails.iter().rev() {
@@ -93,7 +94,8 @@ pub fn release_write_locks(
 /// Returns the newest changelogs, each with the number of its last bytes to read so that they reach back further than a lock lasts. They
 /// are ordered newest first, and have no gap between them.
 fn select_changelog_tails(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
-    let (logs, mut tails) = (list_changelogs(data), Vec::new());
+    let logs = list_changelogs(data);
+    let mut tails = Vec::new();
     let last = logs.first().and_then(|log| read_last_change(&log.path)).map_or(0, |(_, time)| time);
     for ChangelogFile { path, .. } in logs.into_iter().take(2) {
         let size = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?.len();

@@ -143,7 +143,8 @@ pub fn known_chunkserver_addresses(data: &Path, base: &str, changelog_numbers: &
             if line.operation == "CSDBOP" {
                 let text = String::from_utf8_lossy(line.arguments);
                 let mut fields = text.split(',').skip(1).map(|field| field.parse::<u32>().unwrap_or(0));
-                let (ip, port) = (fields.next().unwrap_or(0), fields.next().unwrap_or(0));
+                let ip = fields.next().unwrap_or(0);
+                let port = fields.next().unwrap_or(0);
                 servers.insert((Ipv4Addr::from(ip), u16::try_from(port).unwrap_or(0)));
             }
         }

@@ -229,7 +229,8 @@ impl ChangelogRepairPlan {
 
     /// Plans to replace the damaged tail of a changelog with `text`. Does nothing if the changelog is intact.
     fn replace_tail(&mut self, scanned: &ScannedChangelog, text: Vec<u8>) {
-        let (at, length) = (scanned.tail.offset, scanned.tail.length);
+        let at = scanned.tail.offset;
+        let length = scanned.tail.length;
         if length > 0 {
             self.edits_of(&scanned.log).tail = Some(ByteRangeEdit { offset: at, length, text });
             self.repairs.push(RepairNote::TailCut { name: scanned.log.file_name(), at, length, is_torn_batch: scanned.tail.is_torn_batch });
@@ -300,7 +301,8 @@ impl ChangelogRepairPlan {
 impl RepairNote {
     /// Logs this repair, and raises an alert unless it is only a correction.
     fn report(&self, environment: &MetadataEnvironment, quarantine: &QuarantineDirectory) {
-        let (source, copies) = (environment.metalogger_dir.display(), quarantine.path().display());
+        let source = environment.metalogger_dir.display();
+        let copies = quarantine.path().display();
         match self {
             Self::GapFilled { name, missing: ChangeRange { from, to } } => {
                 let message = format!("changes {from} to {to} were missing and were copied from {source}; the old {name} is in {copies}");

@@ -98,7 +98,8 @@ impl ChangelogScan {
         let last_batch = find_last_batch(&file);
 
         let mut lines = ChangelogReader::new(file, u64::MAX);
-        let (mut end, mut tail) = (0, DamagedTail::default());
+        let mut end = 0;
+        let mut tail = DamagedTail::default();
         // A line behind a gap counts only if the next one has a higher number. Otherwise a full volume has left the first digits of another
         // change in front of it.
         let mut unconfirmed: Option<LineSpan> = None;
@@ -122,7 +123,8 @@ impl ChangelogScan {
                 tail.longest_line = tail.longest_line.max(taken.bytes);
                 continue;
             };
-            (tail.lines, tail.longest_line) = (0, 0);
+            tail.lines = 0;
+            tail.longest_line = 0;
             if let Some(earlier) = unconfirmed.take().filter(|earlier| earlier.id < line.id) {
                 self.accept_line(log, earlier, version)?;
             }
@@ -146,7 +148,8 @@ impl ChangelogScan {
     /// Accepts the next readable line, and records any damage or gap in front of it. Fails if the needed changes are out of order.
     /// `log.tail.offset` is the end of the previous line.
     fn accept_line(&mut self, log: &mut ScannedChangelog, line: LineSpan, version: u64) -> io::Result<()> {
-        let (previous, previous_end) = (log.last_id.replace(line.id), std::mem::replace(&mut log.tail.offset, line.end));
+        let previous = log.last_id.replace(line.id);
+        let previous_end = std::mem::replace(&mut log.tail.offset, line.end);
         if let Some(previous) = previous.filter(|previous| *previous >= version.max(line.id)) {
             return Err(io::Error::other(format!("change {} follows change {previous}", line.id)));
         }

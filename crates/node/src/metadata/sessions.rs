@@ -196,7 +196,8 @@ fn parse_sessions(version: [u8; 3], content: &[u8], section_offset: u64) -> Opti
     };
     let number_at = |offset: usize| Some(u32::from_be_bytes(*content.get(offset..)?.first_chunk()?));
     let record_size = fixed_size + 8 * usize::from(u16::from_be_bytes(*content.get(4..)?.first_chunk()?));
-    let (mut record, mut sessions) = (6, Vec::new());
+    let mut record = 6;
+    let mut sessions = Vec::new();
     while number_at(record)? != 0 {
         let offset = record + fixed_size - 4;
         sessions.push(SavedSession {
@@ -222,7 +223,9 @@ mod tests {
     #[test]
     fn only_a_section_that_is_fully_understood_is_edited() {
         let mut session = [0; 61];
-        (session[3], session[15], session[60]) = (1, 2, 9);
+        session[3] = 1;
+        session[15] = 2;
+        session[60] = 9;
         let section = [&[0, 0, 0, 2, 0, 0][..], &session, b"/m", &[0; 61]].concat();
         assert_eq!(parse_sessions(*b"1.5", &section, 100), Some(vec![SavedSession { id: 1, disconnected_at: 9, time_offset: 163 }]));
         assert_eq!(parse_sessions(*b"1.4", &section, 100), None);

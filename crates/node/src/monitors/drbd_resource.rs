@@ -86,7 +86,8 @@ impl DrbdResourceMonitor {
         if tick.now < self.next_check_at {
             return;
         }
-        let (settings, failed) = (Arc::clone(tick.settings), Arc::clone(&self.unit_failed));
+        let settings = Arc::clone(tick.settings);
+        let failed = Arc::clone(&self.unit_failed);
         self.next_check_at =
             tick.now + if state == ResourceAvailability::Down { UNIT_CHECK_INTERVAL_SECS } else { DISK_CHECK_INTERVAL_SECS };
         if state == ResourceAvailability::Diskless {

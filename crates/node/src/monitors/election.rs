@@ -45,7 +45,8 @@ impl ElectionMonitor {
         } else if tick.observation.is_connected() && tick.volume.peer_role == "Primary" {
             // keepalived 1 leaves its address behind when it is killed. This node was not elected while the peer serves.
             self.suspect_role = None;
-            let (cidr, marker_address) = (format!("{marker_address}/32"), marker_address.clone());
+            let cidr = format!("{marker_address}/32");
+            let marker_address = marker_address.clone();
             self.task.spawn_if_idle(move || {
                 let _ = run_with_timeout(Duration::from_secs(5), Command::new("ip").args(["addr", "flush", "to", &cidr]));
                 log_message(&format!("{marker_address} removed: a keepalived that was killed had left it here"));

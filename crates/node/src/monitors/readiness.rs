@@ -57,7 +57,8 @@ impl ReadinessMonitor {
     /// other node, removes the last result.
     pub fn on_tick(&mut self, tick: &TickContext) {
         if tick.observation.role != DrbdRole::Secondary || tick.stopped_on_purpose {
-            (self.next_check_at, self.keepalived_stuck_since) = (None, None);
+            self.next_check_at = None;
+            self.keepalived_stuck_since = None;
             // A check that was still running in the background may write the file later.
             if tick.now < *self.remove_result_until.get_or_insert(tick.now + 120) {
                 tick.files.remove("ready");
@@ -77,7 +78,8 @@ impl ReadinessMonitor {
         let recheck_early = tick.now + 40 >= *due_at && tick.now < *due_at && !read_recorded_problems(tick.settings).is_empty();
         if !tick.busy && (tick.now >= *due_at || recheck_early) {
             *due_at = tick.now + 60;
-            let (settings, drbd_state) = (Arc::clone(tick.settings), tick.volume.clone());
+            let settings = Arc::clone(tick.settings);
+            let drbd_state = tick.volume.clone();
             self.task.spawn_if_idle(move || drop(check_readiness(&settings, &drbd_state, Some(keepalived_stuck))));
         }
     }
@@ -102,7 +104,9 @@ fn check_readiness(settings: &HaSettings, drbd_state: &DrbdResourceState, keepal
     }
     problems.check_witness_quorum(settings);
     problems.check_vip_conflict(settings, drbd_state);
-    let (now, result_file, previous) = (uptime_ms() / 1000, settings.run_dir.join("ready"), read_recorded_problems(settings));
+    let now = uptime_ms() / 1000;
+    let result_file = settings.run_dir.join("ready");
+    let previous = read_recorded_problems(settings);
     let lines = std::iter::once(now.to_string()).chain(problems.lines.iter().cloned()).collect::<Vec<_>>().join("\n");
     // If `/run` is full, the result is written in place, into the space of the previous one.
     if files::write_atomically(&result_file, &lines).is_err() {
@@ -161,7 +165,8 @@ impl ReadinessProblems {
         };
         let mut states = output.lines().filter(|line| !line.contains(' '));
         let mut state = || states.next().unwrap_or("unknown").to_owned();
-        let (worker, keepalived) = (state(), state());
+        let worker = state();
+        let keepalived = state();
         if worker != "active" {
             self.add("worker", &format!("mfs-ha is {worker}: nobody would promote this node"));
         }
@@ -215,7 +220,8 @@ impl ReadinessProblems {
     fn check_state_directories(&mut self, settings: &HaSettings) {
         for directory in [&settings.run_dir, &settings.var_dir] {
             let kib = rustix::fs::statvfs(directory).map_or(0, |stats| stats.f_bavail * stats.f_frsize / 1024);
-            let (shown, test_file) = (directory.display(), directory.join(".try"));
+            let shown = directory.display();
+            let test_file = directory.join(".try");
             if kib < 1024 {
                 self.add("room", &format!("{shown} has {kib} KiB free"));
             } else if fs::write(&test_file, "\n").is_err() {
@@ -237,7 +243,8 @@ impl ReadinessProblems {
             let remedy = format!("mfsctl provision --limit {node} --only drbd, then a reboot of {node}, loads it in time");
             self.add("mount", &format!("the kernel cannot load XFS ({output}): {remedy}"));
         }
-        let (mount_point, mounts) = (&settings.mount_point, LocalMachine::new(&settings.proc).read_mount_table());
+        let mount_point = &settings.mount_point;
+        let mounts = LocalMachine::new(&settings.proc).read_mount_table();
         if !Path::new(mount_point).is_dir() {
             self.add_volume_problem(VolumeProblem::Misconfigured, &format!("there is no directory {mount_point} to mount the volume at"));
         }
@@ -292,7 +299,8 @@ impl ReadinessProblems {
             return;
         }
         // The features that are needed to write the file system, and to read it.
-        let (write_features, read_features) = (byte(215), byte(219));
+        let write_features = byte(215);
+        let read_features = byte(219);
         let requirements = [
             (write_features & 6, (4, 9)),
             ((write_features | read_features) & 8, (5, 10)),

@@ -36,7 +36,8 @@ impl RoleChangeReporter {
     /// Tracks a promotion from its request, and raises the alert `active` with its duration when the node serves. Raises `passive` once a
     /// node that was active has been demoted.
     pub fn report_changes(&mut self, tick: &TickContext, paused: bool) {
-        let (observed, now) = (tick.observation, uptime_ms());
+        let observed = tick.observation;
+        let now = uptime_ms();
         let is_active = observed.is_primary() && observed.mounted && observed.has_vip && observed.master_listening && !tick.busy;
         let should_be_active = tick.requested_role == RequestedRole::Master && !tick.stopped_on_purpose && !paused;
         if is_active {
@@ -82,7 +83,8 @@ impl RoleChangeReporter {
 /// Returns the severity and the reason for the alert about a promotion, as far as this node can know them. A peer that has died reports
 /// nothing itself.
 fn describe_promotion_cause(tick: &TickContext) -> (AlertSeverity, String) {
-    let (observed, peer) = (tick.observation, &tick.settings.peer);
+    let observed = tick.observation;
+    let peer = &tick.settings.peer;
     if observed.is_primary() {
         let reason = if !observed.mounted {
             "the volume was not mounted here".to_owned()
@@ -126,7 +128,8 @@ pub fn report_health_change(tick: &TickContext) {
     if tick.stopped_on_purpose {
         return;
     }
-    let (is_standby, link) = (tick.observation.role == DrbdRole::Secondary, tick.observation.link);
+    let is_standby = tick.observation.role == DrbdRole::Secondary;
+    let link = tick.observation.link;
     let is_refused = is_standby && !tick.healthy && link == DrbdLinkState::StandAlone;
     let is_reconnecting = is_standby && tick.healthy && link == DrbdLinkState::Connecting;
     if (is_refused || is_reconnecting) && tick.files.exists(STANDALONE_ALERT_FILE) {
@@ -190,7 +193,9 @@ impl StateFileErrorReporter {
 /// Raises an alert for the answer to DRBD's fence request, unless there is no `count` of the witnesses' replies. A standby reports the same
 /// refusal only once for each loss of its peer.
 pub fn report_fence_result(tick: &TickContext, may_continue: bool, count: Option<&VoteCount>) {
-    let (peer, role, connection) = (&tick.settings.peer, &tick.volume.role, &tick.volume.connection);
+    let peer = &tick.settings.peer;
+    let role = &tick.volume.role;
+    let connection = &tick.volume.connection;
     let Some(count) = count else { return };
     if may_continue {
         let message = format!("this node has the witnesses' votes and continues without {peer} ({role}, {connection})");
@@ -302,7 +307,10 @@ mod tests {
         /// `peer_lost_for` is in seconds.
         fn collect_alerts(&self, now: u64, state: &str, peer_lost_for: Option<u64>, report: impl FnOnce(&TickContext)) -> String {
             let drbd_state = parse_drbd8_state(&format!(" 0: {state} C r-----"), "0");
-            let (role, peer_role, disk, peer_disk) = (drbd_state.role(), drbd_state.peer_role(), drbd_state.disk(), drbd_state.peer_disk());
+            let role = drbd_state.role();
+            let peer_role = drbd_state.peer_role();
+            let disk = drbd_state.disk();
+            let peer_disk = drbd_state.peer_disk();
             report(&TickContext {
                 now,
                 settings: &self.settings,
@@ -356,7 +364,8 @@ mod tests {
     /// Planned work raises only a notice, but a node that does not come back from it raises a warning.
     #[test]
     fn a_peer_that_was_shut_down_gets_a_quarter_of_an_hour() {
-        let (mut fixture, lost) = (ReporterFixture::new(), "warning replication-lost: replication lost: m2 cannot be seen");
+        let mut fixture = ReporterFixture::new();
+        let lost = "warning replication-lost: replication lost: m2 cannot be seen";
         assert_eq!(fixture.replication_alerts(100, SYNCED, None), "");
         assert!(fixture.replication_alerts(101, OUTDATED, Some(1)).starts_with("notice replication-lost: m2 was shut down: "));
         // The active master claims the votes all the same, and its HA agent may be restarted.
@@ -452,7 +461,8 @@ mod tests {
 
     #[test]
     fn a_master_that_hangs_during_a_hold_is_alerted_once() {
-        let (fixture, mut master) = (ReporterFixture::new(), MasterFailureReporter::default());
+        let fixture = ReporterFixture::new();
+        let mut master = MasterFailureReporter::default();
         fixture.write_state_file("hold", "9999 new switch");
         let mut alerts_after =
             |seconds: u64| fixture.collect_alerts(100 + seconds, SYNCED, None, |tick| master.report_changes(tick, None, seconds * 1000));

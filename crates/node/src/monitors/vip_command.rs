@@ -61,7 +61,8 @@ impl RunSchedule {
     fn record_result(&mut self, now: u64, has_succeeded: bool) {
         let doubled = |seconds: u64, times: u32| seconds << times.min(16);
         let delay = if has_succeeded {
-            (self.consecutive_failures, self.successes) = (0, self.successes + 1);
+            self.consecutive_failures = 0;
+            self.successes = self.successes + 1;
             doubled(FIRST_REPEAT_SECS, self.successes - 1).min(MAX_REPEAT_SECS)
         } else {
             self.consecutive_failures += 1;
@@ -123,7 +124,8 @@ fn start_command(settings: &HaSettings, script: &Path, event: VipEvent) -> Optio
         ("MFS_NODE", &settings.node),
         ("MFS_NODE_ADDRESS", &settings.address),
     ]);
-    let (is_cancelled, timeout) = (Arc::new(AtomicBool::new(false)), Duration::from_secs(settings.vip_command_timeout));
+    let is_cancelled = Arc::new(AtomicBool::new(false));
+    let timeout = Duration::from_secs(settings.vip_command_timeout);
     let flag = Arc::clone(&is_cancelled);
     let run = move || run_cancellable(timeout, &mut command, || flag.load(Ordering::Relaxed)).map(drop).map_err(|error| error.to_string());
     Some(RunningCommand { is_cancelled, thread: thread::Builder::new().spawn(run).ok()? })
@@ -131,7 +133,8 @@ fn start_command(settings: &HaSettings, script: &Path, event: VipEvent) -> Optio
 
 /// Logs the result of a run, and raises or resolves the alert. The command's output may hold credentials, so it only goes to the journal.
 fn report_result(tick: &TickContext, schedule: &RunSchedule, result: Result<(), String>) {
-    let (event, vip) = (schedule.event.as_str(), &tick.settings.vip);
+    let event = schedule.event.as_str();
+    let vip = &tick.settings.vip;
     let Err(output) = result else {
         if schedule.successes == 1 {
             log_message(&format!("vip.command: {event} of {vip} succeeded"));

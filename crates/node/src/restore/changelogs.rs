@@ -89,7 +89,8 @@ pub fn leave_out_refused_change(dir: &Path, refused: &LocatedChange, left_out_fi
     append_line(left_out_file, &refused.text)?;
     let is_left_out = |line: &ChangelogLine| if is_chunk_deletion { line.operation == refused.operation } else { line.id == refused.id };
     for log in list_changelog_paths(dir)? {
-        let (mut lines, mut end) = (ChangelogReader::new(File::open(&log).with_path(&log, "cannot be read")?, u64::MAX), 0);
+        let mut lines = ChangelogReader::new(File::open(&log).with_path(&log, "cannot be read")?, u64::MAX);
+        let mut end = 0;
         let mut next = || {
             while let Some(taken) = lines.read_line()? {
                 let at = end;

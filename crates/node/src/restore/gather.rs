@@ -65,7 +65,8 @@ pub fn run_gather_saved_copies(programs: &SystemTools, dirs: &[&str]) -> Restore
 /// Each report begins with `backup|TIME|PATH`, where the time is `-` if the backup was behind the master. The last line is `backups|end`.
 pub fn run_gather_backups(dir: &Path, cluster: &str, named: Option<&Path>) -> RestoreResult<()> {
     let backups = if files::may_exist(dir) { backup::list_backups(dir, cluster).map_err(|error| error.to_string())? } else { Vec::new() };
-    let (mut covered_file_systems, now) = (BTreeSet::new(), unix_time());
+    let mut covered_file_systems = BTreeSet::new();
+    let now = unix_time();
     for stored in backups.iter().rev() {
         if covered_file_systems.contains(&stored.manifest.id) && named != Some(&stored.path) {
             continue;
@@ -132,7 +133,8 @@ fn render_file_report(file: &Path, newest_version: &mut u64) -> String {
 
 /// Returns the `head` line for a metadata file, and the file's version if it is complete.
 pub fn render_metadata_header(file: &Path) -> io::Result<(String, Option<u64>)> {
-    let (mut file, mut begin) = (File::open(file)?, Vec::new());
+    let mut file = File::open(file)?;
+    let mut begin = Vec::new();
     (&mut file).take(24).read_to_end(&mut begin)?;
     file.rewind()?;
     let read = MetadataSummary::read(file)?;
@@ -143,7 +145,8 @@ pub fn render_metadata_header(file: &Path) -> io::Result<(String, Option<u64>)> 
 /// Returns the report lines for a changelog. An oversized or sparse one is not read. If it ends well before `newest_version`, only its
 /// first and last change are read.
 fn render_changelog_report(file: &Path, metadata: &fs::Metadata, newest_version: u64) -> io::Result<String> {
-    let (size, allocated) = (metadata.len(), metadata.blocks().saturating_mul(512));
+    let size = metadata.len();
+    let allocated = metadata.blocks().saturating_mul(512);
     if size > MAX_CHANGELOG_BYTES {
         return Ok(format!("unread|larger than {MAX_CHANGELOG_BYTES} bytes\n"));
     }
@@ -170,10 +173,12 @@ fn render_changelog_report(file: &Path, metadata: &fs::Metadata, newest_version:
 ///
 /// At each end it reads twice the longest line, which holds a complete line even if the file ends with an incomplete one.
 fn read_change_id_range(file: &Path, size: u64) -> Option<ChangeRange> {
-    let (mut file, window) = (File::open(file).ok()?, 2 * (MAX_LINE_LENGTH as u64 + 2));
+    let mut file = File::open(file).ok()?;
+    let window = 2 * (MAX_LINE_LENGTH as u64 + 2);
     let from = ChangelogReader::new(&mut file, window.min(size)).next_change().ok()??.id;
     let begin = file.seek(SeekFrom::Start(size.saturating_sub(window))).ok()?;
-    let (mut lines, mut last) = (ChangelogReader::new(file, size - begin), None);
+    let mut lines = ChangelogReader::new(file, size - begin);
+    let mut last = None;
     // Skip the partial first line, which may look like a complete one with a lower ID.
     if begin > 0 {
         lines.read_line().ok()?;

@@ -118,7 +118,8 @@ struct TrailingUnlocks {
 impl TrailingUnlocks {
     /// Reads all changes, and finds the final run of UNLOCK and ROLLBACK changes in each copy.
     fn find(sorted: &ChangelogIndex) -> io::Result<Self> {
-        let (mut trailing, mut changes) = (Self::default(), sorted.sorted_changes());
+        let mut trailing = Self::default();
+        let mut changes = sorted.sorted_changes();
         while let Some(change) = changes.next_change()? {
             let first = if change.side == MergeSide::Base { &mut trailing.base } else { &mut trailing.extension };
             let is_unlock = ChangelogLine::parse(&change.text).is_some_and(|line| matches!(line.operation, "UNLOCK" | "ROLLBACK"));
@@ -152,7 +153,8 @@ impl ChangelogMerger {
     /// Reconciles `candidate` with another line that has the same ID. Fails if they are different changes, unless one of them is a trailing
     /// UNLOCK that can be dropped.
     fn reconcile_duplicate(&mut self, candidate: &mut MergeCandidate, other: SourcedChange) -> RestoreResult<()> {
-        let (id, same_side) = (other.id, other.side == candidate.change.side);
+        let id = other.id;
+        let same_side = other.side == candidate.change.side;
         if is_same_change(&candidate.change.text, &other.text) {
             // Prefer the later line: it is what a metalogger has downloaded after a start corrected the change.
             if same_side {
@@ -182,7 +184,8 @@ impl ChangelogMerger {
     /// it and it is not certain that it belongs there.
     fn accept_candidate(&mut self, candidate: &MergeCandidate) -> RestoreResult<bool> {
         let SourcedChange { id, time, side, .. } = candidate.change;
-        let (only_side, summary) = ((!candidate.in_both_copies).then_some(side), &mut self.summary);
+        let only_side = (!candidate.in_both_copies).then_some(side);
+        let summary = &mut self.summary;
         if only_side.is_some() && only_side == self.overridden_side {
             summary.dropped += 1;
             return Ok(false);

@@ -72,11 +72,13 @@ fn create_quarantine_directory(work: &Path, dir: &Path) -> RestoreResult<PinnedD
 /// Only seconds without progress count, because gigabytes take many minutes and a restart begins them again.
 pub fn resync_metalogger(programs: &SystemTools, work: &Path, unit: &str, dir: &Path, stall_timeout: u64) -> RestoreResult<()> {
     reset_metalogger(programs, work, unit, dir)?;
-    let (following, metadata) = (work.join("following"), dir.join(METALOGGER_METADATA_FILE));
+    let following = work.join("following");
+    let metadata = dir.join(METALOGGER_METADATA_FILE);
     let modified = |file: &Path| fs::metadata(file).and_then(|info| info.modified());
     let began = fs::write(&following, "").and_then(|()| modified(&following)).with_path(&following, "cannot be written")?;
     programs.run_systemctl("restart", unit).map_err(|output| format!("{output}\n{unit} does not start"))?;
-    let (mut stalled_seconds, mut received) = (0, 0);
+    let mut stalled_seconds = 0;
+    let mut received = 0;
     while !(modified(&metadata).is_ok_and(|time| time > began)
         && MetadataIdentity::read(&metadata).is_ok_and(|head| head.file_system_id.is_some()))
     {

@@ -68,7 +68,8 @@ impl PreserveOutcome {
 ///
 /// An existing copy of the same files is reused. One that was made when the source had other content is kept under a numbered name.
 pub fn preserve_copy(work: &Path, from: &Path, name: &str, mode: PreserveMode) -> RestoreResult<PreserveOutcome> {
-    let (to, skip_reason_file) = (work.join(name), work.join("passed"));
+    let to = work.join(name);
+    let skip_reason_file = work.join("passed");
     // An earlier part of the same restore may have skipped this copy.
     if mode == PreserveMode::Optional || name == "metalogger" {
         disk::remove_recursively(&skip_reason_file)?;
@@ -194,9 +195,11 @@ fn copy_and_compare_file(from: &Path, to: &Path, mode: PreserveMode) -> RestoreR
 /// Compares two files byte by byte, and fails if they differ.
 fn require_equal_content(first: &Path, second: &Path) -> io::Result<()> {
     let open = |file| File::open(file).map(|file| BufReader::with_capacity(1 << 18, file));
-    let (mut first, mut second) = (open(first)?, open(second)?);
+    let mut first = open(first)?;
+    let mut second = open(second)?;
     loop {
-        let (first_chunk, second_chunk) = (first.fill_buf()?, second.fill_buf()?);
+        let first_chunk = first.fill_buf()?;
+        let second_chunk = second.fill_buf()?;
         if first_chunk.is_empty() && second_chunk.is_empty() {
             return Ok(());
         }

@@ -112,8 +112,10 @@ impl RebuildRequest<'_> {
 
     /// Returns a checksum of everything that a result from the metadata file `name` depends on.
     fn inputs_fingerprint(&self, name: &str) -> String {
-        let (id, until) = (self.file_system_id.unwrap_or("-"), if self.stop_at_target { " until" } else { "" });
-        let (base, extension) = (self.base.display(), self.extension.as_deref().unwrap_or(Path::new("")).display());
+        let id = self.file_system_id.unwrap_or("-");
+        let until = if self.stop_at_target { " until" } else { "" };
+        let base = self.base.display();
+        let extension = self.extension.as_deref().unwrap_or(Path::new("")).display();
         let sums: String = self.source_copies().map(|copy| disk::read_text_or_empty(&copy.join(CHECKSUM_FILE))).collect();
         sha256_hex(format!("{name} {} {id} {base} {extension}{until}\n{sums}", self.target_version).as_bytes())
     }
@@ -129,7 +131,8 @@ impl RebuildRequest<'_> {
     /// Fills `WORK/scratch` with the metadata file `name` and one merged changelog of all changes after it. Returns the version and ID that
     /// the replay must produce, and writes further details to `WORK/prepared`.
     fn prepare_scratch_directory(&self, name: &str) -> RestoreResult<MetadataIdentity> {
-        let (scratch, source) = (self.work.join("scratch"), self.base.join(name));
+        let scratch = self.work.join("scratch");
+        let source = self.base.join(name);
         if let Some(copy) = self.source_copies().find(|copy| !is_copy_intact(copy)) {
             return Err(format!("{} was changed after it was copied: its checksums differ", copy.display()));
         }
@@ -168,14 +171,16 @@ impl RebuildRequest<'_> {
     /// Runs mfsmaster on `WORK/scratch`, checks that the new metadata have the `expected` version and ID, and makes them `WORK/result`.
     fn replay_and_save_result(&self, programs: &SystemTools, name: &str, expected: &MetadataIdentity) -> RestoreResult<()> {
         let master = InstalledMfsmaster::detect(programs).map_err(|reason| format!("{reason}: choose another node with --on"))?;
-        let (user, group) = (self.configured_account("WORKING_USER"), self.configured_account("WORKING_GROUP"));
+        let user = self.configured_account("WORKING_USER");
+        let group = self.configured_account("WORKING_GROUP");
         let scratch = ReplayDirectory { dir: self.work.join("scratch"), output_file: self.work.join("restore.log"), user, group };
         let began = Instant::now();
         match master.replay_changelogs(&scratch, MAX_REBUILD_SECONDS)? {
             0 => {}
             status => return Err(describe_replay_failure(&scratch, status)),
         }
-        let (took, output_path) = (began.elapsed().as_secs(), scratch.dir.join("metadata.mfs"));
+        let took = began.elapsed().as_secs();
+        let output_path = scratch.dir.join("metadata.mfs");
         let MetadataIdentity { version, file_system_id: id } =
             MetadataIdentity::read(&output_path).map_err(|reason| format!("mfsmaster reported success, but {reason}"))?;
         if version != expected.version {
@@ -196,11 +201,9 @@ impl RebuildRequest<'_> {
         let metadata = draft.join("metadata.mfs");
         disk::recreate_empty_directory(&draft)?;
         fs::rename(&output_path, &metadata).with_path(&output_path, "cannot be moved")?;
-        let (bytes, sum, inputs) = (
-            disk::file_size_or_zero(&metadata),
-            disk::sha256_of_file(&metadata).with_path(&metadata, "cannot be read back")?,
-            self.inputs_fingerprint(name),
-        );
+        let bytes = disk::file_size_or_zero(&metadata);
+        let sum = disk::sha256_of_file(&metadata).with_path(&metadata, "cannot be read back")?;
+        let inputs = self.inputs_fingerprint(name);
         disk::write_text_durably(
             &draft.join("about"),
             &format!("version={version}\nid={id}\nbytes={bytes}\nsha256={sum}\nseconds={took}\ninputs={inputs}"),
@@ -251,7 +254,8 @@ fn describe_replay_failure(scratch: &ReplayDirectory, status: i32) -> String {
     let log = scratch.output_file.display();
     let explanation = match (scratch.refused_change(), status) {
         (Some(refused), _) => {
-            let (id, line) = (refused.id, String::from_utf8_lossy(&refused.text).chars().take(200).collect::<String>());
+            let id = refused.id;
+            let line = String::from_utf8_lossy(&refused.text).chars().take(200).collect::<String>();
             let change = line.split_once('|').map_or("", |(_, change)| change);
             format!("mfsmaster cannot read change {id}, {change}: `mfsctl restore-meta --before-change {id}` goes back to before it")
         }

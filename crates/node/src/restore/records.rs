@@ -30,7 +30,8 @@ fn remove_old_rehearsals(home: &Path) {
 /// earlier, unfinished restore stay in that restore's directory.
 pub fn record_restore_begin(home: &Path, run: &str, plan: &str) -> RestoreResult<()> {
     remove_old_rehearsals(home);
-    let (work, in_progress_file) = (home.join(run), home.join(IN_PROGRESS_FILE));
+    let work = home.join(run);
+    let in_progress_file = home.join(IN_PROGRESS_FILE);
     disk::create_traversable_directory(&work)?;
     disk::write_text_durably(&work.join("plan"), plan)?;
     // An earlier run of this restore may have been undone. A metalogger that was started since then again has changes that will be given
@@ -55,7 +56,8 @@ pub fn record_restore_begin(home: &Path, run: &str, plan: &str) -> RestoreResult
 /// Records the end of the restore `run`, and removes its temporary files. `outcome` is `ended` or `undone`. After `undone`, an earlier
 /// unfinished restore counts as in progress again.
 pub fn record_restore_end(home: &Path, run: &str, outcome: &str) -> RestoreResult<()> {
-    let (work, in_progress_file) = (home.join(run), home.join(IN_PROGRESS_FILE));
+    let work = home.join(run);
+    let in_progress_file = home.join(IN_PROGRESS_FILE);
     if work.is_dir() {
         disk::write_text_durably(&work.join("ended"), &format!("{} {outcome}", disk::unix_time()))?;
     }

@@ -62,13 +62,17 @@ impl ChangelogIndex {
         let mut runs = Vec::new();
         for (log, (_, path)) in logs.iter().enumerate() {
             let mut lines = ChangelogReader::new(File::open(path)?, u64::MAX);
-            let (mut end, mut open) = (0, None::<ConsecutiveRun>);
+            let mut end = 0;
+            let mut open = None::<ConsecutiveRun>;
             while let Some(taken) = lines.read_line()? {
                 let begin = end;
                 end += taken.bytes;
                 let Some(id) = ChangelogLine::parse(&lines.line).filter(|_| taken.has_newline).map(|line| line.id) else { continue };
                 match &mut open {
-                    Some(run) if id == run.last_id || id == run.last_id + 1 => (run.last_id, run.end) = (id, end),
+                    Some(run) if id == run.last_id || id == run.last_id + 1 => {
+                        run.last_id = id;
+                        run.end = end;
+                    }
                     _ => runs.extend(std::mem::replace(
                         &mut open,
                         (id >= from).then_some(ConsecutiveRun { log_index: log, first_id: id, last_id: id, begin, end }),
@@ -106,7 +110,8 @@ impl SortedChangeReader<'_> {
     /// Returns the change with the next-lowest ID, or `None` at the end.
     pub fn next_change(&mut self) -> io::Result<Option<SourcedChange>> {
         let Some(Reverse((_, run_index))) = self.heap.pop() else { return Ok(None) };
-        let (run, slot) = (&self.index.runs[run_index], &mut self.open_runs[run_index]);
+        let run = &self.index.runs[run_index];
+        let slot = &mut self.open_runs[run_index];
         let (side, path) = &self.index.logs[run.log_index];
         let mut open = match slot.take() {
             Some(open) => open,
@@ -145,9 +150,12 @@ mod tests {
             (seed >> 33) % below
         };
         for _ in 0..100 {
-            let (mut logs, mut all, from) = (Vec::new(), Vec::new(), random(12));
+            let mut logs = Vec::new();
+            let mut all = Vec::new();
+            let from = random(12);
             for (log, side) in [MergeSide::Base, MergeSide::Base, MergeSide::Extension].into_iter().enumerate() {
-                let (mut text, mut id) = (String::new(), random(20));
+                let mut text = String::new();
+                let mut id = random(20);
                 for time in 0..random(30) {
                     id = if random(5) == 0 { random(40) } else { id + random(2) };
                     let line = format!("{id}: {time}|ACCESS({log})");

@@ -120,7 +120,8 @@ pub fn open_store(directory: &Path) -> Result<BackupStore, JobError> {
 
 /// Copies the master's saved metadata and its changelogs into a new backup, and returns the backup's directory and manifest.
 pub fn download_backup(context: &JobContext, store: &BackupStore) -> Result<(PathBuf, BackupManifest), JobError> {
-    let (config, master) = (&context.config, context.query_serving_master()?);
+    let config = &context.config;
+    let master = context.query_serving_master()?;
     // Unless CHANGELOG_SAVE_MODE is 2, the change that the master has just reported may not be in its changelog yet.
     std::thread::sleep(Duration::from_millis(1200));
     let partial = store.begin_backup()?;
@@ -147,7 +148,8 @@ fn download_files(context: &JobContext, partial: &PartialBackup) -> Result<Vec<F
     for (file, name) in MASTER_FILES {
         let download = MasterDownload::open(&mut stream, file)?;
         let mut remaining = download.size();
-        let (mut source, mut copy) = (BufReader::with_capacity(256 << 10, download), partial.create_file(name)?);
+        let mut source = BufReader::with_capacity(256 << 10, download);
+        let mut copy = partial.create_file(name)?;
         while remaining > 0 {
             require_free_space(directory, remaining.saturating_add(spare))?;
             remaining -= io::copy(&mut (&mut source).take(SPACE_CHECK_INTERVAL_BYTES), &mut copy).map_err(failed_at(Path::new(name)))?;

@@ -116,7 +116,8 @@ impl JobContext {
 
     /// Changes the state under a lock. The current copy is in memory, so that jobs and alerts continue when the system disk is full.
     pub fn update_state<T>(&self, change: impl FnOnce(&mut JobsState) -> T) -> Result<T, JobError> {
-        let (lock_file, file) = (self.run_dir.join("state.lock"), self.run_dir.join(STATE_FILE));
+        let lock_file = self.run_dir.join("state.lock");
+        let file = self.run_dir.join(STATE_FILE);
         let _lock =
             files::acquire_lock_file(&lock_file, Duration::from_secs(60)).ok_or("it cannot be locked").map_err(failed_at(&lock_file))?;
         let before = self.read_state();

@@ -26,7 +26,8 @@ const DISK_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks the cluster once, and raises the alerts and resolutions that follow. Does nothing while the master does not serve.
 pub fn check_and_alert(context: &JobContext, state: &JobsState) -> Result<(), JobError> {
-    let (config, settings) = (&context.config, context.ha_settings()?);
+    let config = &context.config;
+    let settings = context.ha_settings()?;
     if context.query_serving_master().is_err() {
         return Ok(());
     }
@@ -101,7 +102,8 @@ fn observe_chunkservers_and_chunks(config: &JobsConfig, report: &MasterReport, o
     let members = config.members.iter().filter(|member| member.is_chunkserver);
     let servers: Vec<_> = members.map(|member| (&member.name, find_chunkserver(config, report, member))).collect();
     let answers = map_in_parallel(&servers, |(_, server)| server.filter(|server| server.connected).map(query_disks));
-    let (mut has_lost_copies, mut is_counting) = (false, !report.chunks.progress.is_settled());
+    let mut has_lost_copies = false;
+    let mut is_counting = !report.chunks.progress.is_settled();
     for ((name, server), answer) in servers.into_iter().zip(answers) {
         match answer {
             // Maintenance mode prevents a new alert, but does not resolve an earlier one.

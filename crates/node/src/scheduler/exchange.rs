@@ -17,7 +17,8 @@ const MAX_STATE_BYTES: u64 = 16 << 20;
 /// Sends this node's state over the connection that systemd has passed as standard input, if it comes from a node with jobs.
 pub fn send_state(context: &JobContext) -> Result<(), JobError> {
     let mut stream = TcpStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-    let (peer, config) = (stream.peer_addr()?.ip(), &context.config);
+    let peer = stream.peer_addr()?.ip();
+    let config = &context.config;
     if peer != config.vip && !config.members.iter().any(|member| has_jobs(config, member) && member.address == peer) {
         return Err(JobError::Failed(format!("{peer} is not a node with jobs")));
     }

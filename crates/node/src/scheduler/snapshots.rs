@@ -145,7 +145,8 @@ fn check_size(context: &JobContext, inodes: u32) -> Result<(), JobError> {
 
 /// Returns the snapshot directory in `parent`. A new one gets the owner and the mode of `parent`.
 fn open_snapshot_directory(session: &mut FileSystemSession, parent: &Path) -> Result<Inode, FilesError> {
-    let (parent, name) = (session.lookup_path(parent.as_os_str().as_bytes())?, SNAPSHOT_DIRECTORY.as_bytes());
+    let parent = session.lookup_path(parent.as_os_str().as_bytes())?;
+    let name = SNAPSHOT_DIRECTORY.as_bytes();
     let entry = match session.lookup_child(parent.inode, name) {
         Err(FilesError::Status(MasterStatus::ENOENT)) => {
             session.create_directories(&[(parent.inode, name, parent.attr)])?.remove(0).map_err(FilesError::Status)

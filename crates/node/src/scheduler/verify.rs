@@ -28,7 +28,11 @@ pub fn verify_volume(context: &JobContext, job: &Job, rate: u64, resync_rate: u6
         })?;
 
         offset += slice_bytes;
-        context.update_record(job, |record| (record.resume_at, record.failures, record.error) = (offset, 0, None))?;
+        context.update_record(job, |record| {
+            record.resume_at = offset;
+            record.failures = 0;
+            record.error = None;
+        })?;
         thread::sleep(slice_interval.saturating_sub(started_at.elapsed()));
         if slice.is_last {
             return Ok(JobResult { differing_kib: Some(slice.differing_kib), ..JobResult::default() });

@@ -63,7 +63,8 @@ fn is_writing_to_deleted_changelog(settings: &HaSettings) -> bool {
 /// last such restart was within an hour, it only raises an alert.
 pub fn check_for_missing_changes(settings: &HaSettings, space: VolumeSpace, thresholds: SpaceThresholds) {
     let run_file = |name: &str| settings.run_dir.join(name);
-    let (full_marker, gap_marker) = (run_file("was-full"), run_file("holed"));
+    let full_marker = run_file("was-full");
+    let gap_marker = run_file("holed");
     if !full_marker.exists() && is_writing_to_deleted_changelog(settings) {
         let _ = fs::write(&full_marker, "");
     }

@@ -67,7 +67,8 @@ fn remove_superseded_quarantine_directory(settings: &HaSettings) -> bool {
 ///
 /// At each full hour mfsmaster saves its whole metadata next to the old file, and exits if there is no space for that.
 fn check_space_for_next_save(settings: &HaSettings) {
-    let (temp_file, marker) = (settings.data_path.join("metadata.mfs.back.tmp"), settings.run_dir.join("tight"));
+    let temp_file = settings.data_path.join("metadata.mfs.back.tmp");
+    let marker = settings.run_dir.join("tight");
     // During a save, part of the space is already in use.
     let was_saving = temp_file.exists();
     let Some(space) = measure_volume(Path::new(&settings.mount_point)) else { return };

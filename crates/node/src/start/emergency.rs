@@ -114,7 +114,8 @@ fn is_from_last_start(settings: &HaSettings, file: &fs::Metadata) -> io::Result<
         files::read_optional(token_file).map_err(|e| io::Error::other(format!("cannot read {}: {e}", token_file.display())))
     };
     let token_file = settings.var_dir.join("served");
-    let (here, on_volume) = (read(&token_file)?, read(&settings.agent_directory().join("served"))?);
+    let here = read(&token_file)?;
+    let on_volume = read(&settings.agent_directory().join("served"))?;
     let started_here = here.as_ref().is_some_and(|token| !token.trim().is_empty()) && here == on_volume;
     Ok(started_here && file.modified()? > fs::metadata(&token_file)?.modified()?)
 }

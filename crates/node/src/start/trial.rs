@@ -282,7 +282,8 @@ pub fn trial_addresses(settings: &HaSettings) -> Vec<String> {
 /// Creates the directory of a trial, with the configuration `config_text`, an empty file system, and a link to mfsmaster named
 /// `mfs-trial`.
 fn prepare_trial_directory(settings: &HaSettings, config_text: &str) -> io::Result<()> {
-    let (trial_dir, cfg) = (trial_directory(settings), &settings.master_cfg);
+    let trial_dir = trial_directory(settings);
+    let cfg = &settings.master_cfg;
     let data = trial_dir.join("data");
     fs::create_dir_all(&data)?;
     let overrides = "SYSLOG_IDENT = mfs-trial\nNICE_LEVEL = 19\nLOCK_MEMORY = 0\nDISABLE_OOM_KILLER = 0\n";
@@ -416,11 +417,13 @@ mod tests {
     #[test]
     fn trial_is_due_after_a_change_and_once_a_day() {
         let dir = tempfile::tempdir().unwrap();
-        let (etc, began) = (dir.path().join("etc"), dir.path().join("trial-began"));
+        let etc = dir.path().join("etc");
+        let began = dir.path().join("trial-began");
         fs::create_dir(&etc).unwrap();
         let text =
             format!("NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={0} MASTER_CFG={1}/m.cfg PASSWD={1}/passwd", dir.path().display(), etc.display());
-        let (settings, mut trial) = (Arc::new(HaSettings::parse(&text).unwrap()), ConfigTrialScheduler::default());
+        let settings = Arc::new(HaSettings::parse(&text).unwrap());
+        let mut trial = ConfigTrialScheduler::default();
         let touch_in_future =
             |file: &Path, seconds| File::create(file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(seconds)).unwrap();
         let mut first_due = |from: u64| (from..from + 2 * TRIAL_INTERVAL_SECONDS).find(|now| trial.poll_due(&settings, *now, false));

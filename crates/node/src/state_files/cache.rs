@@ -212,7 +212,8 @@ mod tests {
     #[test]
     fn a_changed_file_is_read_again_only_after_a_refresh() {
         let dir = tempfile::tempdir().unwrap();
-        let (cache, file) = (StateFileCache::new(dir.path()), dir.path().join("hold"));
+        let cache = StateFileCache::new(dir.path());
+        let file = dir.path().join("hold");
         cache.watch();
         let changes: [(&dyn Fn() -> std::io::Result<()>, _); 3] = [
             (&|| files::write_atomically(&file, "1"), Some("1")),
@@ -231,7 +232,8 @@ mod tests {
     #[test]
     fn an_unreadable_file_keeps_its_last_value_and_reports_the_error() {
         let dir = tempfile::tempdir().unwrap();
-        let (cache, file) = (StateFileCache::new(dir.path()), dir.path().join("holding"));
+        let cache = StateFileCache::new(dir.path());
+        let file = dir.path().join("holding");
         assert_eq!(cache.read_error("holding"), None);
         files::write_atomically(&file, "token").unwrap();
         assert_eq!(cache.read_value("holding").as_deref(), Some("token"));

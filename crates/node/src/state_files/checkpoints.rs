@@ -142,7 +142,8 @@ impl CheckpointStore {
                 if written.checkpoint != self.on_disk.checkpoint {
                     self.newly_saved = Some(written.checkpoint.sequence);
                 }
-                (self.on_disk, self.retry_at) = (written, None);
+                self.on_disk = written;
+                self.retry_at = None;
             }
             Some(Err(error)) if self.retry_at.replace(uptime_ms() + RETRY_INTERVAL_MS).is_none() => {
                 log_message(&format!("cannot save the checkpoint in {}: {error}", self.settings.var_dir.display()));
@@ -156,7 +157,9 @@ impl CheckpointStore {
         if self.is_writing() || self.retry_at.is_some_and(|at| uptime_ms() < at) {
             return;
         }
-        let (directory, on_disk, desired) = (self.settings.var_dir.clone(), self.on_disk.clone(), self.desired.clone());
+        let directory = self.settings.var_dir.clone();
+        let on_disk = self.on_disk.clone();
+        let desired = self.desired.clone();
         self.thread = Builder::new().spawn(move || write_changes(&directory, &on_disk, &desired).map(|()| desired)).ok();
     }
 

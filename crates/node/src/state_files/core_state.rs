@@ -68,7 +68,8 @@ impl StateFiles {
         core.state_unreadable = self.unreadable_state_error().is_some();
         core.checkpoint_unreadable = self.checkpoints.is_checkpoint_unreadable();
         if !is_writing {
-            let (timeouts_before, on_disk) = (self.var.timed_out_reads(), PersistedValues::read(self));
+            let timeouts_before = self.var.timed_out_reads();
+            let on_disk = PersistedValues::read(self);
             // After a timeout the values may be older than the last write.
             if self.var.timed_out_reads() == timeouts_before {
                 self.writer.update_from_disk(on_disk);
@@ -78,10 +79,12 @@ impl StateFiles {
         let PersistedValues { votes, forced, newest, older, unsure, rolled_back } = &self.writer.desired;
         let persistent = &mut core.persistent;
         persistent.rolled_back_offset = *rolled_back;
-        (persistent.held_votes, persistent.votes_forced) =
-            (votes.as_ref().map(|token| tokens.number_for(token)), votes.is_some() && votes == forced);
-        (persistent.newest_without_votes, persistent.data_outdated, persistent.data_uncertain, persistent.stay_down) =
-            (*newest, *older, *unsure, self.var.first_line("down").is_some());
+        persistent.held_votes = votes.as_ref().map(|token| tokens.number_for(token));
+        persistent.votes_forced = votes.is_some() && votes == forced;
+        persistent.newest_without_votes = *newest;
+        persistent.data_outdated = *older;
+        persistent.data_uncertain = *unsure;
+        persistent.stay_down = self.var.first_line("down").is_some();
     }
 
     /// Starts to write the persistent state in the background, and returns at once. See [`Self::is_persistent_state_saved`].

@@ -120,7 +120,9 @@ impl PersistentStateWriter {
         if self.thread.is_some() || self.used_spare_writer || !std::mem::take(&mut self.write_due) {
             return;
         }
-        let (directories, on_disk, desired) = (self.directories.clone(), self.on_disk.clone(), self.desired.clone());
+        let directories = self.directories.clone();
+        let on_disk = self.on_disk.clone();
+        let desired = self.desired.clone();
         let write = move || directories.write_changes(&on_disk, &desired);
         self.thread = Builder::new().spawn(write.clone()).ok();
         if self.thread.is_none() {
@@ -159,7 +161,8 @@ impl StateDirectories {
         if desired.rolled_back != on_disk.rolled_back || self.has_volatile_copy(ROLLED_BACK_MARKER) {
             self.write_with_fallback(ROLLED_BACK_MARKER, desired.rolled_back.map(|offset| offset.to_string()).as_deref());
         }
-        let (older, newer) = (format!("{} has older data", self.peer), self.outdated_marker_text());
+        let older = format!("{} has older data", self.peer);
+        let newer = self.outdated_marker_text();
         let markers = [
             ("older", on_disk.older, desired.older, newer.as_str()),
             ("newest", on_disk.newest, desired.newest, older.as_str()),
@@ -183,7 +186,8 @@ impl StateDirectories {
     /// Durably writes one value to the disk, or removes it for `None`. If that fails, records it under `run`, where `no` stands for a file
     /// that could not be removed.
     fn write_with_fallback(&self, name: &str, text: Option<&str>) {
-        let (run, var) = (self.run.join(name), self.var.join(name));
+        let run = self.run.join(name);
+        let var = self.var.join(name);
         let _ = match text.map_or_else(|| remove_durably(&var), |text| files::write_durably(&var, text)) {
             Ok(()) => files::remove_if_exists(&run),
             Err(_) => files::write_atomically(&run, text.unwrap_or("no")),

@@ -92,14 +92,17 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
     master.set_read_timeout(Some(timeout))?;
     let (probe_failures, failed_probes) = channel();
     for server in MasterClient::query_chunkservers(&mut master)?.iter().filter(|server| !server.connected) {
-        let (address, probe_failures) = (SocketAddr::from((server.address, server.port)), probe_failures.clone());
+        let address = SocketAddr::from((server.address, server.port));
+        let probe_failures = probe_failures.clone();
         subprocess::spawn_detached(move || {
             if TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_err() {
                 let _ = probe_failures.send(address);
             }
         });
     }
-    let (mut unreachable, mut best_progress, mut stalled_for) = (Vec::new(), (0, 0), UptimeStopwatch::start());
+    let mut unreachable = Vec::new();
+    let mut best_progress = (0, 0);
+    let mut stalled_for = UptimeStopwatch::start();
     let waited = UptimeStopwatch::start();
     while !context.is_cancelled() {
         unreachable.extend(failed_probes.try_iter());
@@ -110,7 +113,8 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         let copies = MasterClient::query_info(&mut master)?.chunk_copies;
         let progress = (connected.max(best_progress.0), copies.max(best_progress.1));
         if progress != best_progress {
-            (best_progress, stalled_for) = (progress, UptimeStopwatch::start());
+            best_progress = progress;
+            stalled_for = UptimeStopwatch::start();
         }
         // The list is queried again, because mfsmaster also reports no registration when the chunkserver has disconnected meanwhile.
         if are_all_connected(&servers, &unreachable)

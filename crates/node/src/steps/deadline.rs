@@ -50,7 +50,8 @@ pub fn supervise_demotion_step<E: From<String> + Send + 'static>(
         unstarted();
     }
     // Counting waits, instead of reading a clock, leaves out the time in which the whole machine was suspended.
-    let (limit, mut idle_seconds) = (settings.stop_timeout + KILL_MARGIN_SECS, 0);
+    let limit = settings.stop_timeout + KILL_MARGIN_SECS;
+    let mut idle_seconds = 0;
     let mut seen_progress = PROGRESS_COUNT.load(Ordering::Relaxed);
     while idle_seconds < limit {
         match result.recv_timeout(Duration::from_secs(1)) {

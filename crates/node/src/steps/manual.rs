@@ -21,7 +21,8 @@ use crate::{corruption, exit_code_for, log_failure, signals};
 
 /// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of this module's commands.
 pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
-    let (name, argument) = (args.first()?.as_str(), args.get(1));
+    let name = args.first()?.as_str();
+    let argument = args.get(1);
     let mut context = StepContext::new(Arc::new(settings.clone()), None);
     context.manual = true;
     let result = match name {
@@ -54,7 +55,8 @@ fn run_exclusively(context: StepContext, work: impl FnOnce(StepContext) -> Resul
     // command.
     let idle = !context.has_marker("busy") || !wake_agent(&context.settings) || poll_until(60, || !context.has_marker("busy"));
     let lock = idle.then(|| StepLock::acquire_within(&context.settings, ROLE_LOCK_FILE, 60)).flatten().ok_or("the worker is busy")?;
-    let (cleanup_context, signal_context) = (context.clone(), context.clone());
+    let cleanup_context = context.clone();
+    let signal_context = context.clone();
     signals::clean_up_on_signal(move || {
         clean_up_manual_step(&signal_context);
         wake_agent(&signal_context.settings);

@@ -59,7 +59,8 @@ pub fn start_master(context: &StepContext, invite: impl Fn(MasterPeers)) -> Resu
 /// mfsmaster loads its metadata up to a fifth faster in huge pages, but does not request them. So the mode `madvise` is changed to `always`
 /// until it has started. The mode `never` is left alone, because somebody chose it on purpose.
 fn start_with_huge_pages(context: &StepContext) -> Result<(), String> {
-    let (settings, setting) = (&context.settings, context.settings.sys.join(HUGE_PAGES_SETTING));
+    let settings = &context.settings;
+    let setting = context.settings.sys.join(HUGE_PAGES_SETTING);
     if files::read_first_line(&setting).is_some_and(|value| value.contains("[madvise]"))
         && File::create(settings.run_dir.join("huge-pages")).is_ok()
     {
@@ -109,7 +110,8 @@ fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
 /// Dropping the returned guard stops the read, because an open file keeps the volume busy.
 fn prefetch_metadata(context: &StepContext) -> Arc<()> {
     let guard = Arc::new(());
-    let (weak_guard, data) = (Arc::downgrade(&guard), context.settings.data_path.clone());
+    let weak_guard = Arc::downgrade(&guard);
+    let data = context.settings.data_path.clone();
     subprocess::spawn_detached(move || {
         let is_non_empty = |file: &File| file.metadata().is_ok_and(|meta| meta.len() > 0);
         let mut files = ["metadata.mfs", "metadata.mfs.back"].into_iter().filter_map(|name| File::open(data.join(name)).ok());
@@ -155,8 +157,12 @@ fn read_start_refusal(context: &StepContext) -> Option<String> {
 /// # Errors
 /// The start was cancelled, or mfsmaster made no progress for `loading_timeout`.
 fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
-    let (stopwatch, mut second_timer, mut activity_timer) = (UptimeStopwatch::start(), UptimeStopwatch::start(), UptimeStopwatch::start());
-    let (mut machine, mut activity, idle_timeout) = (context.machine(), None, context.settings.loading_timeout);
+    let stopwatch = UptimeStopwatch::start();
+    let mut second_timer = UptimeStopwatch::start();
+    let mut activity_timer = UptimeStopwatch::start();
+    let mut machine = context.machine();
+    let mut activity = None;
+    let idle_timeout = context.settings.loading_timeout;
     while !context.is_master_port_listening() {
         if context.is_cancelled() {
             return Err(CANCELLED_MESSAGE.to_owned());
@@ -189,7 +195,8 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
     if let Some(reason) = read_start_refusal(context) {
         return Err(reason);
     }
-    let (settings, unit) = (Arc::clone(&context.settings), &context.settings.master_unit);
+    let settings = Arc::clone(&context.settings);
+    let unit = &context.settings.master_unit;
     let mut journalctl = Command::new("journalctl");
     journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
     let journal = match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {

@@ -126,7 +126,8 @@ pub fn stop_master_outside_unit(context: &StepContext) -> Result<(), String> {
         return Ok(());
     }
     context.log("mfsmaster was started by hand: stopping it");
-    let (master, cfg) = (&context.settings.master_bin, context.settings.master_cfg.to_string_lossy());
+    let master = &context.settings.master_bin;
+    let cfg = context.settings.master_cfg.to_string_lossy();
     let stopped = run_stop_command(context, Command::new(master).args(["-c", &cfg, "-t", "86400", "stop"]), None);
     context.remove_marker("stopping");
     if let Err(output) = stopped {

@@ -79,7 +79,8 @@ pub fn start_unless_cancelled(context: &StepContext) -> Result<(), String> {
 
 /// Kills all processes of the unit. If systemd fails to, mfsmaster gets the signal directly; if that fails too, both are tried again.
 pub fn kill_unit_processes(context: &StepContext) -> Result<(), String> {
-    let (stopwatch, pid) = (UptimeStopwatch::start(), context.machine().find_master_pid());
+    let stopwatch = UptimeStopwatch::start();
+    let pid = context.machine().find_master_pid();
     loop {
         let Err(output) = run_systemctl(context, 5, &["kill", "-s", "KILL"]) else { return Ok(()) };
         // Another attempt must not hit an mfsmaster that was started since.

@@ -34,8 +34,10 @@ pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
 pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
     require_readable_state(context)?;
     context.state_files().require_disk_not_rolled_back()?;
-    let (settings, stopwatch) = (&context.settings, UptimeStopwatch::start());
-    let (mut peer_timeout, mut received_before) = ((settings.promote_timeout + settings.stop_timeout) * 1000, None);
+    let settings = &context.settings;
+    let stopwatch = UptimeStopwatch::start();
+    let mut peer_timeout = (settings.promote_timeout + settings.stop_timeout) * 1000;
+    let mut received_before = None;
     loop {
         let drbd_state = context.read_drbd_state();
         match drbd_state.role() {
@@ -52,7 +54,8 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
                 if received == *before || context.master_address().is_some_and(liveness::is_master_responding) {
                     return Err("the peer stays primary".to_owned());
                 }
-                (*before, peer_timeout) = (received, stopwatch.elapsed_ms() + 10_000);
+                *before = received;
+                peer_timeout = stopwatch.elapsed_ms() + 10_000;
             }
             stopwatch.sleep_before_next_poll();
             continue;
@@ -76,21 +79,26 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
 /// cannot reach each other only the witnesses know. Without their answer the promotion proceeds, because no witnesses are needed after a
 /// clean shutdown of the standby. They are not queried if an operator has just confirmed that the peer is dead.
 fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
-    let (settings, state_files) = (&context.settings, context.state_files());
+    let settings = &context.settings;
+    let state_files = context.state_files();
     let (witness_set, witnesses) = witness_client::configured_witnesses(settings);
     if witnesses.is_empty() || (state_files.held_votes().is_some() && state_files.active_timer("alone", uptime_ms() / 1000).is_some()) {
         return false;
     }
-    let (tokens, (sender, replies)) = (Arc::new(TokenRegistry::default()), channel());
+    let tokens = Arc::new(TokenRegistry::default());
+    let (sender, replies) = channel();
     let token_text = tokens.text_for(MANUAL_CLAIM_TOKEN);
     for (bit, witness) in (0..WitnessMask::BITS).map(|number| -> WitnessMask { 1 << number }).zip(witnesses) {
-        let (context, tokens, sender) = (context.clone(), Arc::clone(&tokens), sender.clone());
+        let context = context.clone();
+        let tokens = Arc::clone(&tokens);
+        let sender = sender.clone();
         subprocess::spawn_detached(move || {
             let _ = sender.send((bit, request_vote(&context, witness, &tokens)));
         });
     }
     drop(sender);
-    let (mut granted, mut refused) = (0, 0);
+    let mut granted = 0;
+    let mut refused = 0;
     for (bit, reply) in replies {
         match reply {
             WitnessReply::Answered { granted: true, .. } => granted |= bit,
@@ -103,7 +111,8 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
         }
         if tally.granted {
             // A full or read-only disk must not lose the votes, so they are then recorded under `/run`.
-            let (on_disk, in_memory) = (settings.var_dir.join("holding"), settings.run_dir.join("holding"));
+            let on_disk = settings.var_dir.join("holding");
+            let in_memory = settings.run_dir.join("holding");
             let _ = files::write_durably(&on_disk, &token_text)
                 .map_or_else(|_| files::write_atomically(&in_memory, &token_text), |()| files::remove_if_exists(&in_memory));
             break;

@@ -59,9 +59,11 @@ pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
     if !may_skip || context.has_marker("was-full") || context.settings.var_dir.join("down").exists() {
         return None;
     }
-    let (check_context, context) = (context.clone(), context.clone());
+    let check_context = context.clone();
+    let context = context.clone();
     let replay_base = subprocess::run_in_thread_with_timeout(REPLAY_CHECK_TIMEOUT, move || find_replay_base(&check_context))??;
-    let (keep_alive, (finished_sender, finished)) = (Arc::new(()), channel());
+    let keep_alive = Arc::new(());
+    let (finished_sender, finished) = channel();
     let weak_keep_alive = Arc::downgrade(&keep_alive);
     subprocess::spawn_detached(move || {
         // This sets the priority of this thread only. mfsmaster runs at -19, so on a single processor nothing else would run until the save
@@ -76,7 +78,8 @@ pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
 /// Checks whether the save can be skipped, and returns the file from which the next start would replay. Returns `None` unless the metadata
 /// are large, every change is flushed, the changelogs are complete and readable, and replaying them is faster than saving.
 fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
-    let (settings, data) = (&context.settings, &context.settings.data_path);
+    let settings = &context.settings;
+    let data = &context.settings.data_path;
     let mib = space::largest_metadata_file_mib(data);
     if data.join(PARTIAL_METADATA_FILE).exists()
         || mib < MIN_METADATA_MIB

@@ -136,7 +136,8 @@ impl<'a> StopMonitor<'a> {
 
     /// Samples mfsmaster, records any progress for the demotion's deadline, and returns the reason to stop waiting if there is one.
     fn find_failure(&mut self) -> Option<StopFailure> {
-        let (context, seconds) = (self.context, self.context.settings.stop_timeout);
+        let context = self.context;
+        let seconds = self.context.settings.stop_timeout;
         if volume::is_shut_down(context) {
             return Some(StopFailure::FileSystemShutDown);
         }
@@ -180,7 +181,8 @@ impl<'a> StopMonitor<'a> {
             self.context.log_demotion("mfsmaster failed to save its metadata, and tries again");
         }
         self.activity.iter_mut().for_each(ActivityMonitor::renew_allowance);
-        let (settings, started_at) = (Arc::clone(&self.context.settings), self.started_at);
+        let settings = Arc::clone(&self.context.settings);
+        let started_at = self.started_at;
         let version = subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || {
             let version = read_emergency_version(&settings, started_at);
             // The first emergency copy goes to the volume, where its beginning takes all free space.
@@ -203,7 +205,9 @@ impl<'a> StopMonitor<'a> {
             Some((Err(TryRecvError::Empty), _)) => {}
             Some((_, false)) => self.report_wait_for_space(),
             Some((_, true)) | None => {
-                let (data, in_memory, (sender, result)) = (self.context.settings.data_path.clone(), self.version_in_memory, channel());
+                let data = self.context.settings.data_path.clone();
+                let in_memory = self.version_in_memory;
+                let (sender, result) = channel();
                 let has_all =
                     move || in_memory.is_some_and(|version| metadata::reachable_version(&data).is_ok_and(|reached| reached >= version));
                 subprocess::spawn_detached(move || _ = sender.send(has_all()));

@@ -140,7 +140,8 @@ pub enum MasterPeers {
 /// Announces the virtual IPs by ARP and resets the connections of `peers` to the previous master, `repetitions` times at intervals of a
 /// second, in the background. A manual command does it once, in the foreground.
 pub fn announce_vips(context: &StepContext, repetitions: u32, peers: MasterPeers) {
-    let (manual, context) = (context.manual, context.clone());
+    let manual = context.manual;
+    let context = context.clone();
     let send_announcements = move |repetitions| {
         let (Some(interface), settings) = (find_vip_interface(&context), Arc::clone(&context.settings)) else { return };
         let mut old_connections =
@@ -190,7 +191,8 @@ pub fn remove_vips(context: &StepContext) {
 /// Removes the recorded virtual IPs other than the current one from whichever interface has them, because the settings may name another
 /// interface too. Those that cannot be removed stay recorded for the next attempt.
 fn remove_former_vips(context: &StepContext) {
-    let (recorded, settings) = (recorded_vips(context), &context.settings);
+    let recorded = recorded_vips(context);
+    let settings = &context.settings;
     if recorded.is_empty() {
         return;
     }

@@ -21,7 +21,9 @@ pub const PARTIAL_METADATA_FILE: &str = "metadata.mfs.back.tmp";
 
 /// Reads the version from the header of a metadata file, which need not be complete.
 pub fn read_header_version(path: &Path) -> io::Result<u64> {
-    let (mut file, mut format, mut version) = (File::open(path)?, [0; 8], [0; 8]);
+    let mut file = File::open(path)?;
+    let mut format = [0; 8];
+    let mut version = [0; 8];
     file.read_exact(&mut format)?;
     file.read_exact(&mut version)?;
     Ok(u64::from_be_bytes(version))
@@ -35,7 +37,8 @@ pub fn is_shut_down(context: &StepContext) -> bool {
 
 /// Mounts the volume unless something is mounted there already, and verifies that the mount point holds the DRBD device.
 pub fn mount_volume(context: &StepContext) -> Result<(), String> {
-    let (device, mount_point) = (&context.settings.device, &context.settings.mount_point);
+    let device = &context.settings.device;
+    let mount_point = &context.settings.mount_point;
     if !context.is_mounted() {
         preload::clear_flush_error(&context.settings);
         // The damage is on both masters, because DRBD replicates it too.
@@ -87,7 +90,8 @@ fn record_corruption_on_volume(context: &StepContext) -> Result<(), String> {
 
 /// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this process's own readers interrupted.
 pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
-    let (mount_point, stopwatch) = (&context.settings.mount_point, UptimeStopwatch::start());
+    let mount_point = &context.settings.mount_point;
+    let stopwatch = UptimeStopwatch::start();
     while context.is_mounted() {
         readers::interrupt_all_readers();
         let unmounted = run_umount(10, Path::new(mount_point));
@@ -164,7 +168,8 @@ fn unescape_mount_path(name: &str) -> PathBuf {
 /// Gigabytes on a slow disk or link take longer than an unmount may, so they are flushed first. Only a background thread touches the
 /// volume, because on a hanging disk even the lookup of a name may never return.
 fn flush_saved_metadata(context: &StepContext) {
-    let (data, (done_sender, done)) = (context.settings.data_path.clone(), channel::<()>());
+    let data = context.settings.data_path.clone();
+    let (done_sender, done) = channel::<()>();
     subprocess::spawn_detached(move || {
         // A save that was interrupted is unreadable, so its gigabytes need not be written.
         if matches!(base::try_read_base(&data, PARTIAL_METADATA_FILE), Ok(None)) {
@@ -175,11 +180,13 @@ fn flush_saved_metadata(context: &StepContext) {
         }
         drop(done_sender);
     });
-    let (mut last, mut idle_timer) = (None, UptimeStopwatch::start());
+    let mut last = None;
+    let mut idle_timer = UptimeStopwatch::start();
     while done.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
         let counters = read_write_counters(context);
         if counters != last {
-            (last, idle_timer) = (counters, UptimeStopwatch::start());
+            last = counters;
+            idle_timer = UptimeStopwatch::start();
             record_progress();
         } else if idle_timer.has_elapsed(5) {
             // A disk that is flushing its cache also stalls for some seconds.

@@ -29,8 +29,10 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
     memory_protection::protect_this_process();
     journal::start_background_writer();
     disk_worker::enable();
-    let (settings, files) = (Arc::new(settings.clone()), StateFiles::new(settings));
-    let (mut last_lease, mut silent_seconds) = (None, 0);
+    let files = StateFiles::new(settings);
+    let settings = Arc::new(settings.clone());
+    let mut last_lease = None;
+    let mut silent_seconds = 0;
     loop {
         thread::sleep(Duration::from_secs(CHECK_INTERVAL_SECS));
         let lease = HealthLease::read(&settings);

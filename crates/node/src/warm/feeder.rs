@@ -190,7 +190,8 @@ impl Feeder<'_> {
         let staging = StagingDirectory::create(settings.var_dir.join("warm"))?;
         fs::set_permissions(&staging.0, PermissionsExt::from_mode(0o700))?;
         let path = staging.0.join(STAGED_METADATA);
-        let (mut copy, mut block) = (File::create(&path)?, vec![0; 256 << 10]);
+        let mut copy = File::create(&path)?;
+        let mut block = vec![0; 256 << 10];
         io::Seek::rewind(&mut download)?;
         while let count @ 1.. = download.read(&mut block)? {
             copy.write_all(&block[..count])?;
@@ -200,7 +201,8 @@ impl Feeder<'_> {
         let sessions =
             if handover::needs_session_grace(master.version) { sessions::read_disconnection_times(&path)? } else { Default::default() };
 
-        let (config_text, started) = (fs::read(&settings.master_cfg)?, Instant::now());
+        let config_text = fs::read(&settings.master_cfg)?;
+        let started = Instant::now();
         let start = preload::prepare_start(settings, StartKind::Warm);
         let config_path = handover::warm_config_path(settings);
         let mut process = WarmProcess::start(settings, staging, version, &config_path, &config_text, &start.command_prefix)?;
@@ -266,7 +268,8 @@ impl Feeder<'_> {
         let listener = UnixListener::bind(&socket_path)?;
         fs::set_permissions(&socket_path, PermissionsExt::from_mode(0o600))?;
         listener.set_nonblocking(true)?;
-        let (started, mut source) = (Instant::now(), ChangeSource::Connected(link));
+        let started = Instant::now();
+        let mut source = ChangeSource::Connected(link);
         loop {
             if let Ok((connection, _)) = listener.accept() {
                 return Err(self.promote(warm, connection));

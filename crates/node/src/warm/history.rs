@@ -62,7 +62,8 @@ impl AppliedHistory {
     /// The change directly before the saved metadata is remembered, so that a history without later changes can be verified too.
     pub fn follow_master(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
         if line.id + 1 == self.next_id() && !self.changes.is_verifiable() {
-            (self.changes, self.last_time) = (AppliedChanges::new(self.next_id(), Some(text.to_vec())), line.time);
+            self.changes = AppliedChanges::new(self.next_id(), Some(text.to_vec()));
+            self.last_time = line.time;
         }
         if line.id < self.next_id() { Ok(false) } else { self.append(text).map(|()| true) }
     }
@@ -84,7 +85,8 @@ pub fn for_each_change_from<E: From<io::Error>>(
     first_id: u64,
     mut visit: impl FnMut(&ChangelogLine, &[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let (size, mut tail) = (changelog.seek(SeekFrom::End(0))?, 32_u64 << 10);
+    let size = changelog.seek(SeekFrom::End(0))?;
+    let mut tail = 32_u64 << 10;
     while tail < size && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id) {
         tail *= 2;
     }
@@ -150,7 +152,8 @@ mod tests {
     #[test]
     fn saved_metadata_alone_need_the_change_before_them() {
         assert!(!history_up_to(10).changes.is_verifiable() && follow(history_up_to(10), (1..20).map(change)).is_err());
-        let (mut history, text) = (history_up_to(10), change(9));
+        let mut history = history_up_to(10);
+        let text = change(9);
         assert_eq!(history.follow_master(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes()), Ok(false));
         assert_eq!(follow(history, (1..20).map(change)), Ok((true, 20)));
     }

@@ -59,7 +59,8 @@ impl MasterLink {
 
     /// Returns the header of the master's saved metadata, and the ID of the oldest change that can be downloaded, if there is one.
     pub fn survey(&mut self) -> io::Result<(MetadataSummary, Option<u64>)> {
-        let (saved, mut first_ids) = (MetadataSummary::read(self.download(MasterFile::Metadata)?.0)?, Vec::new());
+        let saved = MetadataSummary::read(self.download(MasterFile::Metadata)?.0)?;
+        let mut first_ids = Vec::new();
         for file in [MasterFile::PreviousChangelog, MasterFile::CurrentChangelog] {
             first_ids.extend(ChangelogReader::new(self.download(file)?.0, u64::MAX).next_change()?.map(|line| line.id));
         }

@@ -127,7 +127,8 @@ fn list_data_files(settings: &HaSettings) -> Vec<(std::ffi::OsString, Option<u64
 
 /// Polls `is_done` for as long as one of `pids` is running or waiting for a disk.
 fn wait_while_active(pids: &[u32], mut is_done: impl FnMut() -> bool) -> Result<(), &'static str> {
-    let (machine, started) = (LocalMachine::new("/proc"), Instant::now());
+    let machine = LocalMachine::new("/proc");
+    let started = Instant::now();
     let mut active_at = started;
     while !is_done() {
         if pids.iter().any(|pid| matches!(machine.scheduler_state(*pid), Some(('R' | 'D', _)))) {

@@ -111,7 +111,8 @@ pub fn check_memory(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason>
 
 /// Fails unless the system disk has room for a download of `bytes`.
 pub fn check_disk_space(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason> {
-    let (free, needed) = (release::free_bytes(&settings.var_dir), bytes + DISK_RESERVE_BYTES);
+    let free = release::free_bytes(&settings.var_dir);
+    let needed = bytes + DISK_RESERVE_BYTES;
     if free < needed {
         let directory = settings.var_dir.display();
         return Err(ColdReason::new(LacksResources, format!("{directory} has {} MiB free, {} MiB are needed", free / MIB, needed / MIB)));

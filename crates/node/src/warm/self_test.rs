@@ -44,8 +44,8 @@ pub fn run_self_test(settings: &HaSettings, mut while_waiting: impl FnMut()) -> 
 fn test_in_isolation(settings: &HaSettings) -> TestResult<()> {
     let config_text = trial::render_trial_config(settings) + "SYSLOG_IDENT = mfs-trial\n";
     trial::enter_isolated_network(&trial::trial_addresses(settings))?;
-    let (staging, volume) =
-        (StagingDirectory::create(settings.var_dir.join("warm"))?, StagingDirectory::create(settings.var_dir.join("warm-trial"))?);
+    let staging = StagingDirectory::create(settings.var_dir.join("warm"))?;
+    let volume = StagingDirectory::create(settings.var_dir.join("warm-trial"))?;
     let (user, group, _) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)?;
     chown(&volume.0, Some(user), Some(group))?;
     fs::write(staging.0.join(STAGED_METADATA), "MFSM NEW")?;

@@ -62,7 +62,8 @@ impl StatusReporter {
         let has_changed = (self.status.state, self.status.reason.as_str()) != (state, reason);
         if has_changed {
             log_message(&format!("warm standby: {}: {reason}", state.as_str()));
-            (self.status.state, self.status.reason) = (state, reason.to_owned());
+            self.status.state = state;
+            self.status.reason = reason.to_owned();
         }
         if has_changed || now >= self.status.updated_at + REFRESH_INTERVAL_SECONDS {
             self.status.updated_at = now;
@@ -73,7 +74,8 @@ impl StatusReporter {
 
     /// Reports that there is no warm process.
     pub fn report_cold(&mut self, reason: &ColdReason) {
-        (self.status.pid, self.status.next_change) = (None, None);
+        self.status.pid = None;
+        self.status.next_change = None;
         self.report(reason.state, &reason.text);
     }
 }

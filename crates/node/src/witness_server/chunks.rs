@@ -67,9 +67,10 @@ fn search_disks<'a>(disks: &[Vec<PathBuf>], chunks: &[&'a str]) -> Result<Vec<&'
 /// Returns the chunk directories of each disk of this chunkserver. Fails if the list of disks is uncertain or empty, or if a disk is
 /// unusable.
 fn list_chunk_directories(settings: &WitnessConfig) -> Result<Vec<Vec<PathBuf>>, String> {
-    let (list, cfg) =
-        (settings.path_or("HDD_CFG", "/etc/mfs/mfshdd.cfg"), settings.path_or("CHUNKSERVER_CFG", "/etc/mfs/mfschunkserver.cfg"));
-    let (list_name, cfg_name) = (list.display().to_string(), cfg.display());
+    let list = settings.path_or("HDD_CFG", "/etc/mfs/mfshdd.cfg");
+    let cfg = settings.path_or("CHUNKSERVER_CFG", "/etc/mfs/mfschunkserver.cfg");
+    let list_name = list.display().to_string();
+    let cfg_name = cfg.display();
     let read = |path: &Path| fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let (Ok(lines), Ok(values)) = (read(&list), read(&cfg)) else { return Err(format!("cannot read {list_name} or {cfg_name}")) };
     let mut named = values.lines().filter_map(|line| line.trim().strip_prefix("HDD_CONF_FILENAME"));

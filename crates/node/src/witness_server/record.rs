@@ -26,7 +26,8 @@ pub(super) fn answer_vote_request(
     request: &AuthenticatedRequest,
     known_report: MasterReport,
 ) -> Result<WitnessResponse, u8> {
-    let (dir, resource) = (settings.state_directory(), request.resource);
+    let dir = settings.state_directory();
+    let resource = request.resource;
     if !dir.is_dir() {
         files::create_private_directory(&dir).map_err(|_| EXIT_FAILED)?;
     }
@@ -71,7 +72,8 @@ fn decide_request(
         _ => (own_request(WitnessVerb::Get), false),
     };
     let decision = decide_vote(stored, known_report, vote_request, is_newer_token);
-    let (record, file) = (decision.record, file.display());
+    let record = decision.record;
+    let file = file.display();
     let verdict = match decision.verdict {
         WitnessVerdict::Abstained if context.is_none() => {
             log_message(&format!("{file} is empty or outdated, so this witness gives no vote: delete it while the masters are in sync"));
@@ -98,7 +100,8 @@ fn parse_record(text: &str) -> Option<VoteRecord<'_>> {
     // A damaged file system leaves zeros.
     let mut lines = text.trim_matches('\0').lines();
     let mut fields = lines.next()?.split_whitespace();
-    let (holder, token) = (fields.next()?, fields.next().unwrap_or(EMPTY_FIELD));
+    let holder = fields.next()?;
+    let token = fields.next().unwrap_or(EMPTY_FIELD);
     let (revision, abstains) = match lines.next().map(|line| line.split_once(' ')) {
         None => (0, false),
         Some(Some((revision, state @ ("votes" | "abstains")))) => (revision.parse().ok()?, state == "abstains"),

@@ -216,7 +216,9 @@ pub fn parse_delivery_test(stdout: &[u8]) -> Vec<DeliveryTestRow> {
     let row = |line: &str| {
         let json: serde_json::Value = serde_json::from_str(line).unwrap();
         let [channel, account, to, message] = ["way", "account", "to", "words"].map(|name| json[name].as_str().unwrap().to_owned());
-        let (ok, curl_status, seconds) = (json["ok"].as_bool().unwrap(), json["curl"].as_i64().unwrap(), json["seconds"].as_f64().unwrap());
+        let ok = json["ok"].as_bool().unwrap();
+        let curl_status = json["curl"].as_i64().unwrap();
+        let seconds = json["seconds"].as_f64().unwrap();
         DeliveryTestRow { channel, account, to, ok, curl_status, message, seconds }
     };
     std::str::from_utf8(stdout).unwrap().lines().map(row).collect()

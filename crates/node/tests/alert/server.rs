@@ -209,7 +209,9 @@ impl MailServerState {
             return write_reply(&mut stream, words);
         }
         write_reply(&mut stream, "220 mail under test")?;
-        let (mut login, mut from, mut to) = (None, String::new(), Vec::new());
+        let mut login = None;
+        let mut from = String::new();
+        let mut to = Vec::new();
         loop {
             let line = read_line(&mut stream)?;
             self.commands.lock().unwrap().push(line.clone());
@@ -338,7 +340,8 @@ impl WebhookServer {
     pub fn start_on(listener: TcpListener, responses: &[&'static str]) -> Self {
         let address = listener.local_addr().unwrap();
         let posts: Arc<Mutex<Vec<ReceivedPost>>> = Arc::default();
-        let (recorded, responses) = (Arc::clone(&posts), responses.to_vec());
+        let recorded = Arc::clone(&posts);
+        let responses = responses.to_vec();
         thread::spawn(move || {
             for (count, stream) in listener.incoming().flatten().enumerate() {
                 let response = responses.get(count).or(responses.last()).copied().unwrap_or("200 OK\r\n\r\nok");
@@ -369,7 +372,8 @@ impl WebhookServer {
 /// Reads one HTTP request, appends it to `posts`, and sends `response`. Returns `None` on an error.
 fn handle_post(mut stream: TcpStream, response: &str, posts: &Mutex<Vec<ReceivedPost>>) -> Option<()> {
     stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
-    let (mut received, mut block) = (Vec::new(), [0; 4096]);
+    let mut received = Vec::new();
+    let mut block = [0; 4096];
     let head = loop {
         let n = stream.read(&mut block).ok().filter(|n| *n > 0)?;
         received.extend_from_slice(&block[..n]);

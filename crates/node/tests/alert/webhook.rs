@@ -287,7 +287,8 @@ fn url_that_only_resembles_a_chat_service_gets_the_standard_document() {
 /// DingTalk and Feishu answer with status 200 even if they reject a message.
 #[test]
 fn error_code_from_a_chat_bot_counts_as_a_failed_delivery() {
-    let (ding, feishu) = ("https://oapi.dingtalk.com/robot/send?access_token=x", "https://open.feishu.cn/open-apis/bot/v2/hook/x");
+    let ding = "https://oapi.dingtalk.com/robot/send?access_token=x";
+    let feishu = "https://open.feishu.cn/open-apis/bot/v2/hook/x";
     for (address, answer, is_delivered) in [
         (ding, r#"{"errcode":0,"errmsg":"ok"}"#, true),
         (ding, r#"{"errcode":310000,"errmsg":"keywords not in content"}"#, false),

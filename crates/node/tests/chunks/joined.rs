@@ -28,8 +28,8 @@ fn connected_chunkservers_are_distinguished_from_missing_ones() {
 
 #[test]
 fn master_host_name_is_resolved() {
-    let (node, port) =
-        (ChunksSandbox::new(), start_fake_daemon(LOOPBACK, |command, payload| recorded_response("3.0.117", command, payload)));
+    let node = ChunksSandbox::new();
+    let port = start_fake_daemon(LOOPBACK, |command, payload| recorded_response("3.0.117", command, payload));
     node.fake_program("getent", "[ \"$*\" = 'ahostsv4 mfsmaster' ] && echo '127.0.0.1 STREAM mfsmaster'");
     let finds = |name: &str| node.run_program("chunks", &["joined", name, &port.to_string(), "0", "cs1=10.45.0.2"]).status.success();
     assert!(finds("mfsmaster") && !finds("another"));

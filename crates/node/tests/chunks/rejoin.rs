@@ -31,7 +31,8 @@ fn run_rejoin(node: &ChunksSandbox, [port, servers, chunkserver_port]: [u16; 3],
 fn rejoin_with_reconnect(node: &ChunksSandbox, master_port: u16, chunkserver_port: u16, seconds: u16) -> Result<(), String> {
     let servers = TcpListener::bind((LOOPBACK, 0)).unwrap();
     let master = servers.local_addr().unwrap();
-    let (connection, reloaded) = (TcpStream::connect(master).unwrap(), node.path("reloaded"));
+    let connection = TcpStream::connect(master).unwrap();
+    let reloaded = node.path("reloaded");
     let daemon = std::thread::spawn(move || {
         while !reloaded.exists() {
             std::thread::sleep(Duration::from_millis(20));
@@ -49,7 +50,8 @@ fn rejoin_with_reconnect(node: &ChunksSandbox, master_port: u16, chunkserver_por
 /// Only its file was wrong: somebody had changed it, and the daemon had not read it.
 #[test]
 fn chunkserver_that_already_has_the_auth_code_stays_connected() {
-    let (node, servers) = (ChunksSandbox::new(), TcpListener::bind((LOOPBACK, 0)).unwrap());
+    let node = ChunksSandbox::new();
+    let servers = TcpListener::bind((LOOPBACK, 0)).unwrap();
     let _connection = TcpStream::connect(servers.local_addr().unwrap()).unwrap();
     assert_eq!(run_rejoin(&node, [node.closed_port(), servers.local_addr().unwrap().port(), node.closed_port()], 60, ""), Ok(()));
     assert!(node.path("reloaded").exists());
@@ -67,8 +69,11 @@ fn a_chunkserver_is_waited_for_until_the_master_has_its_chunks_again() {
 
 #[test]
 fn a_chunkserver_that_disconnects_while_the_master_is_queried_is_not_back() {
-    let (node, servers) = (ChunksSandbox::new(), TcpListener::bind((LOOPBACK, 0)).unwrap());
-    let (master, reloaded, (sender, new_connection)) = (servers.local_addr().unwrap(), node.path("reloaded"), std::sync::mpsc::channel());
+    let node = ChunksSandbox::new();
+    let servers = TcpListener::bind((LOOPBACK, 0)).unwrap();
+    let master = servers.local_addr().unwrap();
+    let reloaded = node.path("reloaded");
+    let (sender, new_connection) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         while !reloaded.exists() {
             std::thread::sleep(Duration::from_millis(20));

@@ -14,7 +14,8 @@ fn reload_refusal(node: &ChunksSandbox, port: u16) -> Option<String> {
 #[test]
 fn a_reload_that_would_delete_chunks_is_refused() {
     let node = ChunksSandbox::new();
-    let (existing, gone) = (&node.path_string(""), &node.path_string("no/such/disk/"));
+    let existing = &node.path_string("");
+    let gone = &node.path_string("no/such/disk/");
     for (path, flags, chunks, harmless) in
         [(existing, 2, 7, false), (existing, 3, 7, false), (existing, 1, 7, true), (existing, 2, 0, true), (gone, 2, 7, true)]
     {

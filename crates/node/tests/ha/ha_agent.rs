@@ -20,7 +20,8 @@ use crate::ha::witnesses::WitnessSandbox;
 /// Starts the HA agent and waits until it accepts requests.
 fn start_agent(node: &MasterSandbox) -> ChildGuard {
     let begins = |node: &MasterSandbox| node.read("log").lines().filter(|line| *line == "begins").count();
-    let (before, service) = (begins(node), node.spawn_agent());
+    let before = begins(node);
+    let service = node.spawn_agent();
     node.wait_until("the service begins", |n| begins(n) > before);
     service
 }

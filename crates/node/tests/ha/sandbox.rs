@@ -177,7 +177,8 @@ impl MasterSandbox {
 
     /// Atomically replaces a file in the sandbox, and keeps its mode. Writing `addresses` also updates `proc/net/fib_trie`.
     pub fn write(&self, relative_path: &str, text: &str) {
-        let (path, new) = (self.path(relative_path), self.path(&format!("{relative_path}.new")));
+        let path = self.path(relative_path);
+        let new = self.path(&format!("{relative_path}.new"));
         fs::write(&new, text).unwrap();
         if let Ok(old) = fs::metadata(&path) {
             fs::set_permissions(&new, old.permissions()).unwrap();
@@ -398,7 +399,8 @@ impl MasterSandbox {
         Code: StatusCode + FromLegacyMessage + PartialEq + std::fmt::Debug,
     {
         self.wait_until(&format!("{code:?} for {file}"), |node| {
-            let (codes, messages) = (node.read(&format!("{file}.codes")), node.read(file));
+            let codes = node.read(&format!("{file}.codes"));
+            let messages = node.read(file);
             let mut entries = codes.lines().filter_map(|line| line.split_once(' '));
             entries
                 .any(|(token, message)| token == code.token() && messages.contains(message) && Code::from_legacy_message(message) == code)

@@ -47,7 +47,8 @@ impl WitnessSandbox {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("mfs-witness"), source).unwrap();
         let (port, listeners) = listen_on_common_port(count);
-        let (mut unreachable, responses_lost) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+        let mut unreachable = Vec::new();
+        let responses_lost = Arc::new(AtomicBool::new(false));
         for (n, listener) in (1..).zip(listeners) {
             let var = dir.path().join(format!("w{n}"));
             // A witness without a record would abstain.
@@ -70,7 +71,8 @@ impl WitnessSandbox {
                     if is_unreachable.load(Ordering::SeqCst) {
                         continue;
                     }
-                    let (input, output) = (OwnedFd::from(stream.try_clone().unwrap()), OwnedFd::from(stream));
+                    let input = OwnedFd::from(stream.try_clone().unwrap());
+                    let output = OwnedFd::from(stream);
                     let mut command = Command::new("sh");
                     if responses_lost.load(Ordering::SeqCst) {
                         command.args(["-c", "sh \"$0\" | sed -n -u 1p"]);

@@ -111,8 +111,8 @@ fn only_the_ends_of_a_changelog_long_before_the_newest_metadata_are_read() {
 fn kept_lists_copies_and_emergency_metadata_including_quarantined_ones() {
     let node = crashed_master();
     node.run_keep("data", "volume").unwrap();
-    let (file, aside) =
-        (node.path_string("emergency/metadata.mfs.emergency"), node.path_string("emergency/metadata.mfs.emergency.aside-17"));
+    let file = node.path_string("emergency/metadata.mfs.emergency");
+    let aside = node.path_string("emergency/metadata.mfs.emergency.aside-17");
     for to in [&file, &aside] {
         fs::copy(node.path("data/metadata.mfs.back"), to).unwrap();
     }

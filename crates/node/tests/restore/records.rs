@@ -51,7 +51,8 @@ fn restore_is_in_progress_until_finished_and_recorded_as_missed_if_it_ends_elsew
 fn interrupted_restore_can_resume_after_a_later_one_is_undone() {
     let node = RestoreSandbox::new();
     begin_restore(&node, "first");
-    let (marker, began) = (node.path("home/under-way"), SystemTime::now() - Duration::from_secs(90_000));
+    let marker = node.path("home/under-way");
+    let began = SystemTime::now() - Duration::from_secs(90_000);
     fs::File::open(&marker).unwrap().set_modified(began).unwrap();
     for (outcome, expected) in [("undone", Some(("first\n".to_owned(), began))), ("ended", None)] {
         begin_restore(&node, "second");

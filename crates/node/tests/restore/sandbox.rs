@@ -242,7 +242,8 @@ pub fn kill_at_every_step(
     let mut node = create_sandbox();
     let trace_file = node.path_string("calls");
     node.run_under_strace(&["-o", &trace_file], &args(&node)).unwrap();
-    let (calls, mut count) = (fs::read_to_string(trace_file).unwrap(), 0);
+    let calls = fs::read_to_string(trace_file).unwrap();
+    let mut count = 0;
     for call in MODIFYING_SYSCALLS.split(' ') {
         // A call that fails changes nothing.
         let made = calls.lines().filter(|line| line.starts_with(&format!("{call}(")));

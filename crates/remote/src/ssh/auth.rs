@@ -67,7 +67,8 @@ pub(super) fn authenticate_session(
     let done = authenticator.refresh_methods()? || authenticator.try_all_methods()?;
     if done {
         // A server may need several methods; the last one that was tried completed the login.
-        let (method, tried) = (authenticator.tried.last().map_or("none", String::as_str), authenticator.tried.join(", "));
+        let method = authenticator.tried.last().map_or("none", String::as_str);
+        let tried = authenticator.tried.join(", ");
         tracing::debug!(target: "ssh", node = settings.node, user = settings.user, method, tried, "authenticated");
     }
     if done { Ok(()) } else { Err(LoginError::Failed(authenticator.auth_error(AuthFailure::CredentialsRejected, None))) }
@@ -96,7 +97,8 @@ impl SshAuthenticator<'_> {
     /// authenticated.
     fn try_all_methods(&mut self) -> Result<bool, LoginError> {
         let keys = if self.server_offers("publickey") { self.load_keys() } else { Vec::new() };
-        let (has_explicit_keys, has_password) = (self.settings.has_explicit_identities, self.settings.password.is_some());
+        let has_explicit_keys = self.settings.has_explicit_identities;
+        let has_password = self.settings.password.is_some();
         // Explicitly configured keys come before the agent's other keys, which may use up the server's limit of attempts.
         if self.try_agent(true)? || (!has_explicit_keys && self.try_agent(false)?) {
             return Ok(true);
@@ -301,7 +303,8 @@ impl SshAuthenticator<'_> {
         if !(self.server_offers("password") || self.server_offers("keyboard-interactive")) {
             return Ok(false);
         }
-        let (settings, secrets) = (self.settings, self.secrets);
+        let settings = self.settings;
+        let secrets = self.secrets;
         // A jump host has the same password for all nodes behind it.
         let (place, node) =
             if settings.is_jump_host { (format!(" on {}", settings.host), "") } else { (String::new(), settings.node.as_str()) };
@@ -344,7 +347,8 @@ impl SshAuthenticator<'_> {
     /// dialog.
     fn try_password_once(&mut self, dialog: &mut KeyboardDialog) -> Result<bool, LoginError> {
         let user = &self.settings.user;
-        (dialog.password_sent, dialog.operator_answered) = (false, false);
+        dialog.password_sent = false;
+        dialog.operator_answered = false;
         if self.server_offers("keyboard-interactive") {
             let mut outcome = self.session.userauth_keyboard_interactive(user, dialog);
             // The timeout expired while the operator was typing. Repeating the call resumes the exchange.

@@ -69,7 +69,8 @@ fn strip_jump_host_suffix(node: &str) -> &str {
 /// `jump` and relays the data.
 pub(super) fn open_tunnel(mut jump: SshLink, settings: &ResolvedSshSettings, timeout: Duration) -> Result<OwnedFd, RemoteError> {
     let opened = jump.retry_until(Instant::now() + timeout, |session| session.channel_direct_tcpip(&settings.host, settings.port, None));
-    let (jump_host, address) = (&jump.node, settings.address());
+    let jump_host = &jump.node;
+    let address = settings.address();
     let channel = opened.map_err(|fault| match fault {
         LinkFailure::Lost(error) => error,
         LinkFailure::TimedOut => unreachable_error(settings, format!("{jump_host} cannot reach {address} in time")),

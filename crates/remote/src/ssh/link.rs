@@ -78,7 +78,9 @@ impl SshLink {
         // libssh2 is called only when a keepalive is due by this link's own interval.
         session.set_keepalive(true, LIBSSH2_KEEPALIVE_SECONDS);
         let last_keepalive = Instant::now();
-        let (node, interval, silence) = (node.to_owned(), options.keepalive_interval, options.silence_timeout);
+        let node = node.to_owned();
+        let interval = options.keepalive_interval;
+        let silence = options.silence_timeout;
         Self {
             node,
             session,
@@ -248,7 +250,8 @@ impl SshLink {
         }
         let events = fds.first().map_or(PollFlags::empty(), PollFd::revents);
         if events.contains(PollFlags::IN) {
-            (self.unanswered_since, self.has_answered) = (None, true);
+            self.unanswered_since = None;
+            self.has_answered = true;
         }
         // Data that arrived before the error must be read first. Without a running command, nothing would read it.
         let end = PollFlags::ERR | PollFlags::NVAL;

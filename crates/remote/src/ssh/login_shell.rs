@@ -158,7 +158,8 @@ mod tests {
 
     /// Feeds `pieces` to a new reader, and returns the command's own output and the reader.
     fn feed_pieces(markers: &OutputMarkers, pieces: &[&[u8]]) -> (Vec<u8>, OutputReader) {
-        let (mut reader, mut command_output) = (OutputReader::new(markers), Vec::new());
+        let mut reader = OutputReader::new(markers);
+        let mut command_output = Vec::new();
         for piece in pieces {
             reader.feed(piece, &mut command_output);
         }

@@ -69,7 +69,8 @@ impl ResolvedSshSettings {
     pub fn resolve_jump_host(hop: &ConnectionTarget, options: &SshOptions) -> Result<Self, RemoteError> {
         let mut settings = Self::resolve(&ConnectionTarget { identities: Vec::new(), ..hop.clone() }, options)?;
         if !hop.identities.is_empty() {
-            let (chosen, own_keys) = (settings.has_explicit_identities, std::mem::take(&mut settings.identities));
+            let chosen = settings.has_explicit_identities;
+            let own_keys = std::mem::take(&mut settings.identities);
             let own_keys = own_keys.into_iter().filter(|key| !hop.identities.contains(key) && (chosen || key.exists()));
             settings.identities = hop.identities.iter().cloned().chain(own_keys).collect();
             settings.has_explicit_identities = true;

@@ -84,7 +84,8 @@ impl SshTransport {
 
     /// Sets how all further commands of the login `user` obtain root privileges.
     pub fn set_root_access(&mut self, root_access: RootAccess, user: &str) {
-        (self.root_access, self.user) = (root_access, user.to_owned());
+        self.root_access = root_access;
+        self.user = user.to_owned();
     }
 
     /// Starts `request` as root in a new channel, under the node's `timeout`. With `keep_stdin_open`, its input stays open after the last
@@ -235,8 +236,11 @@ impl SshTransport {
 
     /// Opens a TCP connection from the node with a bash relay that runs as the login user, for servers that forbid port forwarding.
     fn open_tcp_via_bash<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
-        let (node, address, started) = (self.link.node.clone(), format!("{host}:{port}"), Instant::now());
-        let (limit, port) = (whole_seconds(timeout).to_string(), port.to_string());
+        let node = self.link.node.clone();
+        let address = format!("{host}:{port}");
+        let started = Instant::now();
+        let limit = whole_seconds(timeout).to_string();
+        let port = port.to_string();
         let request = CommandRequest::new(["timeout", &limit, "bash", "-c", TCP_RELAY_SCRIPT, host, &port])
             .with_timeout(timeout + LOCAL_TIMEOUT_GRACE);
         let wrapped = RootAccess::RootLogin.wrap_command(&self.markers, &request.argv, None, &[]);
@@ -259,7 +263,8 @@ impl SshTransport {
 
     /// Builds the [`RemoteError::Timeout`] for a command that ran too long, with the standard output that was received so far.
     fn timeout_error(&self, request: &CommandRequest, partial_stdout: Vec<u8>) -> RemoteError {
-        let (node, command) = (self.link.node.clone(), abbreviate_command(&request.argv));
+        let node = self.link.node.clone();
+        let command = abbreviate_command(&request.argv);
         RemoteError::Timeout { node, command, timeout: request.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 
@@ -398,7 +403,8 @@ struct CommandIo {
 impl CommandIo {
     /// Creates the state for a command with this input. With `keep_stdin_open`, no EOF is sent after the last byte.
     fn new(markers: &OutputMarkers, input: Vec<u8>, keep_stdin_open: bool) -> Self {
-        let (out, err) = (OutputReader::new(markers), OutputReader::new(markers));
+        let out = OutputReader::new(markers);
+        let err = OutputReader::new(markers);
         Self { input, sent: 0, eof_sent: keep_stdin_open, stdout_reader: out, stderr_reader: err, stdout: Vec::new(), stderr: Vec::new() }
     }
 

@@ -62,7 +62,10 @@ impl NodeRemoval<'_> {
     fn poll_until_drained(&self, operation: &mut Operation) -> Result<()> {
         self.exclude_unrelated_nodes(operation);
         let started_at = Instant::now();
-        let (mut max_remaining, mut min_remaining, mut last_progress_at, mut drained_polls) = (0_u64, u64::MAX, Instant::now(), 0);
+        let mut max_remaining = 0_u64;
+        let mut min_remaining = u64::MAX;
+        let mut last_progress_at = Instant::now();
+        let mut drained_polls = 0;
         let mut last_response_at: Option<Instant> = None;
         loop {
             if operation.interrupt.is_requested() {
@@ -90,7 +93,8 @@ impl NodeRemoval<'_> {
                 DrainProgress::Remaining(remaining) => {
                     max_remaining = max_remaining.max(remaining);
                     if remaining < min_remaining {
-                        (min_remaining, last_progress_at) = (remaining, Instant::now());
+                        min_remaining = remaining;
+                        last_progress_at = Instant::now();
                     }
                     (
                         format_drain_progress(remaining, max_remaining, started_at.elapsed()),
@@ -133,7 +137,8 @@ impl NodeRemoval<'_> {
     /// Only the operator can fix that, for example when a new one-time code is required or the SSH agent is gone. Repeated attempts may
     /// lock the account.
     fn probe_login_refusal(&self, operation: &mut Operation) -> Option<RemoteError> {
-        let (node, connector) = (self.node, operation.fleet.connector());
+        let node = self.node;
+        let connector = operation.fleet.connector();
         let error = operation.fleet.with_slot(&node.name, |slot| slot.connect(connector, node).err())??;
         matches!(error, RemoteError::Auth { .. } | RemoteError::Sudo { .. }).then_some(error)
     }
@@ -211,7 +216,8 @@ mod tests {
 
     #[test]
     fn cancelled_removal_is_not_completed() {
-        let (mut world, removal) = (StepFixture::new(), removal_of("node3"));
+        let mut world = StepFixture::new();
+        let removal = removal_of("node3");
         let drain =
             |world: &StepFixture| removal.drain_progress(&ClusterSnapshot { report: healthy_report(), state: world.state.clone() }).ok();
         assert_eq!(drain(&world), None);
@@ -267,10 +273,12 @@ mod tests {
             (drain_stall_timeout(None), drain_stall_timeout(Some(&master_report))),
             (MIN_DRAIN_STALL_TIMEOUT, MIN_DRAIN_STALL_TIMEOUT)
         );
-        (master_report.optional_stats.chunk_loop, master_report.chunks.all.stable) = (None, 2_000_000_000);
+        master_report.optional_stats.chunk_loop = None;
+        master_report.chunks.all.stable = 2_000_000_000;
         assert_eq!(drain_stall_timeout(Some(&master_report)), Duration::from_secs(60_000), "it has just started");
         let mut timeout_for_loop = |seconds: u32| {
-            let (started, ended) = (Some(1_795_000_000), Some(1_795_000_000 + seconds));
+            let started = Some(1_795_000_000);
+            let ended = Some(1_795_000_000 + seconds);
             master_report.optional_stats.chunk_loop =
                 Some(ChunkLoop { started, ended, copied: 0, moved: 0, deleted: 0, left_undone: None });
             drain_stall_timeout(Some(&master_report))

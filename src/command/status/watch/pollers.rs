@@ -70,8 +70,10 @@ impl PollerPool {
     ) -> Arc<Self> {
         let pool = Arc::new(Self::new(jobs, interval_seconds));
         for index in 0..cluster.nodes.len() {
-            let (cluster, connector) = (Arc::clone(cluster), Arc::clone(&connector));
-            let (pool, thread_sender) = (Arc::clone(&pool), sender.clone());
+            let cluster = Arc::clone(cluster);
+            let connector = Arc::clone(&connector);
+            let pool = Arc::clone(&pool);
+            let thread_sender = sender.clone();
             let name = cluster.nodes[index].name.clone();
             let work = move || poll_node_until_shutdown(&cluster, &cluster.nodes[index], connector.as_ref(), &pool, &thread_sender);
             if let Err(error) = thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work) {

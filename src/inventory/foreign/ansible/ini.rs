@@ -8,8 +8,10 @@ use crate::inventory::foreign::problem::ImportError;
 /// Parses an inventory. Errors are recorded in the result.
 pub fn parse_ini(text: &str) -> AnsibleInventory {
     let mut inventory = AnsibleInventory::default();
-    let (mut group, mut kind) = ("ungrouped", "hosts");
-    let (mut declared, mut referenced) = (BTreeSet::from(["all", "ungrouped"]), Vec::new());
+    let mut group = "ungrouped";
+    let mut kind = "hosts";
+    let mut declared = BTreeSet::from(["all", "ungrouped"]);
+    let mut referenced = Vec::new();
     for (line, number) in text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with(['#', ';'])) {
         if inventory.exceeds_limit() {
             break;
@@ -69,12 +71,18 @@ fn parse_assignment(text: &str) -> Option<(String, String)> {
 
 /// Splits a line as Python's `shlex` does. Unlike in a shell, `#` also begins a comment in the middle of a word.
 fn split_words(line: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote, mut characters) = (Vec::new(), None::<String>, None, line.chars().peekable());
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
+    let mut characters = line.chars().peekable();
     while let Some(character) = characters.next() {
         match (character, quote) {
             ('#', None) => break,
             (' ' | '\t', None) => words.extend(word.take()),
-            ('"' | '\'', None) => (quote, word) = (Some(character), Some(word.unwrap_or_default())),
+            ('"' | '\'', None) => {
+                quote = Some(character);
+                word = Some(word.unwrap_or_default());
+            }
             _ if quote == Some(character) => quote = None,
             ('\\', None) => word.get_or_insert_default().push(characters.next()?),
             ('\\', Some('"')) => word.get_or_insert_default().push(characters.next_if(|next| matches!(next, '"' | '\\')).unwrap_or('\\')),

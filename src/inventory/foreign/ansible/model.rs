@@ -133,7 +133,9 @@ impl AnsibleInventory {
     pub fn into_hosts(mut self) -> Result<Vec<AnsibleHost>, ImportError> {
         self.error.take().map_or(Ok(()), Err)?;
         self.add_implicit_groups();
-        let (depths, mut hosts, mut expanded_bytes) = (self.group_depths()?, Vec::new(), 0);
+        let depths = self.group_depths()?;
+        let mut hosts = Vec::new();
+        let mut expanded_bytes = 0;
         for (name, host) in &self.hosts {
             let mut groups = self.ancestors_of(host);
             let priority = |group: &Member| group.variables.get(PRIORITY_VARIABLE).and_then(|text| text.parse().ok()).unwrap_or(1_i64);
@@ -171,7 +173,8 @@ impl AnsibleInventory {
     }
 
     fn ancestors_of(&self, host: &Member) -> Vec<(&String, &Member)> {
-        let (mut found, mut pending) = (BTreeMap::new(), Vec::from_iter(&host.parents));
+        let mut found = BTreeMap::new();
+        let mut pending = Vec::from_iter(&host.parents);
         while let Some(name) = pending.pop() {
             if let Some((name, group)) = self.groups.get_key_value(name)
                 && found.insert(name, group).is_none()
@@ -184,13 +187,15 @@ impl AnsibleInventory {
 
     /// Returns the length of the longest path from `all` to each group. Fails if a group contains itself.
     fn group_depths(&self) -> Result<BTreeMap<&str, usize>, ImportError> {
-        let (mut children, mut open_parents) = (BTreeMap::<&str, Vec<&str>>::new(), BTreeMap::new());
+        let mut children = BTreeMap::<&str, Vec<&str>>::new();
+        let mut open_parents = BTreeMap::new();
         for (name, group) in &self.groups {
             group.parents.iter().for_each(|parent| children.entry(parent).or_default().push(name));
             open_parents.insert(name.as_str(), group.parents.len());
         }
         let mut level: Vec<&str> = open_parents.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
-        let (mut depths, mut depth) = (BTreeMap::new(), 0);
+        let mut depths = BTreeMap::new();
+        let mut depth = 0;
         while !level.is_empty() {
             depths.extend(level.iter().map(|name| (*name, depth)));
             for child in std::mem::take(&mut level).into_iter().filter_map(|name| children.get(name)).flatten() {

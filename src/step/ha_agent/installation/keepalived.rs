@@ -61,7 +61,9 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
     if view.options.adopting || was_provisioned || !runs || !adoption::has_unmanaged_keepalived(view.facts) {
         return None;
     }
-    let (text, vip, name) = (view.facts.files.content(ha_layout::KEEPALIVED_CONF)?, view.cluster.vip.address, &view.node.name);
+    let text = view.facts.files.content(ha_layout::KEEPALIVED_CONF)?;
+    let vip = view.cluster.vip.address;
+    let name = &view.node.name;
     let other_uses = ha_config::other_keepalived_duties(text, vip);
     if !other_uses.is_empty() {
         return Some(StepRefusal {
@@ -85,7 +87,9 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
 /// Renders `keepalived.conf` for this master, using only VRRP features that both masters support. Refuses if the interface for the virtual
 /// IP cannot be found or is in another network.
 fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal> {
-    let (cluster, node, network) = (view.cluster, view.node, &view.facts.network);
+    let cluster = view.cluster;
+    let node = view.node;
+    let network = &view.facts.network;
     let keepalived = &cluster.keepalived;
     let refuse = |found: String, fix: &str| StepRefusal { found, fix: fix.to_owned() };
     let peer = cluster.peer(node);
@@ -137,7 +141,8 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
 /// a router. A cluster that already serves that way is accepted, because its routers have the route. So is one with
 /// `vip.command`, which sets that route.
 fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<(), StepRefusal> {
-    let (name, vip) = (&view.node.name, view.cluster.vip.address);
+    let name = &view.node.name;
+    let vip = view.cluster.vip.address;
     if view.options.adopting || view.cluster.vip.command.is_some() || view.master_facts().any(|facts| facts.network.has_address(vip)) {
         return Ok(());
     }

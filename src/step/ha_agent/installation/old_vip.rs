@@ -29,7 +29,8 @@ pub fn leftover_vips(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<I
 
 /// Plans the step `old-address`, which removes former virtual IPs from this master unless they are still needed.
 pub fn plan_remove_old_vips(view: &StepView) -> StepOutcome {
-    let (old, vip) = (leftover_vips(view.cluster, view.node, view.facts), view.cluster.vip.address);
+    let old = leftover_vips(view.cluster, view.node, view.facts);
+    let vip = view.cluster.vip.address;
     if old.is_empty() {
         return StepOutcome::Unchanged("this node has no old virtual IP".to_owned());
     }
@@ -51,7 +52,9 @@ pub fn plan_remove_old_vips(view: &StepView) -> StepOutcome {
 /// They stay until the new address is up and in every node's `/etc/hosts`, no mount uses an old address or port, and no machine outside the
 /// inventory is connected to them.
 fn reason_to_keep_old_vips(view: &StepView, old_vips: &[Ipv4Addr]) -> Option<String> {
-    let (cluster, vip, agent) = (view.cluster, &view.cluster.vip, &view.facts.ha_agent);
+    let cluster = view.cluster;
+    let vip = &view.cluster.vip;
+    let agent = &view.facts.ha_agent;
     if !(view.facts.network.has_address(vip.address) && agent.addresses.contains(&vip.address)) {
         return Some(format!("{} is not assigned yet", vip.address));
     }
@@ -95,7 +98,8 @@ mod tests {
     #[test]
     fn old_vip_stays_until_all_users_can_find_the_new_one() {
         let mut world = StepFixture::new();
-        let (old, own) = (Ipv4Addr::new(172, 16, 0, 46), Ipv4Addr::new(172, 16, 0, 41));
+        let old = Ipv4Addr::new(172, 16, 0, 46);
+        let own = Ipv4Addr::new(172, 16, 0, 41);
         let reason = |world: &StepFixture| match world.plan("node1", plan_remove_old_vips) {
             StepOutcome::Unchanged(reason) => reason,
             other => format!("{other:?}"),

@@ -24,7 +24,8 @@ while read -r until _ 2>/dev/null </run/mfs-ha/restarting && read -r now _ </pro
 /// Plans the step `master-serving`, which waits until the master serves at the virtual IP, and restarts or reloads mfsmaster if its
 /// configuration has changed. Refuses if the master was stopped on purpose, or if the restart would be an unrequested upgrade.
 pub fn plan_master_serving(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let (facts, vip) = (view.facts, view.cluster.vip.address);
+    let facts = view.facts;
+    let vip = view.cluster.vip.address;
     if let Some((_, reason)) = &facts.ha_agent.planned_stop {
         let fix = if reason == ha_layout::CLUSTER_REMOVAL_REASON {
             "finish the removal with `mfsctl remove-cluster`, then provision again; to keep the cluster, run `mfsctl start`"

@@ -163,7 +163,8 @@ pub fn describe_up_to_date_settings(view: &StepView) -> &'static str {
 pub fn old_vip_in_settings(view: &StepView) -> Option<String> {
     let text = view.facts.files.content(ha_layout::HA_CONF)?;
     let value = |key: &str| text.lines().find_map(|l| l.strip_prefix(key));
-    let (address, prefix) = (value("VIP=")?, value("VIP_PREFIX=")?);
+    let address = value("VIP=")?;
+    let prefix = value("VIP_PREFIX=")?;
     let is_old_and_assigned = address.parse().is_ok_and(|a: Ipv4Addr| a != view.cluster.vip.address && view.facts.network.has_address(a));
     is_old_and_assigned.then(|| format!("{address}/{prefix}"))
 }

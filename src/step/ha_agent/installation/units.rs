@@ -66,7 +66,8 @@ const ACTIVE_VISIBLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Plans the step `ha-units`, which enables DRBD, the HA agent and keepalived at boot, and starts, restarts or reloads the latter two as
 /// needed. It first stops daemons that were started outside their units.
 pub fn plan_ha_units(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let (facts, cluster) = (view.facts, view.cluster);
+    let facts = view.facts;
+    let cluster = view.cluster;
     daemon::refusal_if_masked(view, ha_layout::KEEPALIVED_UNIT).map_or(Ok(()), Err)?;
     // During an adoption, an earlier step stops the existing keepalived, however it was started.
     let stopped_by_adoption = view.options.adopting && adoption::has_unmanaged_keepalived(view.facts);
@@ -136,8 +137,8 @@ fn enable_at_boot_action(cluster: &Cluster, facts: &HostFacts) -> Option<HostAct
 /// Returns whether DRBD starts at boot as intended: through the resource's target, with `drbd.service` disabled, or through `drbd.service`
 /// where there is no such target.
 fn is_drbd_enabled_at_boot(cluster: &Cluster, facts: &HostFacts) -> bool {
-    let (target, lvchange) =
-        (facts.units.get(&ha_layout::drbd_target_unit(cluster)), facts.units.get(&ha_layout::drbd_lvchange_unit(cluster)));
+    let target = facts.units.get(&ha_layout::drbd_target_unit(cluster));
+    let lvchange = facts.units.get(&ha_layout::drbd_lvchange_unit(cluster));
     let legacy_service = facts.units.get(ha_layout::DRBD_UNIT);
     let parent_target = facts.units.get(ha_layout::DRBD_CONFIGURED);
     let is_pulled_in = !parent_target.exists() || parent_target.is_enabled();

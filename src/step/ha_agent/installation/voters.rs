@@ -6,7 +6,8 @@ use crate::step::moosefs::departure;
 
 /// Returns the inventory's witnesses, except those that were removed from the cluster.
 pub fn voting_witnesses<'a>(view: &StepView<'a>) -> impl Iterator<Item = &'a Node> {
-    let (cluster, state) = (view.cluster, view.state);
+    let cluster = view.cluster;
+    let state = view.state;
     let named = cluster.ha.witnesses.iter().filter_map(move |name| cluster.node(name));
     named.filter(move |node| !departure::has_left(state, node))
 }

@@ -89,7 +89,8 @@ pub fn plan_witness(view: &StepView) -> Result<StepOutcome, StepRefusal> {
 
 /// Renders the files of the vote service: its script, its settings with the accepted secrets, and its socket and service units.
 fn render_witness_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
-    let (cluster, ha) = (view.cluster, &view.cluster.ha);
+    let cluster = view.cluster;
+    let ha = &view.cluster.ha;
     let old_secrets = witness_secret::old_secrets_for_witness(view);
     let exposed_secrets: Vec<&str> = old_secrets.iter().map(Secret::expose).collect();
     let masters = cluster.nodes_with_role(NodeRole::Master).map(|master| (master.address.to_string(), master.name.as_str()));

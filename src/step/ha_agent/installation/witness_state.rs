@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn the_script_never_overwrites_a_vote() {
         let root = tempfile::tempdir().unwrap();
-        let (directory, file) = (root.path().join("state"), root.path().join("state/mfs"));
+        let directory = root.path().join("state");
+        let file = root.path().join("state/mfs");
         let create = || {
             let output = run_locally(action_argv(&create_vote_action(file.to_str().unwrap())));
             assert!(output.status.success(), "{output:?}");

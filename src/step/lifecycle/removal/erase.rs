@@ -81,7 +81,8 @@ pub fn plan_remove_chunk_disks(view: &StepView) -> Result<StepOutcome, StepRefus
 /// A file system that mfsctl created is unmounted, and erased on request. A file system that existed before, or a plain directory on
 /// another file system, stays mounted, and at most its chunks are deleted.
 fn disk_removal_actions(view: &StepView, disk: &ChunkDisk) -> Vec<HostAction> {
-    let (path, facts) = (&disk.path, view.facts);
+    let path = &disk.path;
+    let facts = view.facts;
     let mounted = facts.mounts.mounted_at(path).is_some();
     let formatted_by_mfsctl = filesystem::is_formatted_by_mfsctl(view.node, disk, facts);
     let mut actions = Vec::new();

@@ -66,7 +66,8 @@ rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /de
 
 /// Plans `removal-files`: removes mfsctl's files, state and RPM keys, and restores the files that mfsctl had replaced.
 pub fn plan_remove_files(view: &StepView) -> StepOutcome {
-    let (cluster, facts) = (view.cluster, view.facts);
+    let cluster = view.cluster;
+    let facts = view.facts;
     let mut all: Vec<String> =
         layout::managed_files(cluster, view.node).into_iter().filter(|path| !SHARED_FILES.contains(&path.as_str())).collect();
     if !should_delete_data(view) && chunk_mounts::has_unmanaged_mount(view) {

@@ -117,7 +117,8 @@ mod tests {
     fn old_clients_get_no_unsupported_options() {
         let mut world = unconfigured_client();
         let mut other = world.node_mut("node6").mounts[0].clone();
-        (other.path, other.form) = ("/mnt/b".into(), MountForm::Nfs);
+        other.path = "/mnt/b".into();
+        other.form = MountForm::Nfs;
         world.node_mut("node6").mounts.push(other);
         world.resurvey();
         for (name, version) in [("moosefs-client", "3.0.97-1.rhsystemd"), ("fuse", "2.9.2-11.el7")] {

@@ -54,7 +54,8 @@ fn only_if_unresponsive(action: HostAction, mount: &ClientMount) -> HostAction {
 /// Returns an action that runs [`MOUNT_SCRIPT`] for `path` and clears `marker` once the mount responds. If `marker_file` is given, that
 /// file exists while the path is unmounted.
 pub(in crate::step) fn mount_action(title: String, path: &str, marker: &str, marker_file: Option<&str>) -> HostAction {
-    let (unit, seconds) = (mount_unit_name(path), MOUNT_TIMEOUT.as_secs().to_string());
+    let unit = mount_unit_name(path);
+    let seconds = MOUNT_TIMEOUT.as_secs().to_string();
     let arguments: Vec<&str> = [path, &unit, &seconds].into_iter().chain(marker_file).collect();
     HostAction::run(title, script_command(MOUNT_SCRIPT, &arguments)).with_timeout(MOUNT_TIMEOUT * 3).clears_marker(marker)
 }
@@ -96,7 +97,8 @@ pub(super) fn mount_action_if_needed(view: &StepView, mount: &ClientMount, new_m
     {
         return Some(action);
     }
-    let (address, port) = (view.cluster.vip.address.to_string(), mount.port.to_string());
+    let address = view.cluster.vip.address.to_string();
+    let port = mount.port.to_string();
     let condition = script_command(CHECK_SAME_MASTER, &[moosefs_layout::MOUNT_CFG, &view.cluster.vip.name, &address, &port]);
     Some(action.require(format!("{}, which MooseFS 3 prefers to /etc/fstab, names no other master", moosefs_layout::MOUNT_CFG), condition))
 }

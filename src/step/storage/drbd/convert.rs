@@ -48,7 +48,9 @@ fn has_drbd8_remains(cluster: &Cluster, facts: &HostFacts) -> bool {
 /// Plans the step `drbd-release` on the standby, which takes the resource down, removes the logical volume of DRBD 8.4 and unloads that
 /// module. Refuses unless the peer is Primary and UpToDate and no other resource uses the module.
 pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
-    let (cluster, facts, name) = (view.cluster, view.facts, &view.node.name);
+    let cluster = view.cluster;
+    let facts = view.facts;
+    let name = &view.node.name;
     let Some(storage) = view.node.storage.as_ref().filter(|_| has_drbd8_remains(cluster, facts)) else {
         return StepOutcome::Unchanged("the volume matches the installed module, or does not exist yet".to_owned());
     };
@@ -64,7 +66,8 @@ pub fn plan_discard_drbd8_copy(view: &StepView) -> StepOutcome {
     if others.any(|r| r.connection != DrbdConnectionState::Unconfigured) {
         return StepOutcome::refused(format!("{name} has other DRBD resources, which use the same module"), "take them down there first");
     }
-    let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
+    let lv = storage.lv_path();
+    let vg_lv = format!("{}/{}", storage.vg, storage.lv);
     let marker_path = format!("{PENDING_DIR}/{}", ha_layout::DRBD_COMPARE_MARKER);
     let remove = HostAction::run(format!("remove {vg_lv}: DRBD 9 gets a new copy from {peer}"), ["lvremove", "-q", "-f", &vg_lv])
         .with_impact(ActionImpact::ErasesData);
@@ -118,7 +121,8 @@ mod tests {
         for (node, state) in [("node1", PRIMARY_STATE), ("node2", SECONDARY_STATE)] {
             world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"));
             let drbd = &mut world.facts_mut(node).drbd;
-            (drbd.module_on_disk, drbd.backing) = (Some(installed.to_owned()), BackingContent::Drbd);
+            drbd.module_on_disk = Some(installed.to_owned());
+            drbd.backing = BackingContent::Drbd;
         }
         world
     }
@@ -148,7 +152,8 @@ mod tests {
     fn drbd8_volume_under_drbd9_is_removed_but_a_drbd9_copy_is_kept() {
         let mut world = pair_running_drbd8("9.3.3");
         let drbd = &mut world.facts_mut("node2").drbd;
-        (drbd.status, drbd.module_on_disk) = (drbd_status::parse_drbd_status("version: 9.3.3 (api:2)\n", "").unwrap(), None);
+        drbd.status = drbd_status::parse_drbd_status("version: 9.3.3 (api:2)\n", "").unwrap();
+        drbd.module_on_disk = None;
         assert!(is_conversion_due(&world.cluster, &world.state["node2"].clone().unwrap()));
         assert_eq!(action_titles(&world.plan("node2", plan_discard_drbd8_copy)).len(), 2, "nothing is up, nothing is to be unloaded");
         world.facts_mut("node2").drbd.generation = Some("BC672B50FFEC2C0F:0000000000000000:".to_owned());

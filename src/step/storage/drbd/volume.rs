@@ -68,7 +68,8 @@ drbdadm create-md "$1" </dev/null || exit
 /// the volumes differ in size.
 pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
     let Some(storage) = &view.node.storage else { return StepOutcome::refused("no storage in the inventory", "give the master a disk") };
-    let (lv, resource) = (storage.lv_path(), &view.cluster.drbd.resource);
+    let lv = storage.lv_path();
+    let resource = &view.cluster.drbd.resource;
     match &view.facts.drbd.backing {
         BackingContent::Drbd => return StepOutcome::Unchanged(format!("{lv} has DRBD metadata")),
         // If a volume was extended and DRBD has not resized it yet, the metadata are still at its old end, so it is identified by its
@@ -96,7 +97,8 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
         BackingContent::Absent | BackingContent::Blank => {}
     }
     if has_lost_authoritative_data(view) {
-        let (name, peer) = (&view.node.name, &view.cluster.peer(view.node).name);
+        let name = &view.node.name;
+        let peer = &view.cluster.peer(view.node).name;
         return StepOutcome::refused(
             format!("{name} served alone until it lost its disk: the data of {peer} may be older"),
             MISSING_DISK_REMEDY,
@@ -105,7 +107,8 @@ pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
     if let Some(refusal) = super::sync::unknown_peer_refusal(view).or_else(|| unequal_sizes_refusal(view)) {
         return StepOutcome::Refused(refusal);
     }
-    let (foreign, blank) = (format!("{IS_DRBD9_FUNCTION}{NO_FOREIGN_DATA_SCRIPT}"), format!("{IS_DRBD9_FUNCTION}{BLANK_VOLUME_CHECK}"));
+    let foreign = format!("{IS_DRBD9_FUNCTION}{NO_FOREIGN_DATA_SCRIPT}");
+    let blank = format!("{IS_DRBD9_FUNCTION}{BLANK_VOLUME_CHECK}");
     let create = checked_format_command(
         &lv,
         FormatCheck::UsersAndData,
@@ -137,7 +140,8 @@ fn discard_foreign_content(view: &StepView, lv: &str) -> Result<Option<HostActio
 
 /// Returns the action that activates the logical volume. It is skipped if the volume is active.
 fn activate_volume_action(storage: &MasterStorage) -> HostAction {
-    let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
+    let lv = storage.lv_path();
+    let vg_lv = format!("{}/{}", storage.vg, storage.lv);
     HostAction::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]).only_if("it is inactive", ["test", "!", "-b", &lv])
 }
 

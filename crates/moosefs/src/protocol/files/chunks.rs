@@ -184,7 +184,8 @@ impl FileSystemSession<'_> {
         let with_parts = self.version().major >= 4;
         let mode: &[u8] = if with_parts { &[1] } else { &[] };
         let request = |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
-        let (mut chunks, mut holes) = (Vec::new(), 0);
+        let mut chunks = Vec::new();
+        let mut holes = 0;
         for first in (0..known).step_by(MAX_REQUESTS_IN_FLIGHT) {
             let part = first..known.min(first.saturating_add(MAX_REQUESTS_IN_FLIGHT as u32));
             let responses = self.send_batch(part.clone().map(request).collect())?;
@@ -254,9 +255,11 @@ fn decode_chunk_copies(index: u32, response: Result<Vec<u8>, MasterStatus>, with
     };
     let mut reader = PayloadReader::new(CHECK.name, &payload);
     // The highest bit of the version means that the chunk may be read as zeros.
-    let (chunk, version) = (reader.read_u64()?, reader.read_u32()? & 0x7FFF_FFFF);
+    let chunk = reader.read_u64()?;
+    let version = reader.read_u32()? & 0x7FFF_FFFF;
     let copies = reader.read_records(|reader| {
-        let (address, port) = (reader.read_ipv4()?, reader.read_u16()?);
+        let address = reader.read_ipv4()?;
+        let port = reader.read_u16()?;
         let state = match reader.read_u8()? {
             0 => CopyState::Valid,
             1 => CopyState::MarkedForRemoval,

@@ -451,7 +451,8 @@ fn decode_setting_counts<T: PartialEq>(
 ) -> Result<Vec<SettingCount<T>>, FilesError> {
     let mut reader = PayloadReader::new(message.name, payload);
     let count = |reader: &mut PayloadReader| if wide_counts { reader.read_u32() } else { reader.read_u8().map(u32::from) };
-    let (file_values, directory_values) = (count(&mut reader)?, count(&mut reader)?);
+    let file_values = count(&mut reader)?;
+    let directory_values = count(&mut reader)?;
     let mut all: Vec<SettingCount<T>> = Vec::new();
     for at in 0..file_values.saturating_add(directory_values) {
         let value = value(&mut reader)?;

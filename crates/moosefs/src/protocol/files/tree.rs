@@ -86,8 +86,12 @@ impl InodeAttributes {
             4..=7 => InodeKind::Special,
             other => return Err(reader.malformed_error(format!("unknown file type {other}"))),
         };
-        let (uid, gid) = (reader.read_u32()?, reader.read_u32()?);
-        let (accessed, modified, changed, links) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
+        let uid = reader.read_u32()?;
+        let gid = reader.read_u32()?;
+        let accessed = reader.read_u32()?;
+        let modified = reader.read_u32()?;
+        let changed = reader.read_u32()?;
+        let links = reader.read_u32()?;
         let length = reader.read_u64()?;
         let length = if kind == InodeKind::File { length } else { 0 };
         Ok(Self { kind, mode: mode & 0o7777, uid, gid, accessed, modified, changed, links, length })
@@ -384,7 +388,8 @@ impl FileSystemSession<'_> {
 /// Groups consecutive directories, given by their recursive entry counts, into index ranges with at most [`MAX_ENTRIES_PER_BATCH`] entries.
 /// A larger directory gets a range of its own.
 fn group_into_batches(sizes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
-    let (mut batches, mut sum): (Vec<Range<usize>>, u32) = (Vec::new(), 0);
+    let mut batches: Vec<Range<usize>> = Vec::new();
+    let mut sum: u32 = 0;
     for (at, size) in sizes.enumerate() {
         sum = sum.saturating_add(size);
         match batches.last_mut() {
@@ -402,7 +407,9 @@ fn group_into_batches(sizes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
 fn decode_dir_stats(payload: &[u8]) -> Result<DirStats, ProtocolError> {
     const SHORT_LAYOUT_LENGTH: usize = 40;
     let mut reader = PayloadReader::new(DIRSTATS.name, payload);
-    let (inodes, directories, files) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
+    let inodes = reader.read_u32()?;
+    let directories = reader.read_u32()?;
+    let files = reader.read_u32()?;
     // 3.0 has counts of damaged files and chunks in between, always zero; 4.x has not.
     let long = payload.len() > SHORT_LAYOUT_LENGTH;
     reader.read_bytes(if long { 8 } else { 0 })?;

@@ -78,7 +78,8 @@ impl ChunkPlacement {
     /// Returns whether there are enough chunkservers for mfsmaster to convert full copies into erasure-coded parts. It requires room for
     /// the parity twice.
     fn can_erasure_code(&self, code: ErasureCode, mode: LabelMode, servers: &[&ChunkserverInfo]) -> bool {
-        let (data, parity) = (usize::from(code.data), usize::from(code.parity));
+        let data = usize::from(code.data);
+        let parity = usize::from(code.parity);
         let count_matching = |place: &LabelExpression| servers.iter().filter(|s| place.matches(&s.labels)).count();
         match self.expressions.as_slice() {
             [one] if mode != LabelMode::Loose => count_matching(one) >= data + 2 * parity,

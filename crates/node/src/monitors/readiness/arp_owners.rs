@@ -40,7 +40,9 @@ fn count_arp_owners(interface: &str, own_address: Ipv4Addr, address: Ipv4Addr) -
     let request =
         [&BROADCAST_MAC[..], &mac, &ARP_HEADER_PREFIX, &[1], &mac, &own_address.octets(), &BROADCAST_MAC, &address.octets()].concat();
     sendto(socket.as_raw_fd(), &request, link, MsgFlags::MSG_DONTWAIT).ok()?;
-    let (started, mut macs, mut frame) = (Instant::now(), Vec::new(), [0; 42]);
+    let started = Instant::now();
+    let mut macs = Vec::new();
+    let mut frame = [0; 42];
     while let Some(remaining) = ARP_REPLY_WAIT.checked_sub(started.elapsed()).filter(|remaining| !remaining.is_zero()) {
         set_socket_timeout(&socket, Timeout::Recv, Some(remaining)).ok()?;
         if let Ok((42, _)) = recv(&socket, &mut frame, RecvFlags::empty())

@@ -31,7 +31,8 @@ impl QueryCache {
     pub fn get_or_query(&self, sources: &[PathBuf], query: impl FnOnce() -> Result<String, String>) -> Result<String, String> {
         let stat = |path: &PathBuf| fs::metadata(path).ok().map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()));
         let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-        let (now, fingerprint) = (uptime_ms(), (sources.iter().map(stat).collect(), host));
+        let now = uptime_ms();
+        let fingerprint = (sources.iter().map(stat).collect(), host);
         let Ok(mut cached) = self.0.lock() else { return query() };
         *cached = cached.take().filter(|(at, cached_fingerprint, _)| now < at + CACHE_MAX_AGE_MS && *cached_fingerprint == fingerprint);
         if let Some((.., answer)) = &*cached {
@@ -65,7 +66,8 @@ mod tests {
     #[test]
     fn only_a_successful_answer_is_cached_and_only_while_its_sources_are_unchanged() {
         let dir = tempfile::tempdir().unwrap();
-        let (cache, sources) = (QueryCache::new(), [dir.path().join("conf")]);
+        let cache = QueryCache::new();
+        let sources = [dir.path().join("conf")];
         let query = |answer: Result<&str, &str>| cache.get_or_query(&sources, || answer.map(str::to_owned).map_err(str::to_owned));
         assert_eq!([query(Err("no")), query(Ok("one")), query(Ok("two"))], [Err("no".into()), Ok("one".into()), Ok("one".into())]);
         fs::write(&sources[0], "").unwrap();

@@ -37,7 +37,9 @@ impl MasterFailureReporter {
                 || ["stopping", "restarting"].iter().any(|name| tick.files.active_timer(name, tick.now).is_some())
         };
         if exited && (is_restarting || tick.operator_hold().is_some()) && !is_expected() {
-            let (hold, settings, now) = (tick.operator_hold(), Arc::clone(tick.settings), tick.now);
+            let hold = tick.operator_hold();
+            let settings = Arc::clone(tick.settings);
+            let now = tick.now;
             self.task.spawn_if_idle(move || {
                 let exit_description = wait_for_exit_description(&settings, now);
                 let message = format!("mfsmaster stopped unexpectedly ({exit_description})");

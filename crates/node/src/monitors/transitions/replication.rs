@@ -36,11 +36,13 @@ impl ReplicationReporter {
     /// Classifies the replication as `synced`, `away` (the peer was shut down) or `lost`, and raises an alert when that differs from the
     /// state reported last.
     pub fn report_changes(&mut self, tick: &TickContext, has_witnesses: bool) {
-        let (now, observed) = (tick.now, tick.observation);
+        let now = tick.now;
+        let observed = tick.observation;
         self.remind_of_missing_standby(tick);
         if observed.is_connected() {
             tick.volume.peer_role.clone_into(&mut self.last_peer_role);
-            (self.peer_shut_down, self.next_peer_probe_at) = (None, 0);
+            self.peer_shut_down = None;
+            self.next_peer_probe_at = 0;
             if !observed.is_in_sync() || self.synced_reported {
                 return;
             }
@@ -77,7 +79,8 @@ impl ReplicationReporter {
         }
         tick.files.write_value("told-replication", state);
         let (severity, outlook) = self.assess_peer_loss(tick);
-        let (peer, drbd_summary) = (&tick.settings.peer, tick.format_drbd_state());
+        let peer = &tick.settings.peer;
+        let drbd_summary = tick.format_drbd_state();
         let alert_loss = |message: &str| raise_alert(severity, "replication-lost", message);
         match (previous.as_str(), state) {
             ("", "lost") if !up => alert_loss(&format!(
@@ -107,7 +110,8 @@ impl ReplicationReporter {
             self.remind_at = None;
         } else if tick.now >= *self.remind_at.get_or_insert(tick.now + SECONDS_PER_DAY) && tick.observation.is_primary() {
             self.remind_at = Some(tick.now + SECONDS_PER_DAY);
-            let (peer, drbd_state) = (&tick.settings.peer, tick.volume);
+            let peer = &tick.settings.peer;
+            let drbd_state = tick.volume;
             let message = format!(
                 "there has been no standby for a day or longer: replication with {peer} is {}, {}/{} (mfsctl status shows what to do)",
                 drbd_state.connection, drbd_state.disk, drbd_state.peer_disk
@@ -127,7 +131,8 @@ impl ReplicationReporter {
             && let Ok(vip) = tick.settings.vip.parse::<IpAddr>()
         {
             self.next_peer_probe_at = tick.now + 10;
-            let (result, master) = (Arc::clone(&self.peer_serving), SocketAddr::new(vip, tick.settings.master_port));
+            let result = Arc::clone(&self.peer_serving);
+            let master = SocketAddr::new(vip, tick.settings.master_port);
             self.peer_probe.spawn_if_idle(move || result.store(liveness::is_master_responding(master), Ordering::Relaxed));
         }
         first || self.peer_serving.load(Ordering::Relaxed)

@@ -23,7 +23,9 @@ pub fn evaluate_trial_output(settings: &HaSettings, output: &str, exit_status: O
         Some(KILLED_STATUS) => TrialOutcome::NotRun("it was killed: too little memory, or no time for it".to_owned()),
         Some(_) => TrialOutcome::Fails,
     };
-    let (mut errors, mut problems, mut seen_lines) = (Vec::new(), Vec::new(), Vec::new());
+    let mut errors = Vec::new();
+    let mut problems = Vec::new();
+    let mut seen_lines = Vec::new();
     for line in output.lines() {
         // Most lines appear twice: syslog's copy has the program's name in front, and later versions add the severity.
         let line = if line.starts_with("mfs-trial[") { line.split_once("]: ").map_or(line, |(_, line)| line) } else { line };

@@ -51,7 +51,8 @@ fn explain_reports_the_state_and_changes_nothing() {
 #[test]
 fn prediction_follows_the_witnesses_on_both_masters() {
     let witnesses = WitnessSandbox::new(3);
-    let (node1, node2) = (as_healthy_active(witnesses.create_master("node1")), as_healthy_standby(witnesses.create_master("node2")));
+    let node1 = as_healthy_active(witnesses.create_master("node1"));
+    let node2 = as_healthy_standby(witnesses.create_master("node2"));
     assert_eq!(predicted_action(&node1), "go on serving: it has all data, and a majority of the witnesses would agree");
     give_two_votes_to(&witnesses, "node1");
     assert_eq!(predicted_action(&node2), "NOT take over: the witnesses name node1, which may have newer data");

@@ -90,7 +90,8 @@ fn drbd_event_handlers_raise_alerts() {
 #[test]
 fn missing_or_unknown_command_prints_the_usage() {
     let node = MasterSandbox::without_witnesses("node1");
-    let (none, unknown) = (node.run_ha(&[]), node.run_ha(&["frobnicate"]));
+    let none = node.run_ha(&[]);
+    let unknown = node.run_ha(&["frobnicate"]);
     assert_eq!((none.status.code(), unknown.status.code()), (Some(64), Some(64)));
     let usage = node.ha_stdout(&["help"]);
     assert!(usage.contains("\n  restart-master ") && usage.contains("\n  explain "), "{usage}");

@@ -11,7 +11,8 @@ fn the_first_to_claim_wins_and_the_other_loses() {
     let first_release = || WitnessSandbox::with_script(include_str!("../../../../../tests/fixtures/released/mfs-witness"), 3);
     with_and_without_agent(|start| {
         for witnesses in [WitnessSandbox::new(3), first_release()] {
-            let (node1, node2) = (witnesses.create_master("node1"), standby_with_lost_peer(&witnesses));
+            let node1 = witnesses.create_master("node1");
+            let node2 = standby_with_lost_peer(&witnesses);
             node1.set_peer_lost("Primary");
             let _services = (start(&node1), start(&node2));
             assert_fence_status(&node1, 4);
@@ -62,7 +63,8 @@ fn standby_contacts_the_witnesses_only_after_the_primarys_head_start() {
             let mut verb = [0; 5];
             std::io::Read::read_exact(&mut stream, &mut verb).is_ok() && verb == *b"claim"
         });
-        let (now, head_start_end) = (uptime_seconds(&node), lost + head_start);
+        let now = uptime_seconds(&node);
+        let head_start_end = lost + head_start;
         assert!(
             claim.is_some() && if waits { now >= head_start_end } else { now < lost + lost_ago + 30 },
             "{role} {lost_ago}: {now} {head_start_end}"
@@ -92,7 +94,8 @@ fn a_primary_whose_peer_has_the_votes_fences_itself_and_does_not_wait() {
         let (witnesses, node1) = master_with_lost_peer("Primary");
         assert_fence_status(&standby_with_lost_peer(&witnesses), 4);
         node1.add_settings("FENCE_WAIT=90");
-        let (_service, begin) = (start(&node1), Instant::now());
+        let _service = start(&node1);
+        let begin = Instant::now();
         assert_fence_status(&node1, 1);
         assert!(begin.elapsed() < Duration::from_secs(60), "{:?}", begin.elapsed());
         wait_for_log(&node1, "SELF-FENCE: primary without its peer and without a majority of the witnesses");
@@ -109,7 +112,8 @@ fn primary_without_a_quorum_times_out_and_does_not_reboot_if_self_fence_is_off()
     witnesses.set_unreachable(2, true);
     witnesses.set_unreachable(3, true);
     node1.add_settings("FENCE_WAIT=3 SELF_FENCE=no");
-    let (_service, begin) = (start_agent(&node1), Instant::now());
+    let _service = start_agent(&node1);
+    let begin = Instant::now();
     assert_fence_status(&node1, 1);
     assert!((3..10).contains(&begin.elapsed().as_secs()), "{:?}", begin.elapsed());
     wait_for_log(&node1, "SELF-FENCE: switched off by the settings");
@@ -195,7 +199,8 @@ fn votes_whose_responses_were_lost_are_released_when_the_peer_returns() {
     let (witnesses, node1) = master_with_lost_peer("Primary");
     node1.add_settings("FENCE_WAIT=90");
     witnesses.set_responses_lost(true);
-    let (_service, mut fence) = (start_agent(&node1), node1.spawn_ha(&["fence"]));
+    let _service = start_agent(&node1);
+    let mut fence = node1.spawn_ha(&["fence"]);
     witnesses.wait_until_all_vote_for(&node1, "node1");
     node1.set_in_sync("Primary/Secondary");
     assert_eq!(fence.0.wait().unwrap().code(), Some(1));
@@ -224,7 +229,8 @@ fn leftover_votes_are_deleted_only_when_in_sync() {
 #[test]
 fn active_master_alerts_when_the_witness_quorum_is_lost_and_restored() {
     let witnesses = WitnessSandbox::new(3);
-    let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+    let node1 = witnesses.create_master("node1");
+    let node2 = witnesses.create_master("node2");
     let alerts = |node: &MasterSandbox| node.list_dir("alerts").iter().map(|name| node.read(&format!("alerts/{name}"))).collect::<String>();
     node1.set_serving();
     witnesses.set_unreachable(2, true);
@@ -272,10 +278,8 @@ const OLD_WITNESSES: &str = "127.0.0.1 127.0.0.2 127.0.0.3";
 fn two_masters_cannot_both_win_during_a_change_of_witnesses() {
     for updated_claims_first in [true, false] {
         let witnesses = WitnessSandbox::new(6);
-        let (updated, not_updated) = (
-            master_with_witness_sets(&witnesses, "node1", &[4, 5, 6], OLD_WITNESSES),
-            master_with_witness_sets(&witnesses, "node2", &[1, 2, 3], ""),
-        );
+        let updated = master_with_witness_sets(&witnesses, "node1", &[4, 5, 6], OLD_WITNESSES);
+        let not_updated = master_with_witness_sets(&witnesses, "node2", &[1, 2, 3], "");
         let (first, second) = if updated_claims_first { (updated, not_updated) } else { (not_updated, updated) };
         first.set_peer_lost("Primary");
         second.set_peer_lost("Secondary");

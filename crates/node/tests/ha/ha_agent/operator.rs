@@ -141,7 +141,8 @@ fn decline_doubles_the_fault_duration_until_faults_are_cleared() {
 #[test]
 fn legacy_agent_command_only_sleeps() {
     let node = MasterSandbox::without_witnesses("node1");
-    let (mut agent, _service) = (node.spawn_ha(&["agent"]), start_agent(&node));
+    let mut agent = node.spawn_ha(&["agent"]);
+    let _service = start_agent(&node);
     wait_for_ticks(&node, 2);
     assert!(agent.0.try_wait().unwrap().is_none());
 }

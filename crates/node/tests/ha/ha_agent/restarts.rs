@@ -119,7 +119,8 @@ fn fence_handler_decides_by_itself_if_the_agent_dies_or_hangs() {
         let (witnesses, node1) = master_with_lost_peer("Primary");
         node1.add_settings("FENCE_WAIT=90");
         witnesses.set_all_unreachable(true);
-        let (service, mut fence) = (start_agent(&node1), node1.spawn_ha(&["fence"]));
+        let service = start_agent(&node1);
+        let mut fence = node1.spawn_ha(&["fence"]);
         wait_for_log(&node1, "fence: asked as Primary");
         assert!(Command::new("kill").args([signal, &service.0.id().to_string()]).status().unwrap().success());
         // A new agent waits for the process that is deciding.
@@ -140,7 +141,8 @@ fn resumed_agent_does_not_self_fence_a_master_that_got_the_votes_meanwhile() {
     let (witnesses, node1) = master_with_lost_peer("Primary");
     node1.add_settings("FENCE_WAIT=4");
     witnesses.set_all_unreachable(true);
-    let (service, mut fence) = (start_agent(&node1), node1.spawn_ha(&["fence"]));
+    let service = start_agent(&node1);
+    let mut fence = node1.spawn_ha(&["fence"]);
     let signal = |signal: &str| assert!(Command::new("kill").args([signal, &service.0.id().to_string()]).status().unwrap().success());
     wait_for_log(&node1, "fence: asked as Primary");
     signal("-STOP");

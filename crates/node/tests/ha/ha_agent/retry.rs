@@ -98,7 +98,8 @@ fn a_split_brain_is_alerted_once_while_the_standby_keeps_reconnecting() {
     let _service = start_agent(&node);
     wait_for_health("0");
     wait_for_ticks(&node, 2);
-    let (unhealthy, healthy) = (count_alerts("unhealthy"), count_alerts("healthy"));
+    let unhealthy = count_alerts("unhealthy");
+    let healthy = count_alerts("healthy");
     let new_alerts = || [count_alerts("split-brain"), count_alerts("unhealthy") - unhealthy, count_alerts("healthy") - healthy];
 
     node.set_drbd_state(STANDALONE_SECONDARY);

@@ -88,7 +88,8 @@ fn a_disk_beyond_the_last_common_checkpoint_is_overwritten_only_if_the_peer_has_
 #[test]
 fn a_disk_behind_the_checkpoint_of_the_peer_stays_down_until_an_operator_keeps_it() {
     let witnesses = WitnessSandbox::new(3);
-    let (node, peer) = (booted_master(&witnesses, 30, 20), witnesses.create_master("node1"));
+    let node = booted_master(&witnesses, 30, 20);
+    let peer = witnesses.create_master("node1");
     connect_peer_channel(&peer, &node);
     let offset = peer.set_disk_position(40);
     let _peer_service = start_agent(&peer);

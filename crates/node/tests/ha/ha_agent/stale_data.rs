@@ -24,7 +24,8 @@ fn promotion_error(node: &MasterSandbox, drbd_state: &str) -> String {
 fn node_with_a_diskless_peer_holds_the_votes_in_either_role_until_both_are_in_sync() {
     for (roles, peer_disk) in [("Primary/Secondary", "Failed"), ("Secondary/Primary", "Diskless")] {
         let witnesses = WitnessSandbox::new(3);
-        let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+        let node1 = witnesses.create_master("node1");
+        let node2 = witnesses.create_master("node2");
         node1.set_drbd_state(&format!("cs:Connected ro:{roles} ds:UpToDate/{peer_disk} C r-----"));
         node1.write("run/hold", "999999999 a person works\n");
         let _service = start_agent(&node1);
@@ -44,7 +45,8 @@ fn node_with_a_diskless_peer_holds_the_votes_in_either_role_until_both_are_in_sy
 #[test]
 fn a_booting_master_learns_from_its_peer_that_the_newest_data_are_on_a_failed_disk() {
     let witnesses = WitnessSandbox::new(3);
-    let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+    let node1 = witnesses.create_master("node1");
+    let node2 = witnesses.create_master("node2");
     connect_peer_channel(&node1, &node2);
     witnesses.set_all_unreachable(true);
     node1.write("var/newest", "node2 has older data\n");

@@ -30,7 +30,8 @@ fn elected_master(settings: &str) -> MasterSandbox {
 /// Returns a healthy active master with a lease of six seconds, its agent and its lease guard.
 fn guarded_master() -> (MasterSandbox, ChildGuard, ChildGuard) {
     let node = elected_master("LEASE=6");
-    let (agent, guard) = (start_agent(&node), node.spawn_ha(&["agent"]));
+    let agent = start_agent(&node);
+    let guard = node.spawn_ha(&["agent"]);
     wait_for_file_content(&node, "run/health", "0");
     (node, agent, guard)
 }
@@ -59,7 +60,8 @@ fn expect_pings(socket: &UnixDatagram, count: usize) {
 #[test]
 fn systemd_is_pinged_while_waiting_for_the_lock_and_from_the_loop() {
     let node = MasterSandbox::without_witnesses("node1");
-    let (socket, lock) = (fake_systemd_socket(&node), File::open(node.path("run")).unwrap());
+    let socket = fake_systemd_socket(&node);
+    let lock = File::open(node.path("run")).unwrap();
     rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
     let _agent = node.spawn_agent();
     expect_pings(&socket, 2);

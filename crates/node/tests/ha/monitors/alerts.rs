@@ -127,7 +127,8 @@ fn changes_of_health_and_replication_raise_one_alert_each() {
 
 #[test]
 fn won_and_lost_votes_raise_alerts() {
-    let (witnesses, kinds) = (WitnessSandbox::new(3), ["votes-won", "votes-lost"]);
+    let witnesses = WitnessSandbox::new(3);
+    let kinds = ["votes-won", "votes-lost"];
     let node = with_alert_inboxes(witnesses.create_master("node1"));
     node.add_settings("WITNESS_WAIT=2 FENCE_WAIT=2");
     let _service = start_healthy_agent(&node);
@@ -179,7 +180,8 @@ fn repeatedly_refused_start_raises_one_alert_per_hour() {
 
 #[test]
 fn setting_releasing_and_expiry_of_a_hold_raise_alerts() {
-    let (node, kinds) = (standby_with_inbox(), ["hold", "hold-released", "hold-expired"]);
+    let node = standby_with_inbox();
+    let kinds = ["hold", "hold-released", "hold-expired"];
     let _service = start_healthy_agent(&node);
     assert_eq!(node.ha_exit_status(&["hold", "60", "new disks"]), 0);
     assert_eq!(node.ha_exit_status(&["unhold"]), 0);

@@ -37,7 +37,8 @@ fn benchmark_idle_agent(role: &str, agent: &ChildGuard) {
     let Some(seconds) = bench::benchmark_seconds() else { return };
     // Just after its start, the agent does not cache the kernel's tables yet.
     std::thread::sleep(Duration::from_secs(6));
-    let (began, before) = (Instant::now(), processor_time(agent));
+    let began = Instant::now();
+    let before = processor_time(agent);
     std::thread::sleep(Duration::from_secs(seconds));
     let a_day = (processor_time(agent) - before).div_duration_f64(began.elapsed()) * 86_400.0;
     let status = std::fs::read_to_string(format!("/proc/{}/status", agent.0.id())).unwrap();

@@ -18,8 +18,10 @@ pub struct LivenessFixture {
 pub fn start_liveness_fixture() -> LivenessFixture {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let (is_responding, query_count) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicU32::new(0)));
-    let (responds, count) = (Arc::clone(&is_responding), Arc::clone(&query_count));
+    let is_responding = Arc::new(AtomicBool::new(true));
+    let query_count = Arc::new(AtomicU32::new(0));
+    let responds = Arc::clone(&is_responding);
+    let count = Arc::clone(&query_count);
     std::thread::spawn(move || {
         let mut unanswered = Vec::new();
         for mut stream in listener.incoming().flatten() {
@@ -96,7 +98,8 @@ fn busy_mfsmaster_is_not_killed() {
         let fixture = start_liveness_fixture();
         let _service = fixture.start_agent_then_stop_responding(state);
         // A query times out after five seconds.
-        let (before, switches) = (fixture.queries_received(), AtomicU32::new(300));
+        let before = fixture.queries_received();
+        let switches = AtomicU32::new(300);
         fixture.node.wait_until("it was looked at for a while", |n| {
             // A busy process that sleeps is woken between two ticks. One that runs or waits for its disk may not be.
             if state.starts_with('S') {

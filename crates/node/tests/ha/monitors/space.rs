@@ -76,7 +76,8 @@ impl TmpfsVolume {
     /// Grows or shrinks a filler file until `free_mib` and a half MiB are free.
     fn set_free_space(&self, free_mib: u64) {
         let filler = File::options().append(true).create(true).open(self.path("filler")).unwrap();
-        let (usage, filler_size) = (statvfs(self.path("")).unwrap(), filler.metadata().unwrap().len());
+        let usage = statvfs(self.path("")).unwrap();
+        let filler_size = filler.metadata().unwrap().len();
         let size = filler_size + usage.f_bavail * usage.f_frsize - free_mib * MIB - MIB / 2;
         if size > filler_size {
             fallocate(&filler, FallocateFlags::empty(), 0, size).unwrap();
@@ -120,7 +121,8 @@ impl TmpfsVolume {
 #[test]
 fn reserve_is_created_released_at_once_and_recreated_only_with_ample_space() {
     let volume = TmpfsVolume::with_reserve(elected_master());
-    let (node, point) = (&volume.node, volume.node.path("data"));
+    let node = &volume.node;
+    let point = volume.node.path("data");
     assert_eq!((volume.allocated_bytes(RESERVE), node.status_value("space").as_str()), (8 * MIB, "ok 72 100 8"));
     volume.assert_state_at_free_space(7, "low", 8);
     let expected =
@@ -255,7 +257,9 @@ fn standby_does_not_monitor_the_volume() {
 
 #[test]
 fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
-    let (node, log, old) = (elected_master(), "mfs/changelog.0.mfs", "mfs/changelog.1.mfs");
+    let node = elected_master();
+    let log = "mfs/changelog.0.mfs";
+    let old = "mfs/changelog.1.mfs";
     // The HA agent finds an old changelog with space allocated beyond its end.
     let script = "f=$MOUNT_POINT/mfs/changelog.1.mfs; fallocate -n -l 3MiB \"$f\" && touch -d '10 minutes ago' \"$f\"\n";
     node.write("mfs-ha", &node.read("mfs-ha").replace("export PATH", &format!("{script}export PATH")));
@@ -276,7 +280,8 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
 /// Returns an active master with metadata at version 1 and the changes 1 to `last`, except those in `missing`. Its fake mfsmaster reports
 /// version 21, in the INFO format of 3.0.117.
 fn master_with_changes(last: u64, missing: std::ops::Range<u64>) -> MasterSandbox {
-    let (node, listener) = (elected_master(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let node = elected_master();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     node.set_listening_on(listener.local_addr().unwrap().port());
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
@@ -337,7 +342,8 @@ fn a_demotion_interrupts_the_scan_of_a_large_changelog() {
 #[test]
 fn was_full_marker_is_removed_if_no_change_is_missing() {
     let volume = TmpfsVolume::new(master_with_changes(20, 0..0), 1);
-    let (node, uptime) = (&volume.node, |n: &MasterSandbox| n.read("proc/uptime").split('.').next().unwrap().parse::<u64>().unwrap());
+    let node = &volume.node;
+    let uptime = |n: &MasterSandbox| n.read("proc/uptime").split('.').next().unwrap().parse::<u64>().unwrap();
     node.wait_until("the next look is not at once", |n| n.read("run/was-full").trim().parse().is_ok_and(|at: u64| at > uptime(n) + 30));
     assert!(!node.read("log").contains("all changes are on it"), "full still");
     volume.assert_state_at_free_space(20, "low", 0);

@@ -33,7 +33,8 @@ pub fn with_real_mfsmaster(node: MasterSandbox) -> MasterSandbox {
 /// Writes a valid `mfsmaster.cfg` and `mfsexports.cfg`, with the additional lines `setting` and `export`.
 fn write_configuration(node: &MasterSandbox, setting: &str, export: &str) {
     let etc = node.path("etc");
-    let (exports, topology) = (etc.join("mfsexports.cfg"), etc.join("mfstopology.cfg"));
+    let exports = etc.join("mfsexports.cfg");
+    let topology = etc.join("mfstopology.cfg");
     node.write_master_cfg(&format!(
         "WORKING_USER = root\nWORKING_GROUP = root\nEXPORTS_FILENAME = {}\nTOPOLOGY_FILENAME = {}\nAUTH_CODE = s3cret\n{setting}\n",
         exports.display(),

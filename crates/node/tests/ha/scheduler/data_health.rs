@@ -25,7 +25,8 @@ fn a_killed_chunkserver_is_reported_once_by_each_master_and_planned_work_is_not(
             is_chunkserver: true,
         };
         configure_jobs(&node, &[], |config| {
-            (config.sends_alerts, config.client_port) = (true, port);
+            config.sends_alerts = true;
+            config.client_port = port;
             config.members.extend([server(3), server(4), ClusterMember { is_metalogger: true, ..server(99) }]);
         });
         let alerts_after = |checks| {

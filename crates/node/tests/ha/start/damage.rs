@@ -140,7 +140,8 @@ fn an_interrupted_write_of_any_length_is_dropped() {
 fn the_metalogger_must_supply_all_damaged_changes() {
     for (first, damage) in [(168, garble_line as fn(&[u8]) -> _), (168, zero_line), (100, zero_line)] {
         let node = crashed_master_with_metalogger();
-        let (whole, logged) = (node.read(CHANGELOG), node.read("ml/changelog_ml.0.mfs"));
+        let whole = node.read(CHANGELOG);
+        let logged = node.read("ml/changelog_ml.0.mfs");
         damage_lines(&node, first..=202, damage);
         node.write("ml/changelog_ml.0.mfs", &logged[..logged.find("\n190: ").unwrap() + 1]);
         assert_refused(&node, "has no change 190");

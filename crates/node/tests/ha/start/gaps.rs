@@ -106,9 +106,13 @@ fn gap_between_two_changelogs_is_filled() {
 /// The metalogger has these changes as the master originally wrote them.
 #[test]
 fn changes_corrected_by_an_earlier_start_still_match_the_metalogger() {
-    let (session, lock, repair, other) = ("SESDEL(1)", "FLOCK(37,1,5,U)", "REPAIR(37,0):1", "ACCESS(37)");
+    let session = "SESDEL(1)";
+    let lock = "FLOCK(37,1,5,U)";
+    let repair = "REPAIR(37,0):1";
+    let other = "ACCESS(37)";
     let added = "CHUNKADD(18,0,0)";
-    let (copy, read) = ("SNAPSHOT(3,4,x,0,0,500,[10,20],18):3,0,0,0,0,2", "SNAPSHOT(3,4,x,0,0,500,[010,020],18):3,0,0,0,0,2");
+    let copy = "SNAPSHOT(3,4,x,0,0,500,[10,20],18):3,0,0,0,0,2";
+    let read = "SNAPSHOT(3,4,x,0,0,500,[010,020],18):3,0,0,0,0,2";
     let text = |changes: &[(u32, &str)]| -> String { changes.iter().map(|(n, change)| format!("{n}: 1795342933|{change}\n")).collect() };
     for (on_volume, fits) in [(lock, true), (other, false)] {
         let node = crashed_master_with_metalogger();

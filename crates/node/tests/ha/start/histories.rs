@@ -121,7 +121,8 @@ impl HistoryGenerator {
         self.now += 1;
         (self.history_inodes, self.directories, self.writes) = Default::default();
         for hours in [24, 1, 0] {
-            let (inode, number) = (self.allocate_inode(), self.next_chunk);
+            let inode = self.allocate_inode();
+            let number = self.next_chunk;
             self.log_change(format!("CREATE(1,{inode}.{number},2,493,18,0,0,0):{inode}"));
             if hours != 24 {
                 self.log_change(format!("SETTRASHTIME({inode},0,{},0):1,0,0", hours * 3600));
@@ -218,7 +219,8 @@ impl HistoryGenerator {
 
     /// Picks a random name in one of the current history's directories. It may be in use.
     fn pick_entry(&mut self) -> DirectoryEntry {
-        let (directory, name) = (self.rng.random_range(0..self.directories.len()), self.rng.random_range(0..FILE_NAMES.len()));
+        let directory = self.rng.random_range(0..self.directories.len());
+        let name = self.rng.random_range(0..FILE_NAMES.len());
         (self.directories[directory].0, FILE_NAMES[name])
     }
 
@@ -275,7 +277,8 @@ impl HistoryGenerator {
         let index = if self.chance(600) { 0 } else { self.rng.random_range(0..4) };
         let file = &self.files[&inode];
         let before = file.chunks.get(index).copied().unwrap_or(0);
-        let (usable, length) = (!file.names.is_empty() || !file.open_sessions.is_empty(), file.length);
+        let usable = !file.names.is_empty() || !file.open_sessions.is_empty();
+        let length = file.length;
         let locked = before != 0 && self.chunks[&before].locked_until >= self.now;
         // Only the client that holds the lock may write again.
         if !usable || (locked && !self.chance(200)) {
@@ -322,7 +325,8 @@ impl HistoryGenerator {
             return;
         }
         if !std::mem::replace(&mut write.length_logged, true) && (write.truncates || write.end > file.length) {
-            let (inode, end) = (write.inode, write.end);
+            let inode = write.inode;
+            let end = write.end;
             self.set_length(inode, end);
             self.log_change(format!("LENGTH({inode},{end},0)"));
             return;
@@ -477,11 +481,13 @@ impl HistoryGenerator {
     /// Appends the chunks of one random file to another, so that both share them.
     fn append_file(&mut self) {
         let (Some((from, _)), Some((to, _))) = (self.pick_linked_file(), self.pick_linked_file()) else { return };
-        let (length, chunks) = (self.files[&from].length, self.files[&from].chunks.clone());
+        let length = self.files[&from].length;
+        let chunks = self.files[&from].chunks.clone();
         if from == to || length == 0 {
             return;
         }
-        let (count, file) = (usize::try_from(length.div_ceil(CHUNK_BYTES)).unwrap(), self.files.get_mut(&to).unwrap());
+        let count = usize::try_from(length.div_ceil(CHUNK_BYTES)).unwrap();
+        let file = self.files.get_mut(&to).unwrap();
         let begin = usize::try_from(file.length.div_ceil(CHUNK_BYTES)).unwrap();
         file.chunks.resize(file.chunks.len().max(begin + count), 0);
         let cut: Vec<u64> = file.chunks[begin..].iter_mut().map(std::mem::take).collect();
@@ -500,7 +506,9 @@ impl HistoryGenerator {
     fn snapshot_file(&mut self) {
         let (Some((from, _)), name) = (self.pick_linked_file(), self.pick_entry()) else { return };
         let ModelFile { chunks, length, trash_hours, .. } = &self.files[&from];
-        let (chunks, length, trash_hours) = (chunks.clone(), *length, *trash_hours);
+        let chunks = chunks.clone();
+        let length = *length;
+        let trash_hours = *trash_hours;
         if let Some(there) = self.names.get(&name) {
             // mfsmaster keeps the existing file if nothing differs.
             if *there == from || (self.files[there].length == length && self.files[there].chunks == chunks) {

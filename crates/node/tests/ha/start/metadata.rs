@@ -142,7 +142,8 @@ fn newest_complete_metadata_file_is_chosen() {
 #[test]
 fn the_previous_save_replaces_one_that_a_power_cut_has_torn() {
     let node = master_with_fixture("m1.crash2");
-    let (last, previous) = (node.path("data/mfs/metadata.mfs.back"), node.path("data/mfs/metadata.mfs.back.1"));
+    let last = node.path("data/mfs/metadata.mfs.back");
+    let previous = node.path("data/mfs/metadata.mfs.back.1");
     let whole = fs::read(&last).unwrap();
     fs::write(&previous, &whole).unwrap();
     fs::write(&last, &whole[..whole.len() / 2]).unwrap();

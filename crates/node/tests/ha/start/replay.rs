@@ -24,7 +24,8 @@ impl RealMfsmaster {
         std::fs::create_dir(path("data")).unwrap();
         std::fs::write(path("data/metadata.mfs"), "MFSM NEW").unwrap();
         std::fs::write(path("data/changelog.0.mfs"), changelog).unwrap();
-        let (user, group) = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
+        let user = rustix::process::getuid().as_raw();
+        let group = rustix::process::getgid().as_raw();
         let settings = format!("DATA_PATH = {}\nWORKING_USER = #{user}\nWORKING_GROUP = #{group}\n", path("data").display());
         std::fs::write(path("cfg"), settings).unwrap();
         let out = self.command("mfsmaster").arg("-c").arg(path("cfg")).arg("restore").output().unwrap();
@@ -81,7 +82,8 @@ fn render_changelog(
     histories: &[CrashHistory],
     found: &[InterruptedWrites],
 ) -> String {
-    let (mut log, mut number) = (String::new(), 0);
+    let mut log = String::new();
+    let mut number = 0;
     let mut add = |time: u32, change: &str| {
         number += 1;
         writeln!(log, "{number}: {time}|{change}").unwrap();
@@ -135,7 +137,8 @@ fn verify_rollbacks(
     let replay = |treatment| master.replay(&render_changelog(treatment, initial_changes, histories, found));
     let unlocked = replay(ChunkTreatment::UnlockOnly)
         .unwrap_or_else(|error| panic!("mfsmaster {} does not write such histories: {error}", master.version));
-    let (rolled_back, never_written) = (replay(ChunkTreatment::RollBack)?, replay(ChunkTreatment::NeverWritten)?);
+    let rolled_back = replay(ChunkTreatment::RollBack)?;
+    let never_written = replay(ChunkTreatment::NeverWritten)?;
     if let Some((key, line)) = rolled_back.iter().find(|(key, line)| never_written.get(*key) != Some(line)) {
         return Err(format!("not as if the write had never begun:\n{line}\n{:?}", never_written.get(key)));
     }
@@ -172,7 +175,10 @@ fn generate_histories(seed: u64, is_moosefs_4: bool, count: usize) -> (Vec<Gener
 fn rolled_back_write_equals_one_that_never_began() {
     let history_count = std::env::var("HISTORIES").ok().map_or(200, |n| n.parse::<usize>().unwrap());
     for master in RealMfsmaster::find_all() {
-        let (mut seed, mut verified, mut writes, mut rolled_back) = (0, 0, 0, 0);
+        let mut seed = 0;
+        let mut verified = 0;
+        let mut writes = 0;
+        let mut rolled_back = 0;
         while verified < history_count {
             let (initial_changes, histories) =
                 generate_histories(seed, master.version.starts_with('4'), HISTORIES_PER_LOG.min(history_count - verified));

@@ -49,7 +49,8 @@ fn write_changelog(node: &MasterSandbox, first_id: u32, changes: &[String]) {
 fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> MasterSandbox {
     let node = MasterSandbox::active_master();
     node.write("bin/mfsmaster", &format!("#!/bin/sh\nexec {} \"$@\"\n", master.display()));
-    let (user, group) = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
+    let user = rustix::process::getuid().as_raw();
+    let group = rustix::process::getgid().as_raw();
     let exports = node.path("etc/mfsexports.cfg");
     node.write_master_cfg(&format!(
         "WORKING_USER = #{user}\nWORKING_GROUP = #{group}\nNICE_LEVEL = 0\nCHANGELOG_SAVE_MODE = 1\nEXPORTS_FILENAME = {}\n",
@@ -81,7 +82,8 @@ fn start_with_load_of(node: &MasterSandbox, seconds: u32, clock_jump: &Path) -> 
 
 /// Compiles [`CLOCK_JUMP_SOURCE`] into a shared library in `dir`, and returns its path.
 fn compile_clock_jump(dir: &Path) -> PathBuf {
-    let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
+    let source = dir.join("clock.c");
+    let library = dir.join("clock.so");
     fs::write(&source, CLOCK_JUMP_SOURCE).unwrap();
     assert!(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status().unwrap().success());
     library

@@ -24,10 +24,12 @@ const ABSENT: Registration = Registration { is_connected: false, is_sending_chun
 
 /// Answers the queries on one connection as MooseFS 3.0.117 would, for a chunkserver at `port` of this machine.
 fn answer_queries(mut stream: TcpStream, port: u16, schedule: RegistrationSchedule) -> std::io::Result<()> {
-    let (started, mut header) = (Instant::now(), [0; 8]);
+    let started = Instant::now();
+    let mut header = [0; 8];
     loop {
         stream.read_exact(&mut header)?;
-        let (command, now) = (u32::from_be_bytes(*header.first_chunk().unwrap()), schedule(started.elapsed().as_secs_f64()));
+        let command = u32::from_be_bytes(*header.first_chunk().unwrap());
+        let now = schedule(started.elapsed().as_secs_f64());
         let payload = match command {
             10 => vec![0, 3, 0, 234],
             500 => [&[u8::from(!now.is_connected), 3, 0, 234, 127, 0, 0, 1][..], &port.to_be_bytes(), &[0; 59]].concat(),
@@ -45,8 +47,10 @@ fn answer_queries(mut stream: TcpStream, port: u16, schedule: RegistrationSchedu
 
 /// Promotes a node whose mfsmaster follows `schedule`, and returns the logged reason for the admission and how long the promotion took.
 fn promote(is_chunkserver_reachable: bool, schedule: RegistrationSchedule) -> (String, Duration) {
-    let (master, chunkserver) = (TcpListener::bind("127.0.0.9:0").unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let (node, master_port) = (MasterSandbox::without_witnesses("node1"), master.local_addr().unwrap().port());
+    let master = TcpListener::bind("127.0.0.9:0").unwrap();
+    let chunkserver = TcpListener::bind("127.0.0.1:0").unwrap();
+    let node = MasterSandbox::without_witnesses("node1");
+    let master_port = master.local_addr().unwrap().port();
     // Nothing listens on port 1.
     let port = if is_chunkserver_reachable { chunkserver.local_addr().unwrap().port() } else { 1 };
     std::thread::spawn(move || answer_queries(master.accept()?.0, port, schedule));
@@ -97,8 +101,10 @@ fn an_endless_registration_does_not_cost_the_clients_their_sessions() {
 
 /// Returns a node whose fake mfsmaster closes its port at the first query. The next start opens it again.
 fn node_whose_master_dies_once() -> MasterSandbox {
-    let (master, node) = (TcpListener::bind("127.0.0.9:0").unwrap(), MasterSandbox::without_witnesses("node1"));
-    let (port, tcp_table) = (master.local_addr().unwrap().port(), node.path("proc/net/tcp"));
+    let master = TcpListener::bind("127.0.0.9:0").unwrap();
+    let node = MasterSandbox::without_witnesses("node1");
+    let port = master.local_addr().unwrap().port();
+    let tcp_table = node.path("proc/net/tcp");
     node.add_settings(&format!("MASTER_PORT={port}"));
     node.write("bin/systemctl", &node.read("bin/systemctl").replace("24CD", &format!("{port:04X}")));
     std::thread::spawn(move || {

@@ -21,9 +21,11 @@ fn new_master_resets_the_dead_masters_connections_but_no_live_ones() {
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
     let master = TcpListener::bind("127.0.0.9:0").unwrap();
     let connect = || (TcpStream::connect(master.local_addr().unwrap()).unwrap(), master.accept().unwrap().0);
-    let ((mut waiting_client, dead_server_end), (mut live_client, mut live_server_end)) = (connect(), connect());
+    let (mut waiting_client, dead_server_end) = connect();
+    let (mut live_client, mut live_server_end) = connect();
 
-    let (old_master, new_master) = (MasterSandbox::active_master(), MasterSandbox::without_witnesses("node2"));
+    let old_master = MasterSandbox::active_master();
+    let new_master = MasterSandbox::without_witnesses("node2");
     [&old_master, &new_master].iter().for_each(|node| fs::create_dir(node.path("data/.mfs-ha")).unwrap());
     old_master.write("proc/net/tcp", &(LISTENING_TCP_TABLE.to_owned() + &fs::read_to_string("/proc/thread-self/net/tcp").unwrap()));
     old_master.notify("master");

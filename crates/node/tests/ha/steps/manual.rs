@@ -122,7 +122,8 @@ fn restart_and_reload_are_refused_if_mfsmaster_rejects_its_configuration() {
 
 #[test]
 fn wait_serving_needs_a_response_and_not_only_a_listening_port() {
-    let (node, listener) = (MasterSandbox::active_master(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let node = MasterSandbox::active_master();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     node.set_listening_on(port);
     std::thread::spawn(move || {

@@ -131,7 +131,8 @@ fn promotion_waits_longer_while_the_peer_saves_metadata() {
 fn manual_promotion_is_refused_if_the_witnesses_name_the_peer() {
     const OUTDATED: &str = "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/Outdated C r-----";
     let witnesses = WitnessSandbox::new(3);
-    let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+    let node1 = witnesses.create_master("node1");
+    let node2 = witnesses.create_master("node2");
     node2.set_drbd_state(OUTDATED);
     assert_succeeds(&node2, "promote");
     node2.wait_until("all witnesses name it", |_| witnesses.vote_holders().iter().filter(|holder| *holder == "node2").count() >= 2);

@@ -60,7 +60,8 @@ fn demote_for_switchover(prepare: impl Fn(&MasterSandbox)) -> (bool, String) {
     prepend_to_fake(&node, "systemctl", &format!("[ \"$1\" != stop ] || {{ {stores}; }}"));
     prepare(&node);
     assert_succeeds(&node, "demote");
-    let (killed, log) = (master.0.try_wait().unwrap().is_some_and(|status| status.signal() == Some(9)), node.read("log"));
+    let killed = master.0.try_wait().unwrap().is_some_and(|status| status.signal() == Some(9));
+    let log = node.read("log");
     assert_eq!(killed, log.contains("ended without a store"), "{log}");
     // A metalogger or a warm standby can download only the last two changelogs, which must reach back to the last complete save.
     assert!(!killed || (node.exists("data/mfs/changelog.0.mfs") && !node.exists("data/mfs/changelog.1.mfs")));

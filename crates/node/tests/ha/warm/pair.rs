@@ -35,7 +35,8 @@ impl WarmPair {
     pub fn new(mfsmaster: &RealMfsmaster) -> Self {
         let node = MasterSandbox::without_witnesses("node1");
         for program in ["mfsmaster", "mfsmount", "mfsmakesnapshot", "mfssetquota", "mfssettrashtime"] {
-            let (command, wrapper) = (mfsmaster.command(program), format!("bin/{program}"));
+            let command = mfsmaster.command(program);
+            let wrapper = format!("bin/{program}");
             let words: Vec<_> = [command.get_program()].into_iter().chain(command.get_args()).map(|word| word.to_string_lossy()).collect();
             node.write(&wrapper, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")));
             node.make_executable(&wrapper);
@@ -84,7 +85,8 @@ impl WarmPair {
 
     /// Returns a command that runs in the namespaces and in the sandbox's directory.
     pub fn command(&self, program: &str) -> Command {
-        let (mut command, directory) = (self.node.command("nsenter"), self.node.dir.path());
+        let mut command = self.node.command("nsenter");
+        let directory = self.node.dir.path();
         command.args(["--net", "--mount", "--target", &self.namespace.0.id().to_string(), "env", "-C"]).arg(directory).arg(program);
         command.env("MFS_HA_SANDBOX", directory);
         command

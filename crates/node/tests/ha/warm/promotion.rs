@@ -30,7 +30,8 @@ fn dump_metadata(mfsmaster: &RealMfsmaster, pair: &WarmPair, file: &str) -> Vec<
 /// selects another workload.
 #[test]
 fn the_promoted_master_saves_the_same_metadata_as_a_cold_replay() {
-    let (masters, seed) = (RealMfsmaster::find_all(), std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap()));
+    let masters = RealMfsmaster::find_all();
+    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
     for mfsmaster in &masters {
         let mut pair = WarmPair::new(mfsmaster);
         pair.enable_group_commit(mfsmaster);

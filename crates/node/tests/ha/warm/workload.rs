@@ -40,7 +40,9 @@ impl Workload {
 
     fn next_command(&mut self) -> String {
         self.steps += 1;
-        let (step, directory, operation) = (self.steps, format!("mnt/d{}", self.random_below(3)), self.random_below(14));
+        let step = self.steps;
+        let directory = format!("mnt/d{}", self.random_below(3));
+        let operation = self.random_below(14);
         let new = format!("'{directory}/f{step} (ä,%)'");
         if self.files.is_empty() || operation > 10 {
             self.files.push(new.clone());
