@@ -1,7 +1,9 @@
-//! Builds the node program (`crates/node`) as a static binary, which mfsctl embeds. The entry point is `main`.
+//! Builds the node program (`crates/node`) as a static binary, which mfsctl embeds. The entry point
+//! is `main`.
 //!
-//! The results are `OUT_DIR/program-x86_64` and `OUT_DIR/program-aarch64`; the file of an architecture that is not built is empty. The
-//! program is built for the target of mfsctl itself, or for the targets listed in `MFSCTL_PROGRAM_TARGETS`.
+//! The results are `OUT_DIR/program-x86_64` and `OUT_DIR/program-aarch64`; the file of an
+//! architecture that is not built is empty. The program is built for the target of mfsctl itself,
+//! or for the targets listed in `MFSCTL_PROGRAM_TARGETS`.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -47,37 +49,62 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Builds the node program for `target` with a nested cargo run and copies it to `out_dir`. A failed build is reported through
-/// `cargo::error` lines, not through the result.
+/// Builds the node program for `target` with a nested cargo run and copies it to `out_dir`. A
+/// failed build is reported through `cargo::error` lines, not through the result.
 fn build_node_program(target: &str, version: &str, out_dir: &Path) -> Result<(), Box<dyn Error>> {
     let target_dir = out_dir.join("target");
     let mut cargo = Command::new(env::var("CARGO")?);
     cargo
-        .args(["build", "--locked", "--profile", "node", "--package", "node", "--example", "mfs-ha", "--target", target, "--target-dir"])
+        .args([
+            "build",
+            "--locked",
+            "--profile",
+            "node",
+            "--package",
+            "node",
+            "--example",
+            "mfs-ha",
+            "--target",
+            target,
+            "--target-dir",
+        ])
         .arg(&target_dir);
     // The outer build holds the lock of its own directories until this one ends.
     cargo.env("CARGO_BUILD_BUILD_DIR", &target_dir);
     // The nested build must not inherit clippy or the flags of the outer build.
     cargo.env_remove("RUSTC_WORKSPACE_WRAPPER").env_remove("RUSTC_WRAPPER");
     // Rust ships musl and a linker for it for every architecture.
-    let musl = if target.ends_with("-musl") { "\x1f-Clinker=rust-lld\x1f-Clink-self-contained=yes" } else { "" };
+    let musl = if target.ends_with("-musl") {
+        "\x1f-Clinker=rust-lld\x1f-Clink-self-contained=yes"
+    } else {
+        ""
+    };
     cargo.env("CARGO_ENCODED_RUSTFLAGS", format!("-Ctarget-feature=+crt-static{musl}"));
     let output = cargo.env("MFS_HA_VERSION", version).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     if output.status.success() {
         let arch = target.split('-').next().unwrap_or_default();
-        fs::copy(target_dir.join(target).join("node/examples/mfs-ha"), out_dir.join(format!("program-{arch}")))?;
+        fs::copy(
+            target_dir.join(target).join("node/examples/mfs-ha"),
+            out_dir.join(format!("program-{arch}")),
+        )?;
     } else if stderr.contains("find library -lc") || stderr.contains("cannot find -lc") {
-        println!("cargo::error=the program for the nodes is static, and libc.a for {target} is missing: install libc6-dev (Debian),");
-        println!("cargo::error=or glibc-static (Enterprise Linux; from 8 on it is in the repository powertools or crb)");
+        println!(
+            "cargo::error=the program for the nodes is static, and libc.a for {target} is missing: \
+             install libc6-dev (Debian),"
+        );
+        println!(
+            "cargo::error=or glibc-static (Enterprise Linux; from 8 on it is in the repository \
+             powertools or crb)"
+        );
     } else {
         stderr.lines().for_each(|line| println!("cargo::error={line}"));
     }
     Ok(())
 }
 
-/// Returns the version of the node program: the FNV-1a hash of its source files, so that the same sources have the same version on every
-/// machine.
+/// Returns the version of the node program: the FNV-1a hash of its source files, so that the same
+/// sources have the same version on every machine.
 fn hash_sources() -> io::Result<String> {
     let mut unvisited: Vec<PathBuf> = NODE_PROGRAM_SOURCES.map(PathBuf::from).into();
     let mut files: Vec<PathBuf> = Vec::new();

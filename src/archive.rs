@@ -1,4 +1,5 @@
-//! Metadata backups and support bundles on the operator's machine. Start with [`BackupStore`] and [`SupportBundle`].
+//! Metadata backups and support bundles on the operator's machine. Start with [`BackupStore`] and
+//! [`SupportBundle`].
 //!
 //! The format of backups is in the crate `backup`, because the nodes write it too.
 
@@ -8,9 +9,13 @@ mod records;
 pub mod testing;
 
 pub use backup::{
-    ArchiveError, BackupManifest, BackupSourceRole, BackupStore, CHECKSUMS_FILE, ChangeTime, MANIFEST_FILE, PartialBackup, RestoreProof,
-    available_space, file_sha256, file_sha256_with_keepalive, is_metadata_or_changelog, is_safe_file_name, parent_directory,
+    ArchiveError, BackupManifest, BackupSourceRole, BackupStore, CHECKSUMS_FILE, ChangeTime,
+    MANIFEST_FILE, PartialBackup, RestoreProof, available_space, file_sha256,
+    file_sha256_with_keepalive, is_metadata_or_changelog, is_safe_file_name, parent_directory,
     read_metadata_directory, verify_checksums,
 };
 pub use bundle::{BundleManifest, SupportBundle};
-pub use records::{LastBackup, LastRehearsal, read_last_backup, read_last_rehearsal, record_last_backup, record_last_rehearsal};
+pub use records::{
+    LastBackup, LastRehearsal, read_last_backup, read_last_rehearsal, record_last_backup,
+    record_last_rehearsal,
+};

@@ -1,4 +1,5 @@
-//! The options that all commands share, and the handling of usage errors. Start with [`GlobalOptions`].
+//! The options that all commands share, and the handling of usage errors. Start with
+//! [`GlobalOptions`].
 //!
 //! The doc comments of the clap types are the help text.
 
@@ -19,10 +20,12 @@ pub const DEFAULT_INVENTORY: &str = "inventory.yaml";
 /// The help heading of the options that every command has.
 const COMMON_HEADING: &str = "Common options";
 
-/// Returns whether the raw arguments contain `--json` or `--format json`. This is for command lines that clap could not parse.
+/// Returns whether the raw arguments contain `--json` or `--format json`. This is for command lines
+/// that clap could not parse.
 pub fn wants_json(argv: impl IntoIterator<Item = OsString>) -> bool {
     let argv: Vec<OsString> = argv.into_iter().take_while(|w| w != "--").collect();
-    argv.iter().any(|w| w == "--json" || w == "--format=json") || argv.windows(2).any(|pair| pair[0] == "--format" && pair[1] == "json")
+    argv.iter().any(|w| w == "--json" || w == "--format=json")
+        || argv.windows(2).any(|pair| pair[0] == "--format" && pair[1] == "json")
 }
 
 /// Converts a clap error into an input error of mfsctl. clap's tips become its hints.
@@ -56,8 +59,9 @@ pub struct GlobalOptions {
     /// Colour: auto is on for terminals, unless NO_COLOR is set
     #[arg(long, global = true, value_enum, default_value_t = ColorMode::Auto, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub color: ColorMode,
-    /// Print more: -v commands and their times, -vv a debug log on standard error, -vvv in full detail (secrets stay masked).
-    /// MFSCTL_LOG filters that log, as in MFSCTL_LOG=ssh=debug,command=trace
+    /// Print more: -v commands and their times, -vv a debug log on standard error, -vvv in full
+    /// detail (secrets stay masked). MFSCTL_LOG filters that log, as in
+    /// MFSCTL_LOG=ssh=debug,command=trace
     #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub verbose: u8,
     /// Accept and remember new host keys (a changed key is always refused)
@@ -73,9 +77,11 @@ pub struct GlobalOptions {
 }
 
 impl GlobalOptions {
-    /// Returns the options that apply when no flag is given: the defaults and the environment variables.
+    /// Returns the options that apply when no flag is given: the defaults and the environment
+    /// variables.
     pub fn defaults() -> Result<Self, clap::Error> {
-        let matches = Self::augment_args(clap::Command::new("mfsctl")).try_get_matches_from(["mfsctl"])?;
+        let matches =
+            Self::augment_args(clap::Command::new("mfsctl")).try_get_matches_from(["mfsctl"])?;
         Ok(Self::from_arg_matches(&matches)?.without_empty_values())
     }
 
@@ -99,10 +105,18 @@ pub struct ReasonParser;
 impl clap::builder::TypedValueParser for ReasonParser {
     type Value = String;
 
-    fn parse_ref(&self, command: &clap::Command, arg: Option<&clap::Arg>, value: &std::ffi::OsStr) -> Result<String, clap::Error> {
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &std::ffi::OsStr,
+    ) -> Result<String, clap::Error> {
         let reason = clap::builder::StringValueParser::new().parse_ref(command, arg, value)?;
         if reason.chars().count() > MAX_REASON_CHARS {
-            let message = format!("--reason exceeds the limit of {MAX_REASON_CHARS} characters: shorten it, or refer to a ticket\n");
+            let message = format!(
+                "--reason exceeds the limit of {MAX_REASON_CHARS} characters: shorten it, or refer \
+                 to a ticket\n"
+            );
             return Err(clap::Error::raw(clap::error::ErrorKind::ValueValidation, message));
         }
         Ok(reason)

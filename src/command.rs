@@ -1,7 +1,9 @@
-//! The subcommands of mfsctl. The entry point is [`run_cli`], which parses the command line and dispatches it with [`run_command`].
+//! The subcommands of mfsctl. The entry point is [`run_cli`], which parses the command line and
+//! dispatches it with [`run_command`].
 //!
-//! Each subcommand has a module with a `<Command>Args` type, whose doc comments are the help text, and a `run_<command>` function. A
-//! command connects the layers below it and makes no decisions of its own.
+//! Each subcommand has a module with a `<Command>Args` type, whose doc comments are the help text,
+//! and a `run_<command>` function. A command connects the layers below it and makes no decisions of
+//! its own.
 
 pub mod adopt;
 pub mod append_chunks;
@@ -132,8 +134,11 @@ pub enum CliCommand {
     Man(man::ManArgs),
 }
 
-/// Parses a command line, including the program name. An empty environment variable counts as unset.
-pub fn parse_command_line(argv: impl IntoIterator<Item = OsString>) -> std::result::Result<Cli, clap::Error> {
+/// Parses a command line, including the program name. An empty environment variable counts as
+/// unset.
+pub fn parse_command_line(
+    argv: impl IntoIterator<Item = OsString>,
+) -> std::result::Result<Cli, clap::Error> {
     let mut command = cli::overview::apply_help_layout(Cli::command());
     let argv: Vec<OsString> = argv.into_iter().collect();
     if argv.iter().take_while(|word| *word != "--").any(|word| word == "-inventory") {
@@ -145,20 +150,33 @@ pub fn parse_command_line(argv: impl IntoIterator<Item = OsString>) -> std::resu
         error
     })?;
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut command))?;
-    if cli.global.inventory.as_os_str().is_empty() && matches.value_source("inventory") == Some(ValueSource::CommandLine) {
-        return Err(command.error(clap::error::ErrorKind::InvalidValue, "--inventory names no file"));
+    if cli.global.inventory.as_os_str().is_empty()
+        && matches.value_source("inventory") == Some(ValueSource::CommandLine)
+    {
+        return Err(
+            command.error(clap::error::ErrorKind::InvalidValue, "--inventory names no file")
+        );
     }
     if cli.global.json {
-        if cli.global.format != OutputFormat::Json && matches.value_source("format") == Some(ValueSource::CommandLine) {
-            return Err(command.error(clap::error::ErrorKind::ArgumentConflict, "--json contradicts --format: use only one of them"));
+        if cli.global.format != OutputFormat::Json
+            && matches.value_source("format") == Some(ValueSource::CommandLine)
+        {
+            return Err(command.error(
+                clap::error::ErrorKind::ArgumentConflict,
+                "--json contradicts --format: use only one of them",
+            ));
         }
         cli.global.format = OutputFormat::Json;
     }
     Ok(Cli { global: cli.global.without_empty_values(), ..cli })
 }
 
-/// Parses the command line, runs the command, prints its error if there is one, and returns the exit status of the process.
-pub fn run_cli(argv: Vec<OsString>, make_context: impl FnOnce(GlobalOptions) -> CommandContext) -> u8 {
+/// Parses the command line, runs the command, prints its error if there is one, and returns the
+/// exit status of the process.
+pub fn run_cli(
+    argv: Vec<OsString>,
+    make_context: impl FnOnce(GlobalOptions) -> CommandContext,
+) -> u8 {
     let cli = match parse_command_line(argv.clone()) {
         Ok(cli) => cli,
         Err(parse_error) => return print_usage_error(&parse_error, argv),
@@ -166,19 +184,29 @@ pub fn run_cli(argv: Vec<OsString>, make_context: impl FnOnce(GlobalOptions) -> 
     if cli.global.format == OutputFormat::Json {
         report::enable_json_mode();
     }
-    // `logs` prints one JSON object per line. A trailing error document would break programs that read it line by line.
-    let json = cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
+    // `logs` prints one JSON object per line. A trailing error document would break programs that
+    // read it line by line.
+    let json =
+        cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
     // The watcher and this thread must not both print a result.
     let exit_code = Arc::new(OnceLock::new());
-    let finish_once = move |result: Result<()>| *exit_code.get_or_init(|| finish_command(&result, json));
+    let finish_once =
+        move |result: Result<()>| *exit_code.get_or_init(|| finish_command(&result, json));
     let interrupted = Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"));
     let finish_early = finish_once.clone();
     let end_process = move || std::process::exit(finish_early(interrupted).into());
-    let watcher = (!has_own_exit_codes(&cli.command)).then(|| InterruptWatcher::start(end_process).ok()).flatten();
-    let result = debug_log::init_debug_log(cli.global.verbose, std::env::var_os(debug_log::FILTER_VARIABLE).as_deref()).and_then(|()| {
+    let watcher = (!has_own_exit_codes(&cli.command))
+        .then(|| InterruptWatcher::start(end_process).ok())
+        .flatten();
+    let result = debug_log::init_debug_log(
+        cli.global.verbose,
+        std::env::var_os(debug_log::FILTER_VARIABLE).as_deref(),
+    )
+    .and_then(|()| {
         tracing::debug!(target: "mfsctl", version = env!("CARGO_PKG_VERSION"), "started");
-        run_command(&make_context(cli.global), cli.command)
-            .inspect_err(|error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"))
+        run_command(&make_context(cli.global), cli.command).inspect_err(
+            |error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"),
+        )
     });
     finish_once(match watcher {
         Some(watcher) => watcher.final_result(result),
@@ -186,10 +214,14 @@ pub fn run_cli(argv: Vec<OsString>, make_context: impl FnOnce(GlobalOptions) -> 
     })
 }
 
-/// Returns whether a command's exit codes and output follow the conventions of another program, or of a daemon.
+/// Returns whether a command's exit codes and output follow the conventions of another program, or
+/// of a daemon.
 fn has_own_exit_codes(command: &CliCommand) -> bool {
     match command {
-        CliCommand::Exporter(_) | CliCommand::Exec(_) | CliCommand::Ssh(_) | CliCommand::Logs(_) => true,
+        CliCommand::Exporter(_)
+        | CliCommand::Exec(_)
+        | CliCommand::Ssh(_)
+        | CliCommand::Logs(_) => true,
         CliCommand::Status(args) => args.check,
         _ => false,
     }
@@ -197,7 +229,8 @@ fn has_own_exit_codes(command: &CliCommand) -> bool {
 
 /// Prints the error of a command, completes its output, and returns its exit status.
 fn finish_command(result: &Result<()>, json: bool) -> u8 {
-    let error_to_print = result.as_ref().err().filter(|e| !matches!(e.kind, ErrorKind::ExitStatus(_)));
+    let error_to_print =
+        result.as_ref().err().filter(|e| !matches!(e.kind, ErrorKind::ExitStatus(_)));
     if let Some(error) = error_to_print {
         report::print_message(&report::format::sanitize_lines(&format!("error: {error}")));
     }
@@ -214,8 +247,8 @@ fn finish_command(result: &Result<()>, json: bool) -> u8 {
 
 /// Prints the result of a command line that clap did not accept, and returns the exit status.
 ///
-/// `--help` and `--version` also arrive here, but are not errors. A real usage error is printed in clap's format, and also as JSON if
-/// `argv` requests JSON.
+/// `--help` and `--version` also arrive here, but are not errors. A real usage error is printed in
+/// clap's format, and also as JSON if `argv` requests JSON.
 fn print_usage_error(error: &clap::Error, argv: Vec<OsString>) -> u8 {
     let text = error.render();
     let text = if can_color(ColorMode::Auto) { text.ansi().to_string() } else { text.to_string() };
@@ -228,10 +261,14 @@ fn print_usage_error(error: &clap::Error, argv: Vec<OsString>) -> u8 {
     u8::try_from(error.exit_code()).unwrap_or(2)
 }
 
-/// Dispatches a parsed subcommand to its `run_<command>` function. Rejects `--format prometheus` for every command except `status`.
+/// Dispatches a parsed subcommand to its `run_<command>` function. Rejects `--format prometheus`
+/// for every command except `status`.
 pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> {
-    if context.global.format == OutputFormat::Prometheus && !matches!(command, CliCommand::Status(_)) {
-        return Err(Error::input("--format prometheus: only `status` has metrics").hint("use table or json here"));
+    if context.global.format == OutputFormat::Prometheus
+        && !matches!(command, CliCommand::Status(_))
+    {
+        return Err(Error::input("--format prometheus: only `status` has metrics")
+            .hint("use table or json here"));
     }
     match command {
         CliCommand::Provision(args) => provision::run_provision(context, &args),

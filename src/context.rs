@@ -1,4 +1,5 @@
-//! The resolved global settings and the handles that a command needs. Start with [`CommandContext`].
+//! The resolved global settings and the handles that a command needs. Start with
+//! [`CommandContext`].
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -17,12 +18,12 @@ use crate::inventory::model::Cluster;
 use crate::inventory::{self, Diagnostic, LoadOptions, LoadedInventory, SourceText};
 use crate::report;
 
-/// The limit on open files that mfsctl asks for. It is lower than the system's maximum, because some child programs close every descriptor
-/// up to the limit.
+/// The limit on open files that mfsctl asks for. It is lower than the system's maximum, because
+/// some child programs close every descriptor up to the limit.
 const OPEN_FILES_LIMIT: u64 = 8192;
 
-/// Raises the soft limit on open files, so that hundreds of nodes can be connected. A connection behind two jump hosts takes five
-/// descriptors, and a login session usually has 1024.
+/// Raises the soft limit on open files, so that hundreds of nodes can be connected. A connection
+/// behind two jump hosts takes five descriptors, and a login session usually has 1024.
 fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     let desired = limit.maximum.map_or(OPEN_FILES_LIMIT, |most| most.min(OPEN_FILES_LIMIT));
@@ -31,13 +32,16 @@ fn raise_open_files_limit() {
     }
 }
 
-/// Returns whether standard output should be coloured, given the `--color` option and the environment.
+/// Returns whether standard output should be coloured, given the `--color` option and the
+/// environment.
 pub fn can_color(mode: ColorMode) -> bool {
     match mode {
         ColorMode::Always => true,
         ColorMode::Never => false,
         ColorMode::Auto => {
-            std::io::stdout().is_terminal() && supports_escape_sequences() && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty())
+            std::io::stdout().is_terminal()
+                && supports_escape_sequences()
+                && std::env::var_os("NO_COLOR").is_none_or(|v| v.is_empty())
         }
     }
 }
@@ -55,7 +59,8 @@ pub struct CommandContext {
     pub connector: Arc<dyn Connector>,
 }
 
-/// Returns whether the terminal understands escape sequences. A terminal with `TERM=dumb`, as in some editors, prints them literally.
+/// Returns whether the terminal understands escape sequences. A terminal with `TERM=dumb`, as in
+/// some editors, prints them literally.
 pub fn supports_escape_sequences() -> bool {
     std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
@@ -64,14 +69,22 @@ impl CommandContext {
     /// Creates a context that reaches nodes over SSH, and raises the limit on open files.
     pub fn new(global: GlobalOptions) -> Self {
         raise_open_files_limit();
-        let options = SshOptions { accept_new_host_keys: global.accept_new_host_keys, ..SshOptions::default() };
+        let options = SshOptions {
+            accept_new_host_keys: global.accept_new_host_keys,
+            ..SshOptions::default()
+        };
         Self::with_connector(global, Arc::new(SshConnector::new(options)))
     }
 
     /// Creates a context that reaches nodes through `connector`.
     pub fn with_connector(global: GlobalOptions, connector: Arc<dyn Connector>) -> Self {
         let color = can_color(global.color);
-        Self { global, color, interactive: std::io::stderr().is_terminal() && supports_escape_sequences(), connector }
+        Self {
+            global,
+            color,
+            interactive: std::io::stderr().is_terminal() && supports_escape_sequences(),
+            connector,
+        }
     }
 
     /// Returns whether results are printed as JSON.
@@ -84,33 +97,51 @@ impl CommandContext {
         self.load_inventory(false).map(|loaded| loaded.cluster)
     }
 
-    /// Loads the inventory and prints its warnings. With `without_secrets`, secrets that are stored outside the file are replaced by
-    /// placeholders.
+    /// Loads the inventory and prints its warnings. With `without_secrets`, secrets that are stored
+    /// outside the file are replaced by placeholders.
     pub fn load_inventory(&self, without_secrets: bool) -> Result<LoadedInventory> {
         let (path, overlays) = self.resolve_inventory()?;
-        let options = LoadOptions { overlays, age_identities: self.global.age_identity.clone(), without_secrets, ..LoadOptions::default() };
-        let loaded = inventory::load_inventory(&path, &options).map_err(|diagnostics| inventory_error(&diagnostics))?;
+        let options = LoadOptions {
+            overlays,
+            age_identities: self.global.age_identity.clone(),
+            without_secrets,
+            ..LoadOptions::default()
+        };
+        let loaded = inventory::load_inventory(&path, &options)
+            .map_err(|diagnostics| inventory_error(&diagnostics))?;
         report::debug_log::register_secrets(&loaded.cluster.secrets());
-        tracing::debug!(target: "mfsctl", path = %path.display(), cluster = loaded.cluster.name, nodes = loaded.cluster.nodes.len(), "loaded the inventory");
+        tracing::debug!(
+            target: "mfsctl",
+            path = %path.display(),
+            cluster = loaded.cluster.name,
+            nodes = loaded.cluster.nodes.len(),
+            "loaded the inventory"
+        );
         for warning in &loaded.warnings {
             report::print_message(&warning.to_string());
         }
         Ok(loaded)
     }
 
-    /// Returns the path of the inventory file and the overlays to apply to it. `-i lab` selects the running lab and `-i lab:NAME` one of
-    /// several; only labs have an overlay.
+    /// Returns the path of the inventory file and the overlays to apply to it. `-i lab` selects the
+    /// running lab and `-i lab:NAME` one of several; only labs have an overlay.
     pub fn resolve_inventory(&self) -> Result<(PathBuf, Vec<SourceText>)> {
         let named = self.inventory_argument();
-        let lab = named.to_str().and_then(|word| if word == "lab" { Some(word) } else { word.strip_prefix("lab:") });
+        let lab = named
+            .to_str()
+            .and_then(|word| if word == "lab" { Some(word) } else { word.strip_prefix("lab:") });
         let Some(name) = lab else { return Ok((named, Vec::new())) };
-        lab::validate_lab_name(name)
-            .map_err(|fault| Error::input(format!("-i lab:{name}: {fault}")).hint("`mfsctl lab list` shows the existing labs"))?;
+        lab::validate_lab_name(name).map_err(|fault| {
+            Error::input(format!("-i lab:{name}: {fault}"))
+                .hint("`mfsctl lab list` shows the existing labs")
+        })?;
         let path = lab::overlay_path(name);
         let text = std::fs::read_to_string(&path).map_err(|e| {
             let error = Error::input(format!("lab {name}: {}: {e}", path.display()));
             match e.kind() {
-                std::io::ErrorKind::PermissionDenied => error.hint("this command needs root to use a lab: run it with sudo"),
+                std::io::ErrorKind::PermissionDenied => {
+                    error.hint("this command needs root to use a lab: run it with sudo")
+                }
                 _ => error.hint(format!(
                     "`{}` creates the lab; if the lab uses a custom --state, set MFSCTL_LAB_STATE",
                     lab::lab_up_command(name)
@@ -120,10 +151,15 @@ impl CommandContext {
         Ok((lab::inventory_path(name), vec![SourceText { name: path.display().to_string(), text }]))
     }
 
-    /// Returns the value of `--inventory`, which names a file or a lab. The default falls back to `inventory.yml` if only that file exists.
+    /// Returns the value of `--inventory`, which names a file or a lab. The default falls back to
+    /// `inventory.yml` if only that file exists.
     pub fn inventory_argument(&self) -> PathBuf {
         let named = &self.global.inventory;
-        if named.as_path() == Path::new(DEFAULT_INVENTORY) { default_inventory_path() } else { named.clone() }
+        if named.as_path() == Path::new(DEFAULT_INVENTORY) {
+            default_inventory_path()
+        } else {
+            named.clone()
+        }
     }
 
     /// Returns the connector that opens connections to nodes.
@@ -147,7 +183,10 @@ fn default_inventory_path() -> PathBuf {
 /// Combines the diagnostics of an invalid inventory into one input error.
 pub fn inventory_error(diagnostics: &[Diagnostic]) -> Error {
     let list: Vec<String> = diagnostics.iter().map(ToString::to_string).collect();
-    Error::new(ErrorKind::Input, format!("{}\n{}", format_error_count(diagnostics), list.join("\n")))
+    Error::new(
+        ErrorKind::Input,
+        format!("{}\n{}", format_error_count(diagnostics), list.join("\n")),
+    )
 }
 
 /// Formats the number of errors among the diagnostics, such as `3 errors in the inventory`.
@@ -168,7 +207,8 @@ mod tests {
         raise_open_files_limit();
         let limit = getrlimit(Resource::Nofile);
         assert!(
-            limit.current.is_none_or(|now| now >= limit.maximum.map_or(OPEN_FILES_LIMIT, |most| most.min(OPEN_FILES_LIMIT))),
+            limit.current.is_none_or(|now| now
+                >= limit.maximum.map_or(OPEN_FILES_LIMIT, |most| most.min(OPEN_FILES_LIMIT))),
             "{limit:?}"
         );
     }

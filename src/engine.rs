@@ -1,8 +1,10 @@
-//! Executes plans on the nodes. The entry points are [`converge::converge_cluster`] and, for a single pass, [`run::execute_plan`].
+//! Executes plans on the nodes. The entry points are [`converge::converge_cluster`] and, for a
+//! single pass, [`run::execute_plan`].
 //!
-//! The engine keeps one connection per host, lets each stage wait only for its dependencies, and reports progress as events. Every change
-//! that a playbook makes on a host goes through this module. Commands without a playbook (`ha pause`, `maintenance`, `exec`) talk to the
-//! hosts directly.
+//! The engine keeps one connection per host, lets each stage wait only for its dependencies, and
+//! reports progress as events. Every change that a playbook makes on a host goes through this
+//! module. Commands without a playbook (`ha pause`, `maintenance`, `exec`) talk to the hosts
+//! directly.
 
 pub mod act;
 mod compression;

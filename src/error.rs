@@ -1,16 +1,17 @@
 //! The one error commands end with: what happened, what to do about it, and the exit status.
 //!
-//! With `--format json` it stands on standard output too, as the key `error` of the command's document, or of a document of its
-//! own where the command had nothing else to say:
+//! With `--format json` it stands on standard output too, as the key `error` of the command's
+//! document, or of a document of its own where the command had nothing else to say:
 //!
 //! ```json
 //! {"error": {"kind": "refused", "message": "…", "hints": ["…"], "node": "node1"}}
 //! ```
 //!
-//! `kind` is one of the words of [`ErrorKind::as_str`]; `node` is null where it is about no node, or about several.
+//! `kind` is one of the words of [`ErrorKind::as_str`]; `node` is null where it is about no node,
+//! or about several.
 //!
-//! That a command changed nothing is a property of its error, and only this module words it: see [`Error::refused`], [`Error::aborted`]
-//! and [`Error::nothing_changed`].
+//! That a command changed nothing is a property of its error, and only this module words it: see
+//! [`Error::refused`], [`Error::aborted`] and [`Error::nothing_changed`].
 
 use std::fmt;
 
@@ -34,8 +35,8 @@ pub enum ErrorKind {
     RolledBack,
     /// The outcome could not be observed, and the operation may still be in progress (7).
     Unknown,
-    /// The output is already complete and only this exit status remains: the result of a monitoring check (0–3), or the status of a command
-    /// on a node.
+    /// The output is already complete and only this exit status remains: the result of a monitoring
+    /// check (0–3), or the status of a command on a node.
     ExitStatus(u8),
     /// Stopped by the operator (130).
     Interrupted,
@@ -47,11 +48,22 @@ impl ErrorKind {
         self.name_and_exit_code().0
     }
 
-    /// Returns the kind that corresponds to the exit status of another mfsctl process, assuming that it was not a monitoring check. Any
-    /// other status maps to `Failed`.
+    /// Returns the kind that corresponds to the exit status of another mfsctl process, assuming
+    /// that it was not a monitoring check. Any other status maps to `Failed`.
     pub fn from_exit_code(status: Option<i32>) -> Self {
-        let kinds = [Self::Input, Self::Refused, Self::Incomplete, Self::Locked, Self::RolledBack, Self::Unknown, Self::Interrupted];
-        kinds.into_iter().find(|kind| status == Some(kind.name_and_exit_code().1.into())).unwrap_or(Self::Failed)
+        let kinds = [
+            Self::Input,
+            Self::Refused,
+            Self::Incomplete,
+            Self::Locked,
+            Self::RolledBack,
+            Self::Unknown,
+            Self::Interrupted,
+        ];
+        kinds
+            .into_iter()
+            .find(|kind| status == Some(kind.name_and_exit_code().1.into()))
+            .unwrap_or(Self::Failed)
     }
 
     /// Returns the JSON name and the exit status.
@@ -92,7 +104,8 @@ pub struct Error {
     summary: String,
     /// Set if the step that failed has changed nothing.
     unchanged: Option<UnchangedNotice>,
-    /// What earlier steps of the command have changed. The message states this instead of "nothing was changed".
+    /// What earlier steps of the command have changed. The message states this instead of "nothing
+    /// was changed".
     earlier_changes: Option<&'static str>,
     /// The end of the message, after the notice, with its own leading separator.
     details: String,
@@ -128,15 +141,20 @@ impl Error {
         Self::new(ErrorKind::Input, message)
     }
 
-    /// Creates a refusal (exit status 3) whose message states that nothing was changed. A list of several reasons should begin with a
-    /// newline.
+    /// Creates a refusal (exit status 3) whose message states that nothing was changed. A list of
+    /// several reasons should begin with a newline.
     pub fn refused(reason: impl AsRef<str>) -> Self {
         let reason = reason.as_ref();
         let colon = if reason.starts_with('\n') { "" } else { ": " };
-        Self { unchanged: Some(UnchangedNotice::Refused), details: format!("{colon}{reason}"), ..Self::new(ErrorKind::Refused, "") }
+        Self {
+            unchanged: Some(UnchangedNotice::Refused),
+            details: format!("{colon}{reason}"),
+            ..Self::new(ErrorKind::Refused, "")
+        }
     }
 
-    /// Creates the error of a command that ends before its first change because it lacks the operator's consent.
+    /// Creates the error of a command that ends before its first change because it lacks the
+    /// operator's consent.
     pub fn aborted(kind: ErrorKind, reason: impl Into<String>) -> Self {
         Self { unchanged: Some(UnchangedNotice::Aborted), ..Self::new(kind, reason) }
     }
@@ -152,7 +170,8 @@ impl Error {
         self
     }
 
-    /// Records that the command has changed nothing, and states it after the hints, which say how to correct a flag.
+    /// Records that the command has changed nothing, and states it after the hints, which say how
+    /// to correct a flag.
     pub fn nothing_changed_as_hint(mut self) -> Self {
         self.unchanged.get_or_insert(UnchangedNotice::Hint);
         self
@@ -160,7 +179,8 @@ impl Error {
 
     /// Records that earlier steps of the command have made changes, for a command of several steps.
     ///
-    /// A refusal becomes [`ErrorKind::Incomplete`], and the message states `changes` where it would state that nothing was changed.
+    /// A refusal becomes [`ErrorKind::Incomplete`], and the message states `changes` where it would
+    /// state that nothing was changed.
     pub fn after_changes(mut self, changes: &'static str) -> Self {
         if self.kind == ErrorKind::Refused {
             self.kind = ErrorKind::Incomplete;
@@ -169,18 +189,27 @@ impl Error {
         self
     }
 
-    /// Appends text to the end of the message. The text begins with its own separator, usually a line break.
+    /// Appends text to the end of the message. The text begins with its own separator, usually a
+    /// line break.
     pub fn with_details(mut self, details: &str) -> Self {
         self.details.push_str(details);
         self
     }
 
-    /// Appends the message of `cause` after a colon, and takes over whether it changed nothing. Its kind, hints and node are dropped.
+    /// Appends the message of `cause` after a colon, and takes over whether it changed nothing. Its
+    /// kind, hints and node are dropped.
     pub fn with_cause(self, cause: Self) -> Self {
-        Self { summary: format!("{}: {}", self.message(), cause.summary), kind: self.kind, hints: self.hints, node: self.node, ..cause }
+        Self {
+            summary: format!("{}: {}", self.message(), cause.summary),
+            kind: self.kind,
+            hints: self.hints,
+            node: self.node,
+            ..cause
+        }
     }
 
-    /// Replaces the whole message, including a notice that nothing was changed. Kind, hints and node stay.
+    /// Replaces the whole message, including a notice that nothing was changed. Kind, hints and
+    /// node stay.
     pub fn with_message(self, message: impl Into<String>) -> Self {
         Self { hints: self.hints, node: self.node, ..Self::new(self.kind, message) }
     }
@@ -219,7 +248,8 @@ impl Error {
         self.hints.iter().map(String::as_str).chain(notice).collect()
     }
 
-    /// Returns the message without the notice that nothing was changed, for a caller that continues after this error.
+    /// Returns the message without the notice that nothing was changed, for a caller that continues
+    /// after this error.
     pub fn reason(&self) -> String {
         let verb = if self.unchanged == Some(UnchangedNotice::Refused) { "refused" } else { "" };
         format!("{}{verb}{}", self.summary, self.details)
@@ -239,7 +269,12 @@ impl Error {
 
     /// Returns the error as JSON, in the form that [the module documentation](self) describes.
     pub fn to_json(&self) -> Value {
-        json!({ "kind": self.kind.as_str(), "message": self.message(), "hints": self.printed_hints(), "node": self.node })
+        json!({
+            "kind": self.kind.as_str(),
+            "message": self.message(),
+            "hints": self.printed_hints(),
+            "node": self.node,
+        })
     }
 
     /// Returns the exit status with which the process ends.
@@ -248,9 +283,11 @@ impl Error {
     }
 }
 
-/// Formats user input for a message. It is quoted if it is empty or contains whitespace or control characters.
+/// Formats user input for a message. It is quoted if it is empty or contains whitespace or control
+/// characters.
 pub fn quote_if_needed(text: &str) -> String {
-    let plain = !text.is_empty() && !text.chars().any(|c| c.is_whitespace() || remote::shell::is_display_control(c));
+    let plain = !text.is_empty()
+        && !text.chars().any(|c| c.is_whitespace() || remote::shell::is_display_control(c));
     if plain { text.to_owned() } else { format!("{text:?}") }
 }
 
@@ -268,7 +305,10 @@ impl std::error::Error for Error {}
 
 impl From<RemoteError> for Error {
     fn from(error: RemoteError) -> Self {
-        error.hint().into_iter().fold(Self::failed(error.to_string()).with_node(error.node()), Self::hint)
+        error
+            .hint()
+            .into_iter()
+            .fold(Self::failed(error.to_string()).with_node(error.node()), Self::hint)
     }
 }
 
@@ -278,7 +318,10 @@ mod tests {
 
     #[test]
     fn empty_and_whitespace_input_is_quoted() {
-        assert_eq!(["node1", "", "a b", "a\tb"].map(quote_if_needed), ["node1", "\"\"", "\"a b\"", "\"a\\tb\""]);
+        assert_eq!(
+            ["node1", "", "a b", "a\tb"].map(quote_if_needed),
+            ["node1", "\"\"", "\"a b\"", "\"a\\tb\""]
+        );
     }
 
     /// Errors with each form of the notice, and one without it.
@@ -289,7 +332,9 @@ mod tests {
             Error::interrupted_before_change(),
             Error::new(ErrorKind::Locked, "m1: busy").nothing_changed(),
             Error::failed("/a: missing\n/b: missing").nothing_changed(),
-            Error::new(ErrorKind::Refused, "no master answers").nothing_changed().with_details("\nm1: no route"),
+            Error::new(ErrorKind::Refused, "no master answers")
+                .nothing_changed()
+                .with_details("\nm1: no route"),
             Error::failed("m1 printed: nothing was changed"),
         ]
     }
@@ -307,7 +352,11 @@ mod tests {
         ];
         assert_eq!(examples().map(|error| error.to_string()), expected);
         assert_eq!(examples().map(|error| error.to_json()["message"].clone()), expected);
-        assert_eq!(examples().map(|error| error.nothing_changed().message())[..6], expected[..6], "it is stated once");
+        assert_eq!(
+            examples().map(|error| error.nothing_changed().message())[..6],
+            expected[..6],
+            "it is stated once"
+        );
     }
 
     #[test]
@@ -321,28 +370,45 @@ mod tests {
             (4, "no master answers; m2 is upgraded\nm1: no route"),
             (1, "m1 printed: nothing was changed"),
         ];
-        let found = examples().map(|error| error.after_changes("m2 is upgraded")).map(|error| (error.exit_code(), error.message()));
+        let found = examples()
+            .map(|error| error.after_changes("m2 is upgraded"))
+            .map(|error| (error.exit_code(), error.message()));
         assert_eq!(found, expected.map(|(code, message)| (code, message.to_owned())));
     }
 
     #[test]
     fn the_notice_of_a_cause_can_still_be_replaced() {
-        let error = Error::failed("no backup").hint("outer").with_cause(Error::refused("the disk is full").hint("inner"));
-        assert_eq!(error.to_string(), "no backup: refused, nothing was changed: the disk is full\nhint: outer");
+        let error = Error::failed("no backup")
+            .hint("outer")
+            .with_cause(Error::refused("the disk is full").hint("inner"));
+        assert_eq!(
+            error.to_string(),
+            "no backup: refused, nothing was changed: the disk is full\nhint: outer"
+        );
         let error = error.after_changes("m2 is upgraded");
-        assert_eq!((error.kind, error.message().as_str()), (ErrorKind::Failed, "no backup: stopped, m2 is upgraded: the disk is full"));
+        assert_eq!(
+            (error.kind, error.message().as_str()),
+            (ErrorKind::Failed, "no backup: stopped, m2 is upgraded: the disk is full")
+        );
     }
 
     #[test]
     fn the_reason_leaves_the_notice_out() {
-        assert_eq!(Error::new(ErrorKind::Locked, "m1: busy").nothing_changed().reason(), "m1: busy");
+        assert_eq!(
+            Error::new(ErrorKind::Locked, "m1: busy").nothing_changed().reason(),
+            "m1: busy"
+        );
         assert_eq!(Error::refused("m1 serves").reason(), "refused: m1 serves");
     }
 
     #[test]
     fn the_notice_can_be_the_last_hint() {
-        let error = Error::input("--goal 99: out of range").nothing_changed_as_hint().hint("from 1 to 9");
-        assert_eq!(error.to_string(), "--goal 99: out of range\nhint: from 1 to 9\nhint: nothing was changed");
+        let error =
+            Error::input("--goal 99: out of range").nothing_changed_as_hint().hint("from 1 to 9");
+        assert_eq!(
+            error.to_string(),
+            "--goal 99: out of range\nhint: from 1 to 9\nhint: nothing was changed"
+        );
         assert_eq!(error.to_json()["hints"], json!(["from 1 to 9", "nothing was changed"]));
     }
 }

@@ -1,8 +1,9 @@
-//! Facts about a host. Each submodule covers one subject, with the shell probe that collects the facts and the parser of its output. Start
-//! with [`ShellProbe`] and [`HostFacts`].
+//! Facts about a host. Each submodule covers one subject, with the shell probe that collects the
+//! facts and the parser of its output. Start with [`ShellProbe`] and [`HostFacts`].
 //!
-//! This module is pure: it formats read-only shell and parses text, and `survey` runs the probes. A probe is a fragment of POSIX sh. It
-//! must work on dash and on EL7's bash, change nothing, and finish quickly even if its subject is absent.
+//! This module is pure: it formats read-only shell and parses text, and `survey` runs the probes. A
+//! probe is a fragment of POSIX sh. It must work on dash and on EL7's bash, change nothing, and
+//! finish quickly even if its subject is absent.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -72,7 +73,8 @@ pub struct ProbeOutput {
     pub status: i32,
 }
 
-/// Converts probe output that holds one character per byte (see `survey::frame::split`) back to bytes. Characters above U+00FF are dropped.
+/// Converts probe output that holds one character per byte (see `survey::frame::split`) back to
+/// bytes. Characters above U+00FF are dropped.
 pub fn latin1_to_bytes(text: &str) -> Vec<u8> {
     text.chars().filter_map(|c| u8::try_from(c).ok()).collect()
 }
@@ -80,22 +82,30 @@ pub fn latin1_to_bytes(text: &str) -> Vec<u8> {
 /// First of the 256 private-use code points that represent bytes which are not valid UTF-8.
 const ESCAPED_BYTE_BASE: u32 = 0x10_FE00;
 
-/// Converts a file's bytes, in any encoding, to a string without loss. Bytes that are not valid UTF-8 become private-use characters, which
-/// [`unescape_bytes`] converts back.
+/// Converts a file's bytes, in any encoding, to a string without loss. Bytes that are not valid
+/// UTF-8 become private-use characters, which [`unescape_bytes`] converts back.
 pub fn escape_bytes(bytes: &[u8]) -> String {
-    let escape = |byte: u8| char::from_u32(ESCAPED_BYTE_BASE + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER);
+    let escape = |byte: u8| {
+        char::from_u32(ESCAPED_BYTE_BASE + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER)
+    };
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            // A character from the escape range is itself escaped byte by byte, so that it survives the round trip.
-            if is_escaped_byte(c) { text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(escape)) } else { text.push(c) }
+            // A character from the escape range is itself escaped byte by byte, so that it survives
+            // the round trip.
+            if is_escaped_byte(c) {
+                text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(escape))
+            } else {
+                text.push(c)
+            }
         }
         text.extend(chunk.invalid().iter().copied().map(escape));
     }
     text
 }
 
-/// Returns whether `c` is one of the private-use characters with which [`escape_bytes`] represents a byte.
+/// Returns whether `c` is one of the private-use characters with which [`escape_bytes`] represents
+/// a byte.
 fn is_escaped_byte(c: char) -> bool {
     (ESCAPED_BYTE_BASE..ESCAPED_BYTE_BASE + 256).contains(&u32::from(c))
 }
@@ -117,7 +127,8 @@ pub fn to_display_text(text: &str) -> String {
     text.chars().map(|c| if is_escaped_byte(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
-/// Formats a duration given in seconds, with a second unit while the first has only one digit: `47 s`, `1 min 4 s`, `29 min`, `3 d 4 h`.
+/// Formats a duration given in seconds, with a second unit while the first has only one digit:
+/// `47 s`, `1 min 4 s`, `29 min`, `3 d 4 h`.
 pub fn format_duration(seconds: u64) -> String {
     let (count, unit, rest, smaller_unit) = match seconds {
         ..60 => return format!("{seconds} s"),
@@ -125,11 +136,15 @@ pub fn format_duration(seconds: u64) -> String {
         3600..86_400 => (seconds / 3600, "h", seconds / 60 % 60, "min"),
         _ => (seconds / 86_400, "d", seconds / 3600 % 24, "h"),
     };
-    if count >= 10 || rest == 0 { format!("{count} {unit}") } else { format!("{count} {unit} {rest} {smaller_unit}") }
+    if count >= 10 || rest == 0 {
+        format!("{count} {unit}")
+    } else {
+        format!("{count} {unit} {rest} {smaller_unit}")
+    }
 }
 
-/// Groups the non-empty lines of `text` by section. A section begins with a line `== NAME`; lines before the first one belong to the empty
-/// name.
+/// Groups the non-empty lines of `text` by section. A section begins with a line `== NAME`; lines
+/// before the first one belong to the empty name.
 fn split_sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     let mut sections: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut current = "";
@@ -144,20 +159,29 @@ fn split_sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     sections
 }
 
-/// Shell function `listed PATH`, which succeeds if the parent directory has that entry. `[ -e ]` also fails on an I/O error, so a path that
-/// is listed but fails `[ -e ]` is unreadable, not absent. The function starts no process.
+/// Shell function `listed PATH`, which succeeds if the parent directory has that entry. `[ -e ]`
+/// also fails on an I/O error, so a path that is listed but fails `[ -e ]` is unreadable, not
+/// absent. The function starts no process.
 const IS_LISTED_FUNCTION: &str = r#"listed() { for entry in "${1%/*}"/*; do [ "$entry" != "$1" ] || return 0; done; return 1; }
 "#;
 
-/// Splits probe output into `N` parts at lines that consist of `---`. The last part is all the rest. Fails if there are fewer than `N`
-/// parts.
-fn split_parts<'a, const N: usize>(probe_name: &str, output: &'a str) -> Result<[&'a str; N], FactError> {
+/// Splits probe output into `N` parts at lines that consist of `---`. The last part is all the
+/// rest. Fails if there are fewer than `N` parts.
+fn split_parts<'a, const N: usize>(
+    probe_name: &str,
+    output: &'a str,
+) -> Result<[&'a str; N], FactError> {
     const SEPARATOR: &str = "---\n";
-    let mut lines = output.match_indices(SEPARATOR).map(|(at, _)| at).filter(|at| *at == 0 || output[..*at].ends_with('\n'));
+    let mut lines = output
+        .match_indices(SEPARATOR)
+        .map(|(at, _)| at)
+        .filter(|at| *at == 0 || output[..*at].ends_with('\n'));
     let mut parts = [""; N];
     let mut from = 0;
     for part in &mut parts[..N - 1] {
-        let to = lines.next().ok_or_else(|| FactError::new(probe_name, &format!("{N} parts"), output))?;
+        let to = lines
+            .next()
+            .ok_or_else(|| FactError::new(probe_name, &format!("{N} parts"), output))?;
         *part = &output[from..to];
         from = to + SEPARATOR.len();
     }
@@ -183,10 +207,14 @@ pub struct FactError {
 }
 
 impl FactError {
-    /// Creates an error from the probe's name, a description of what was expected, and the text found, which is shortened to 120
-    /// characters.
+    /// Creates an error from the probe's name, a description of what was expected, and the text
+    /// found, which is shortened to 120 characters.
     pub fn new(probe_name: &str, expected: &str, found: &str) -> Self {
-        Self { question: probe_name.to_owned(), what: expected.to_owned(), found: found.chars().take(120).collect() }
+        Self {
+            question: probe_name.to_owned(),
+            what: expected.to_owned(),
+            found: found.chars().take(120).collect(),
+        }
     }
 }
 
@@ -231,11 +259,14 @@ pub struct HostFacts {
     pub drill: Option<journal::LastDrill>,
     /// Masters only: the last run in the journal that applied an inventory to the nodes.
     pub last_applied: Option<journal::RunBegin>,
-    /// What keeps each mount busy, if that was probed (see [`crate::survey::survey_mount_holders`]).
+    /// What keeps each mount busy, if that was probed (see
+    /// [`crate::survey::survey_mount_holders`]).
     pub holders: holder::HoldersByMount,
-    /// Whether a probe has shown that no file is open on MooseFS (see [`crate::survey::survey_mounts_idle`]).
+    /// Whether a probe has shown that no file is open on MooseFS (see
+    /// [`crate::survey::survey_mounts_idle`]).
     pub mounts_idle: bool,
-    /// Markers of work that was begun and not finished (see [`crate::inventory::layout::PENDING_DIR`]).
+    /// Markers of work that was begun and not finished (see
+    /// [`crate::inventory::layout::PENDING_DIR`]).
     pub pending: BTreeSet<String>,
     /// Temporary files that interrupted runs left beside files they wrote.
     pub leftovers: BTreeSet<String>,
@@ -254,7 +285,10 @@ mod tests {
 
     #[test]
     fn only_a_whole_separator_line_splits_output() {
-        assert_eq!(split_parts("q", "---\nr-----\n/a---\n---\nb\n---\n"), Ok(["", "r-----\n/a---\n", "b\n---\n"]));
+        assert_eq!(
+            split_parts("q", "---\nr-----\n/a---\n---\nb\n---\n"),
+            Ok(["", "r-----\n/a---\n", "b\n---\n"])
+        );
         assert!(split_parts::<2>("q", "a---\nb\n").is_err());
     }
 
@@ -262,7 +296,10 @@ mod tests {
     fn bytes_of_any_encoding_survive() {
         let gbk = b"# \xd6\xf7\xbb\xfa\n10.0.0.1 node1 # Z\xfcrich, Z\xc3\xbcrich\n";
         assert_eq!(unescape_bytes(&escape_bytes(gbk)), gbk);
-        assert_eq!(to_display_text(&escape_bytes(gbk)).lines().nth(1), Some("10.0.0.1 node1 # Z\u{fffd}rich, Zürich"));
+        assert_eq!(
+            to_display_text(&escape_bytes(gbk)).lines().nth(1),
+            Some("10.0.0.1 node1 # Z\u{fffd}rich, Zürich")
+        );
     }
 
     proptest::proptest! {

@@ -1,8 +1,9 @@
-//! Loads the inventory, the YAML file that describes a cluster, and resolves it to a [`model::Cluster`]. The entry point is
-//! [`load_inventory`].
+//! Loads the inventory, the YAML file that describes a cluster, and resolves it to a
+//! [`model::Cluster`]. The entry point is [`load_inventory`].
 //!
-//! The text is parsed into a YAML tree with positions (`tree`), read into a typed document (`document`), merged and checked (`merge`,
-//! `check`), and resolved to the [`model`]. Loading does not stop at the first error: all errors are reported with their positions.
+//! The text is parsed into a YAML tree with positions (`tree`), read into a typed document
+//! (`document`), merged and checked (`merge`, `check`), and resolved to the [`model`]. Loading does
+//! not stop at the first error: all errors are reported with their positions.
 
 mod check;
 mod confusables;
@@ -70,7 +71,8 @@ pub struct LoadOptions {
     pub age_identities: Vec<PathBuf>,
     /// Replace secrets that are stored outside the file by placeholders instead of reading them.
     pub without_secrets: bool,
-    /// The text is a draft that will not be saved in this form, so plain-text secrets cause no warning.
+    /// The text is a draft that will not be saved in this form, so plain-text secrets cause no
+    /// warning.
     pub draft: bool,
     /// Secret files that have not been written yet, with the secrets that they will hold.
     pub pending_secret_files: BTreeMap<PathBuf, Secret>,
@@ -86,15 +88,18 @@ pub struct LoadedInventory {
     pub secrets: Vec<StoredSecret>,
 }
 
-/// The environment in which an inventory is read: its base directories and its access to external secrets.
+/// The environment in which an inventory is read: its base directories and its access to external
+/// secrets.
 pub struct LoadEnvironment<'a> {
     /// The directory against which relative paths are resolved.
     pub base: &'a Path,
     /// What `~` stands for.
     pub home: Option<&'a Path>,
-    /// Reads secrets that are stored outside the text. Without it, they are replaced by placeholders.
+    /// Reads secrets that are stored outside the text. Without it, they are replaced by
+    /// placeholders.
     pub secret_resolver: Option<&'a SecretResolver>,
-    /// The inventory file, if other users can read it. Plain-text secrets in it then cause a warning.
+    /// The inventory file, if other users can read it. Plain-text secrets in it then cause a
+    /// warning.
     pub readable_file: Option<&'a Path>,
 }
 
@@ -109,18 +114,27 @@ impl LoadEnvironment<'_> {
 ///
 /// # Errors
 /// All diagnostics, including warnings, sorted by position.
-pub fn load_inventory(path: &Path, options: &LoadOptions) -> Result<LoadedInventory, Vec<Diagnostic>> {
+pub fn load_inventory(
+    path: &Path,
+    options: &LoadOptions,
+) -> Result<LoadedInventory, Vec<Diagnostic>> {
     let text = workstation::read_inventory_file(path).map_err(|diagnostic| vec![*diagnostic])?;
     load_inventory_text(path, text, options)
 }
 
 /// Works like [`load_inventory`], but uses `text` instead of the content of the file at `path`.
-pub fn load_inventory_text(path: &Path, text: String, options: &LoadOptions) -> Result<LoadedInventory, Vec<Diagnostic>> {
+pub fn load_inventory_text(
+    path: &Path,
+    text: String,
+    options: &LoadOptions,
+) -> Result<LoadedInventory, Vec<Diagnostic>> {
     let name = path.display().to_string();
     let mut texts = vec![SourceText { name, text }];
     texts.extend(options.overlays.iter().cloned());
-    let resolver =
-        SecretResolver { age_identities: options.age_identities.clone(), pending_secret_files: options.pending_secret_files.clone() };
+    let resolver = SecretResolver {
+        age_identities: options.age_identities.clone(),
+        pending_secret_files: options.pending_secret_files.clone(),
+    };
     let home = std::env::home_dir();
     let environment = LoadEnvironment {
         base: path.parent().unwrap_or(Path::new("")),
@@ -131,7 +145,8 @@ pub fn load_inventory_text(path: &Path, text: String, options: &LoadOptions) -> 
     parse_inventory(&texts, &environment)
 }
 
-/// Parses and validates an inventory that does not come from a file. External secrets are replaced by placeholders.
+/// Parses and validates an inventory that does not come from a file. External secrets are replaced
+/// by placeholders.
 pub fn parse_inventory_text(name: &str, text: &str) -> Result<LoadedInventory, Vec<Diagnostic>> {
     let text = SourceText { name: name.to_owned(), text: text.to_owned() };
     parse_inventory(&[text], &LoadEnvironment::detached())
@@ -139,36 +154,61 @@ pub fn parse_inventory_text(name: &str, text: &str) -> Result<LoadedInventory, V
 
 /// Parses and validates an inventory. The first text is the inventory, and the others are overlays.
 ///
-/// Overlays merge mappings key by key and replace everything else. Their `ssh` and `repositories` describe the environment rather than the
-/// cluster, so these replace the inventory's sections entirely; `ssh` also replaces that of groups and nodes.
+/// Overlays merge mappings key by key and replace everything else. Their `ssh` and `repositories`
+/// describe the environment rather than the cluster, so these replace the inventory's sections
+/// entirely; `ssh` also replaces that of groups and nodes.
 ///
 /// # Errors
 /// All diagnostics, including warnings, sorted by position.
-pub fn parse_inventory(texts: &[SourceText], environment: &LoadEnvironment<'_>) -> Result<LoadedInventory, Vec<Diagnostic>> {
+pub fn parse_inventory(
+    texts: &[SourceText],
+    environment: &LoadEnvironment<'_>,
+) -> Result<LoadedInventory, Vec<Diagnostic>> {
     let mut collector = DiagnosticCollector::new(texts.iter().map(|t| t.name.clone()).collect());
     let result = read_cluster(texts, environment, &mut collector);
     if !collector.is_error_free() {
-        texts.iter().enumerate().for_each(|(file, text)| collector.report_confusables(file, &confusables::find_confusables(&text.text)));
+        texts.iter().enumerate().for_each(|(file, text)| {
+            collector.report_confusables(file, &confusables::find_confusables(&text.text))
+        });
     }
     let diagnostics = collector.finish();
     match result {
         Some((cluster, secrets)) => Ok(LoadedInventory { cluster, warnings: diagnostics, secrets }),
-        None => Err(texts.first().and_then(diagnose_foreign_file).map_or(diagnostics, |diagnostic| vec![diagnostic])),
+        None => Err(texts
+            .first()
+            .and_then(diagnose_foreign_file)
+            .map_or(diagnostics, |diagnostic| vec![diagnostic])),
     }
 }
 
-/// Returns a single diagnostic if the text is recognisably another kind of file. Listing its errors as an inventory would help nobody.
+/// Returns a single diagnostic if the text is recognisably another kind of file. Listing its errors
+/// as an inventory would help nobody.
 fn diagnose_foreign_file(text: &SourceText) -> Option<Diagnostic> {
     let foreign = foreign::recognise_foreign_file(&text.text)?;
-    let hint = match matches!(foreign.content, foreign::ForeignContent::Nothing | foreign::ForeignContent::Invalid(_)) {
+    let hint = match matches!(
+        foreign.content,
+        foreign::ForeignContent::Nothing | foreign::ForeignContent::Invalid(_)
+    ) {
         true => "name the right file with -i FILE; `mfsctl inventory init` writes one".to_owned(),
-        false => format!("`mfsctl -i NEW.yaml inventory init --from {}` converts it to an inventory", shell_quote(&text.name)),
+        false => format!(
+            "`mfsctl -i NEW.yaml inventory init --from {}` converts it to an inventory",
+            shell_quote(&text.name)
+        ),
     };
     let message = format!("this is {}, not an mfsctl inventory", foreign.description);
-    Some(Diagnostic { file: text.name.clone(), line: 1, column: 1, message, hint: Some(hint), warning: false, is_syntax_error: false })
+    Some(Diagnostic {
+        file: text.name.clone(),
+        line: 1,
+        column: 1,
+        message,
+        hint: Some(hint),
+        warning: false,
+        is_syntax_error: false,
+    })
 }
 
-/// Parses the texts, applies the overlays and resolves the cluster and its secrets. Returns `None` if errors were recorded.
+/// Parses the texts, applies the overlays and resolves the cluster and its secrets. Returns `None`
+/// if errors were recorded.
 fn read_cluster(
     texts: &[SourceText],
     environment: &LoadEnvironment<'_>,
@@ -186,25 +226,36 @@ fn read_cluster(
     if let (Some(path), Some(first)) = (environment.readable_file, plain.iter().min()) {
         let message = format!(
             "{} in plain text in a file that other users can read",
-            if plain.len() == 1 { "a secret".to_owned() } else { format!("{} secrets", plain.len()) }
+            if plain.len() == 1 {
+                "a secret".to_owned()
+            } else {
+                format!("{} secrets", plain.len())
+            }
         );
         diagnostics.warn(
             *first,
             message,
-            format!("chmod 600 {}, or use !env, !file, !command or !age", shell_quote(&path.display().to_string())),
+            format!(
+                "chmod 600 {}, or use !env, !file, !command or !age",
+                shell_quote(&path.display().to_string())
+            ),
         );
     }
     resolve::resolve_cluster(&document, diagnostics).map(|cluster| (cluster, secrets))
 }
 
-/// Merges an overlay into the inventory's tree. The overlay's `ssh` and `repositories` replace the existing sections instead of being
-/// merged.
+/// Merges an overlay into the inventory's tree. The overlay's `ssh` and `repositories` replace the
+/// existing sections instead of being merged.
 fn apply_overlay(base: &mut YamlNode, overlay: YamlNode) {
     if let YamlValue::Map(entries) = &mut base.kind {
         let has = |name: &str| overlay.get(name).is_some();
-        entries.retain(|(k, _)| !(matches!(k.value.as_str(), "ssh" | "repositories") && has(&k.value)));
+        entries.retain(|(k, _)| {
+            !(matches!(k.value.as_str(), "ssh" | "repositories") && has(&k.value))
+        });
         if has("ssh") {
-            for (_, members) in entries.iter_mut().filter(|(k, _)| matches!(k.value.as_str(), "groups" | "nodes")) {
+            for (_, members) in
+                entries.iter_mut().filter(|(k, _)| matches!(k.value.as_str(), "groups" | "nodes"))
+            {
                 remove_ssh_sections(members);
             }
         }

@@ -1,12 +1,16 @@
-//! mfsctl provisions and operates highly available MooseFS clusters over SSH. The entry point is the [`command`] module.
+//! mfsctl provisions and operates highly available MooseFS clusters over SSH. The entry point is
+//! the [`command`] module.
 //!
-//! This library target exists so that the integration tests can call the program's modules. It is not a public API: any item may change
-//! in any release. The stable interface is the command line.
+//! This library target exists so that the integration tests can call the program's modules. It is
+//! not a public API: any item may change in any release. The stable interface is the command line.
 //!
-//! Every command follows the same loop: observe → evaluate → plan → act → verify. A module imports only from the modules below it; see
-//! `docs/develop/design.md`.
+//! Every command follows the same loop: observe → evaluate → plan → act → verify. A module imports
+//! only from the modules below it; see `docs/develop/design.md`.
 
-#![allow(rustdoc::private_intra_doc_links, reason = "the documentation is built with private items")]
+#![allow(
+    rustdoc::private_intra_doc_links,
+    reason = "the documentation is built with private items"
+)]
 
 pub mod archive;
 pub mod cli;

@@ -1,4 +1,5 @@
-//! The `mfsctl` binary. Its `main` answers shell completion requests and otherwise hands the arguments to the [`command`] module.
+//! The `mfsctl` binary. Its `main` answers shell completion requests and otherwise hands the
+//! arguments to the [`command`] module.
 
 use std::process::ExitCode;
 

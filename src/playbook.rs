@@ -1,7 +1,8 @@
-//! Playbooks, which describe runbooks as data. Start with [`Playbook`]; [`plan::build_plan`] combines one with the cluster and its facts
-//! into a plan.
+//! Playbooks, which describe runbooks as data. Start with [`Playbook`]; [`plan::build_plan`]
+//! combines one with the cluster and its facts into a plan.
 //!
-//! The fields are a closed set without conditions, loops or variables. Anything that needs an `if` belongs in a step.
+//! The fields are a closed set without conditions, loops or variables. Anything that needs an `if`
+//! belongs in a step.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -41,7 +42,8 @@ pub struct PlaybookStage {
     pub on: StageSelector,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
-    /// A site-specific command that runs after the steps, given as program and arguments and executed without a shell.
+    /// A site-specific command that runs after the steps, given as program and arguments and
+    /// executed without a shell.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub run: Vec<String>,
     /// Earlier stages that must have succeeded on all their nodes.
@@ -50,13 +52,16 @@ pub struct PlaybookStage {
     /// Earlier stages that must have ended on all their nodes and succeeded on at least one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after_any: Vec<String>,
-    /// Whether the hosts run this stage one after the other in inventory order, stopping after the first failure.
+    /// Whether the hosts run this stage one after the other in inventory order, stopping after the
+    /// first failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_by_one: bool,
-    /// The step before which the stage waits for its dependencies. The steps before it do not need them and run first.
+    /// The step before which the stage waits for its dependencies. The steps before it do not need
+    /// them and run first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_before: Option<String>,
-    /// Whether the stage may run early while a preceding stage waits. It must depend neither on other hosts nor on stages that do.
+    /// Whether the stage may run early while a preceding stage waits. It must depend neither on
+    /// other hosts nor on stages that do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aside: bool,
     /// The step whose completion is the point of no return.
@@ -95,7 +100,10 @@ impl StageSelector {
             Self::Metaloggers => node.has_role(NodeRole::Metalogger),
             Self::Chunkservers => node.has_role(NodeRole::Chunkserver),
             Self::Clients => node.has_role(NodeRole::Client),
-            Self::FirstClient => cluster.nodes_with_role(NodeRole::Client).next().is_some_and(|first| first.name == node.name),
+            Self::FirstClient => cluster
+                .nodes_with_role(NodeRole::Client)
+                .next()
+                .is_some_and(|first| first.name == node.name),
             Self::Witnesses => cluster.ha.witnesses.contains(&node.name),
         }
     }
@@ -123,14 +131,17 @@ pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("doctor-fix", include_str!("../playbooks/doctor-fix.yaml")),
 ];
 
-/// Decodes the content of a site's playbook file, which may be UTF-8 or UTF-16, and parses it. `file` names it in errors.
+/// Decodes the content of a site's playbook file, which may be UTF-8 or UTF-16, and parses it.
+/// `file` names it in errors.
 pub fn parse_playbook_file(file: &str, bytes: Vec<u8>) -> Result<Playbook> {
-    let to_error =
-        |error: encoding::DecodeError| Error::input(format!("{file}:{}:{}: {error}; save it as UTF-8", error.line, error.column));
+    let to_error = |error: encoding::DecodeError| {
+        Error::input(format!("{file}:{}:{}: {error}; save it as UTF-8", error.line, error.column))
+    };
     parse_playbook(file, &encoding::decode_text(bytes).map_err(to_error)?)
 }
 
-/// Parses a playbook from YAML and validates its stages, step names and dependencies. `name` identifies it in errors.
+/// Parses a playbook from YAML and validates its stages, step names and dependencies. `name`
+/// identifies it in errors.
 pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
     let invalid = |reason: String| Error::input(format!("{name}: {reason}"));
     let playbook: Playbook = serde_yaml::from_str(text).map_err(|e| invalid(e.to_string()))?;
@@ -139,23 +150,49 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
         if earlier_stages.contains(&stage.id.as_str()) {
             return Err(invalid(format!("stage {} is defined twice", stage.id)));
         }
-        if let Some(unknown) = stage.steps.iter().chain(&stage.undo).find(|s| step::find_step(s).is_none()) {
-            return Err(invalid(format!("stage {}: there is no step {}", stage.id, quote_if_needed(unknown))));
+        if let Some(unknown) =
+            stage.steps.iter().chain(&stage.undo).find(|s| step::find_step(s).is_none())
+        {
+            return Err(invalid(format!(
+                "stage {}: there is no step {}",
+                stage.id,
+                quote_if_needed(unknown)
+            )));
         }
         if stage.run.first().is_some_and(|program| !program.starts_with('/')) {
-            return Err(invalid(format!("stage {}: run needs the absolute path of the program", stage.id)));
+            return Err(invalid(format!(
+                "stage {}: run needs the absolute path of the program",
+                stage.id
+            )));
         }
-        if let Some(later) = stage.after.iter().chain(&stage.after_any).find(|a| !earlier_stages.contains(&a.as_str())) {
-            return Err(invalid(format!("stage {}: waits for {later}, which is not an earlier stage", stage.id)));
+        if let Some(later) = stage
+            .after
+            .iter()
+            .chain(&stage.after_any)
+            .find(|a| !earlier_stages.contains(&a.as_str()))
+        {
+            return Err(invalid(format!(
+                "stage {}: waits for {later}, which is not an earlier stage",
+                stage.id
+            )));
         }
         if let Some(commit) = stage.commit.as_ref().filter(|c| !stage.steps.contains(c)) {
-            return Err(invalid(format!("stage {}: commits at {commit}, which is not one of its steps", stage.id)));
+            return Err(invalid(format!(
+                "stage {}: commits at {commit}, which is not one of its steps",
+                stage.id
+            )));
         }
         if let Some(step) = stage.wait_before.as_ref().filter(|step| !stage.steps.contains(step)) {
-            return Err(invalid(format!("stage {}: waits before {step}, which is not one of its steps", stage.id)));
+            return Err(invalid(format!(
+                "stage {}: waits before {step}, which is not one of its steps",
+                stage.id
+            )));
         }
         if stage.aside && !(stage.after.is_empty() && stage.after_any.is_empty()) {
-            return Err(invalid(format!("stage {}: it runs in the background (aside), so it cannot wait for other stages", stage.id)));
+            return Err(invalid(format!(
+                "stage {}: it runs in the background (aside), so it cannot wait for other stages",
+                stage.id
+            )));
         }
         earlier_stages.push(&stage.id);
     }
@@ -165,11 +202,15 @@ pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
     if let Some(empty) = playbook.stages.iter().find(|s| s.steps.is_empty() && s.run.is_empty()) {
         return Err(invalid(format!("stage {} has neither steps nor run", empty.id)));
     }
-    if earlier_stages.is_empty() { Err(invalid("it has no stages".to_owned())) } else { Ok(playbook) }
+    if earlier_stages.is_empty() {
+        Err(invalid("it has no stages".to_owned()))
+    } else {
+        Ok(playbook)
+    }
 }
 
-/// Checks that a site's copy of a playbook only adds to the built-in one. Every built-in stage must be present, unchanged and in order, and
-/// added stages may only run commands (`run`).
+/// Checks that a site's copy of a playbook only adds to the built-in one. Every built-in stage must
+/// be present, unchanged and in order, and added stages may only run commands (`run`).
 pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
     let compare = format!("compare it with `mfsctl playbook show {} --format json`", builtin.name);
     let invalid = |reason: String| Error::input(format!("{}: {reason}; {compare}", site.name));
@@ -179,13 +220,21 @@ pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
             if stage.steps.is_empty() {
                 continue;
             }
-            return Err(invalid(format!("stage {} is added: it may only run commands (run), not steps", stage.id)));
+            return Err(invalid(format!(
+                "stage {} is added: it may only run commands (run), not steps",
+                stage.id
+            )));
         }
         match remaining.next() {
             Some(expected) if expected.id != stage.id => {
-                return Err(invalid(format!("stage {} is missing before {}", expected.id, stage.id)));
+                return Err(invalid(format!(
+                    "stage {} is missing before {}",
+                    expected.id, stage.id
+                )));
             }
-            Some(expected) if expected != stage => return Err(invalid(format!("stage {} differs from the built-in stage", stage.id))),
+            Some(expected) if expected != stage => {
+                return Err(invalid(format!("stage {} differs from the built-in stage", stage.id)));
+            }
             _ => {}
         }
     }
@@ -199,7 +248,10 @@ pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
 pub fn load_embedded_playbook(name: &str) -> Result<Playbook> {
     let (name, text) = EMBEDDED_PLAYBOOKS.iter().find(|(n, _)| *n == name).ok_or_else(|| {
         let known: Vec<&str> = EMBEDDED_PLAYBOOKS.iter().map(|(n, _)| *n).collect();
-        Error::input(format!("there is no playbook {name}; available playbooks: {}", known.join(", ")))
+        Error::input(format!(
+            "there is no playbook {name}; available playbooks: {}",
+            known.join(", ")
+        ))
     })?;
     parse_playbook(name, text)
 }
@@ -212,25 +264,60 @@ mod tests {
     fn invalid_playbooks_are_rejected_with_the_reason() {
         let wrong = |text: &str| parse_playbook("p", text).unwrap_err().to_string();
         let stage = "name: p\nabout: x\nstages:\n";
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [no-such]}}\n")).contains("there is no step no-such"));
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], after: [b]}}\n")).contains("waits for b"));
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], when: x}}\n")).contains("when"));
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: moon, steps: []}}\n")).contains("moon"));
         assert!(
-            wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], undo: [no-such]}}\n")).contains("there is no step no-such")
+            wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [no-such]}}\n"))
+                .contains("there is no step no-such")
         );
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], commit: hostname}}\n")).contains("not one of its steps"));
         assert!(
-            wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], wait-before: hostname}}\n")).contains("not one of its steps")
+            wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], after: [b]}}\n"))
+                .contains("waits for b")
         );
-        let aside =
-            "{id: a, title: A, on: all, steps: [hostname]}\n  - {id: b, title: B, on: all, steps: [hostname], after: [a], aside: true}";
+        assert!(
+            wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], when: x}}\n"))
+                .contains("when")
+        );
+        assert!(
+            wrong(&format!("{stage}  - {{id: a, title: A, on: moon, steps: []}}\n"))
+                .contains("moon")
+        );
+        assert!(
+            wrong(&format!(
+                "{stage}  - {{id: a, title: A, on: all, steps: [], undo: [no-such]}}\n"
+            ))
+            .contains("there is no step no-such")
+        );
+        assert!(
+            wrong(&format!(
+                "{stage}  - {{id: a, title: A, on: all, steps: [], commit: hostname}}\n"
+            ))
+            .contains("not one of its steps")
+        );
+        assert!(
+            wrong(&format!(
+                "{stage}  - {{id: a, title: A, on: all, steps: [], wait-before: hostname}}\n"
+            ))
+            .contains("not one of its steps")
+        );
+        let aside = "{id: a, title: A, on: all, steps: [hostname]}\n  - {id: b, title: B, on: all, \
+                     steps: [hostname], after: [a], aside: true}";
         assert!(wrong(&format!("{stage}  - {aside}\n")).contains("cannot wait for other stages"));
-        assert!(wrong(&format!("gates: [moon]\n{stage}  - {{id: a, title: A, on: all, steps: []}}\n")).contains("no preflight check moon"));
-        assert!(wrong(&format!("verify: [moon]\n{stage}  - {{id: a, title: A, on: all, steps: []}}\n")).contains("no check moon"));
+        assert!(
+            wrong(&format!("gates: [moon]\n{stage}  - {{id: a, title: A, on: all, steps: []}}\n"))
+                .contains("no preflight check moon")
+        );
+        assert!(
+            wrong(&format!("verify: [moon]\n{stage}  - {{id: a, title: A, on: all, steps: []}}\n"))
+                .contains("no check moon")
+        );
         assert!(wrong("name: p\nabout: x\nstages: []\n").contains("no stages"));
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all}}\n")).contains("neither steps nor run"));
-        assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, run: [hook]}}\n")).contains("absolute path"));
+        assert!(
+            wrong(&format!("{stage}  - {{id: a, title: A, on: all}}\n"))
+                .contains("neither steps nor run")
+        );
+        assert!(
+            wrong(&format!("{stage}  - {{id: a, title: A, on: all, run: [hook]}}\n"))
+                .contains("absolute path")
+        );
     }
 
     #[test]

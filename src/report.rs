@@ -1,7 +1,8 @@
-//! All output of mfsctl. Data goes to standard output, and messages for the operator go to standard error. Start with [`print_data`],
-//! [`print_json`] and [`print_message`].
+//! All output of mfsctl. Data goes to standard output, and messages for the operator go to standard
+//! error. Start with [`print_data`], [`print_json`] and [`print_message`].
 //!
-//! Most submodules render the result of one command, as text for the operator and as a JSON document.
+//! Most submodules render the result of one command, as text for the operator and as a JSON
+//! document.
 
 pub mod adopt;
 pub mod backup;
@@ -35,6 +36,7 @@ pub mod top;
 pub mod watch;
 
 pub use output::{
-    enable_json_mode, finish_output, print_data, print_human_text, print_json, print_message, print_planned_steps, print_raw_stderr,
-    record_planned_steps, require_json_document, stream_bytes, stream_text,
+    enable_json_mode, finish_output, print_data, print_human_text, print_json, print_message,
+    print_planned_steps, print_raw_stderr, record_planned_steps, require_json_document,
+    stream_bytes, stream_text,
 };

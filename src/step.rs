@@ -1,7 +1,9 @@
-//! The steps that playbooks are made of, with a directory for each subject and a file for each part of it.
+//! The steps that playbooks are made of, with a directory for each subject and a file for each part
+//! of it.
 //!
-//! A step is a pure function from the facts of a node ([`StepView`]) to a [`StepOutcome`]: actions to run, a reason why nothing has to be
-//! done, or a refusal. The entry point is [`plan_step`], and [`ALL_STEPS`] lists every step.
+//! A step is a pure function from the facts of a node ([`StepView`]) to a [`StepOutcome`]: actions
+//! to run, a reason why nothing has to be done, or a refusal. The entry point is [`plan_step`], and
+//! [`ALL_STEPS`] lists every step.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -18,12 +20,16 @@ pub mod testing;
 
 use std::collections::BTreeSet;
 
-pub use action::{ActionCommand, ActionGuard, ActionImpact, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
+pub use action::{
+    ActionCommand, ActionGuard, ActionImpact, ActionKind, ActionProgress, GuardFailurePolicy,
+    HostAction,
+};
 use serde::Serialize;
 
 use crate::fact::HostFacts;
 pub use crate::fact::cluster::{
-    ClusterState, active_master, facts_of, is_primary, non_master_with_vip, previous_vip_in_use, survey_failure_reason,
+    ClusterState, active_master, facts_of, is_primary, non_master_with_vip, previous_vip_in_use,
+    survey_failure_reason,
 };
 use crate::inventory::model::{Cluster, Node, NodeRole};
 
@@ -47,9 +53,11 @@ pub struct StepView<'a> {
     pub facts: &'a HostFacts,
     /// Facts of all nodes.
     pub state: &'a ClusterState,
-    /// The markers that are pending on this node: those found there, and those that earlier steps of this plan set.
+    /// The markers that are pending on this node: those found there, and those that earlier steps
+    /// of this plan set.
     pub pending_markers: &'a BTreeSet<String>,
-    /// The text of `/etc/fstab` as an earlier step of this plan writes it, if one does. Several steps edit that file.
+    /// The text of `/etc/fstab` as an earlier step of this plan writes it, if one does. Several
+    /// steps edit that file.
     pub planned_fstab: Option<&'a str>,
     /// The nodes that refuse a step of this plan, and so will not finish it.
     pub refused_nodes: &'a [String],
@@ -57,7 +65,8 @@ pub struct StepView<'a> {
     pub options: &'a RunOptions,
 }
 
-/// What the operator requested for this run beyond the inventory, and what they explicitly permitted.
+/// What the operator requested for this run beyond the inventory, and what they explicitly
+/// permitted.
 #[derive(Debug, Clone, Default)]
 pub struct RunOptions {
     /// Disks, written as `node:/dev/sdb`, that may be overwritten although they hold data.
@@ -82,23 +91,26 @@ pub struct RunOptions {
     pub tenant_directory_to_delete: Option<String>,
     /// The release to upgrade to, and what each node still needs for it.
     pub upgrade: Option<lifecycle::upgrade::UpgradeTarget>,
-    /// Whether this run adopts an unmanaged cluster, replacing its hand-built failover setup with the HA agent.
+    /// Whether this run adopts an unmanaged cluster, replacing its hand-built failover setup with
+    /// the HA agent.
     pub adopting: bool,
-    /// Whether a MooseFS release may start even though the previous release cannot read the metadata that it writes.
+    /// Whether a MooseFS release may start even though the previous release cannot read the
+    /// metadata that it writes.
     pub allow_new_release: bool,
     /// Who started the run, as `user@host`. Empty where it does not matter.
     pub operator: String,
 }
 
-/// A request to rebuild one side of the replicated volume with a full resync from the other. It applies to a side whose data is unrelated
-/// to its peer's, or whose file system may be damaged.
+/// A request to rebuild one side of the replicated volume with a full resync from the other. It
+/// applies to a side whose data is unrelated to its peer's, or whose file system may be damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SideRebuild {
     /// How the side is backed up before it is overwritten.
     pub backup: SideBackup,
 }
 
-/// How the discarded side of a split brain is backed up. There is deliberately no variant for skipping the backup.
+/// How the discarded side of a split brain is backed up. There is deliberately no variant for
+/// skipping the backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SideBackup {
     /// Its metadata files and changelogs, on its node and on the operator's machine.
@@ -130,12 +142,21 @@ pub struct StepRefusal {
 impl StepOutcome {
     /// Returns an outcome with `actions`, or `Unchanged` with the given reason if there are none.
     pub fn from_actions(actions: Vec<HostAction>, unchanged_reason: impl Into<String>) -> Self {
-        if actions.is_empty() { Self::Unchanged(unchanged_reason.into()) } else { Self::Actions(actions) }
+        if actions.is_empty() {
+            Self::Unchanged(unchanged_reason.into())
+        } else {
+            Self::Actions(actions)
+        }
     }
 
     /// Like [`Self::from_actions`], but turns an error into `Refused`.
-    pub fn from_result(actions: Result<impl IntoIterator<Item = HostAction>, StepRefusal>, unchanged_reason: impl Into<String>) -> Self {
-        actions.map(|actions| Self::from_actions(actions.into_iter().collect(), unchanged_reason)).into()
+    pub fn from_result(
+        actions: Result<impl IntoIterator<Item = HostAction>, StepRefusal>,
+        unchanged_reason: impl Into<String>,
+    ) -> Self {
+        actions
+            .map(|actions| Self::from_actions(actions.into_iter().collect(), unchanged_reason))
+            .into()
     }
 
     /// Returns a refusal that describes the problem (`found`) and its remedy (`fix`).
@@ -211,22 +232,37 @@ const DISK_DEPENDENT_STEPS: &[&[StepDefinition]] = &[
 
 /// Plans `step` for the node of `view`, applying the checks that all steps share.
 ///
-/// A step that depends on the content of disks is refused while a disk of the node hangs, because data that cannot be seen would be treated
-/// as missing. On a master the peer's disks count too, because a master's volume is modelled on its peer's.
+/// A step that depends on the content of disks is refused while a disk of the node hangs, because
+/// data that cannot be seen would be treated as missing. On a master the peer's disks count too,
+/// because a master's volume is modelled on its peer's.
 pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
-    let is_relevant =
-        |node: &&Node| node.name == view.node.name || (node.has_role(NodeRole::Master) && view.node.has_role(NodeRole::Master));
-    let has_hung_disk = |node: &&Node| facts_of(view.state, &node.name).is_some_and(|facts| facts.blocks.timed_out);
-    let depends_on_disks = DISK_DEPENDENT_STEPS.iter().flat_map(|group| group.iter()).any(|candidate| candidate.name == step.name);
-    match view.cluster.nodes.iter().filter(is_relevant).find(has_hung_disk).filter(|_| depends_on_disks) {
+    let is_relevant = |node: &&Node| {
+        node.name == view.node.name
+            || (node.has_role(NodeRole::Master) && view.node.has_role(NodeRole::Master))
+    };
+    let has_hung_disk =
+        |node: &&Node| facts_of(view.state, &node.name).is_some_and(|facts| facts.blocks.timed_out);
+    let depends_on_disks = DISK_DEPENDENT_STEPS
+        .iter()
+        .flat_map(|group| group.iter())
+        .any(|candidate| candidate.name == step.name);
+    match view
+        .cluster
+        .nodes
+        .iter()
+        .filter(is_relevant)
+        .find(has_hung_disk)
+        .filter(|_| depends_on_disks)
+    {
         Some(node) => {
             let serves = is_primary(view.cluster, view.state, &node.name);
-            let failover_advice = if serves { "switch over with `mfsctl switchover`, then " } else { "" };
+            let failover_advice =
+                if serves { "switch over with `mfsctl switchover`, then " } else { "" };
             StepOutcome::refused(
                 format!("a disk of {} does not answer", node.name),
                 format!(
-                    "identify the disk in the node's kernel log (`dmesg`); {failover_advice}remove the disk or reboot the node, and run \
-                     this again"
+                    "identify the disk in the node's kernel log (`dmesg`); {failover_advice}remove \
+                     the disk or reboot the node, and run this again"
                 ),
             )
         }
@@ -234,12 +270,14 @@ pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
     }
 }
 
-/// Replaces `outcome` with a refusal if its actions call the node program, which is not installed and of which mfsctl has no build for this
-/// node. The problem then shows in the plan and not in the middle of a run.
+/// Replaces `outcome` with a refusal if its actions call the node program, which is not installed
+/// and of which mfsctl has no build for this node. The problem then shows in the plan and not in
+/// the middle of a run.
 fn require_node_program(outcome: StepOutcome, view: &StepView) -> StepOutcome {
     use ha_agent::installation::node_program::{is_installed, require_embedded_binary};
     let calls = outcome.actions().iter().any(HostAction::calls_node_program);
-    let needs_upload = calls && !view.facts.node_program.architecture.is_empty() && !is_installed(view);
+    let needs_upload =
+        calls && !view.facts.node_program.architecture.is_empty() && !is_installed(view);
     if needs_upload && let Err(refusal) = require_embedded_binary(view) {
         return StepOutcome::Refused(refusal);
     }
@@ -264,7 +302,9 @@ impl<'a> StepView<'a> {
 
     /// Returns the facts of the masters that could be surveyed, in inventory order.
     pub fn master_facts(&self) -> impl Iterator<Item = &'a HostFacts> {
-        self.cluster.nodes_with_role(NodeRole::Master).filter_map(|node| facts_of(self.state, &node.name))
+        self.cluster
+            .nodes_with_role(NodeRole::Master)
+            .filter_map(|node| facts_of(self.state, &node.name))
     }
 }
 
@@ -280,15 +320,28 @@ mod tests {
         for name in ["node1", "node3"] {
             world.facts_mut(name).blocks.timed_out = true;
         }
-        let planned = |node: &str, step: &str| plan_step(find_step(step).unwrap(), &world.view(node));
-        for (node, step, whose) in [("node1", "lvm", "node1"), ("node2", "lvm", "node1"), ("node3", "chunk-disks", "node3")] {
-            assert!(expect_refusal(&planned(node, step)).found.contains(&format!("a disk of {whose} ")), "{node} {step}");
+        let planned =
+            |node: &str, step: &str| plan_step(find_step(step).unwrap(), &world.view(node));
+        for (node, step, whose) in [
+            ("node1", "lvm", "node1"),
+            ("node2", "lvm", "node1"),
+            ("node3", "chunk-disks", "node3"),
+        ] {
+            assert!(
+                expect_refusal(&planned(node, step)).found.contains(&format!("a disk of {whose} ")),
+                "{node} {step}"
+            );
         }
         assert!(!matches!(planned("node4", "chunk-disks"), StepOutcome::Refused(_)));
         assert!(!matches!(planned("node3", "chunkserver-running"), StepOutcome::Refused(_)));
-        assert!(!matches!(planned("node1", "takeover-yield"), StepOutcome::Refused(_)), "the service can leave such a master");
+        assert!(
+            !matches!(planned("node1", "takeover-yield"), StepOutcome::Refused(_)),
+            "the service can leave such a master"
+        );
         let leaves = |world: &StepFixture| {
-            expect_refusal(&plan_step(find_step("lvm").unwrap(), &world.view("node1"))).fix.contains("`mfsctl switchover`")
+            expect_refusal(&plan_step(find_step("lvm").unwrap(), &world.view("node1")))
+                .fix
+                .contains("`mfsctl switchover`")
         };
         assert!(!leaves(&world));
         world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
@@ -297,7 +350,8 @@ mod tests {
 
     #[test]
     fn step_names_are_unique() {
-        let mut names: Vec<&str> = ALL_STEPS.iter().flat_map(|group| group.iter()).map(|s| s.name).collect();
+        let mut names: Vec<&str> =
+            ALL_STEPS.iter().flat_map(|group| group.iter()).map(|s| s.name).collect();
         names.sort_unstable();
         let twice: Vec<&&str> = names.windows(2).filter(|w| w[0] == w[1]).map(|w| &w[0]).collect();
         assert!(twice.is_empty(), "{twice:?}");

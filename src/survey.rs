@@ -1,4 +1,5 @@
-//! Collects the facts of a host in one round trip. The entry point is [`survey_node`]; [`node_probes`] lists what is collected.
+//! Collects the facts of a host in one round trip. The entry point is [`survey_node`];
+//! [`node_probes`] lists what is collected.
 
 pub mod discover;
 pub mod frame;
@@ -10,13 +11,15 @@ use remote::{CommandRequest, RemoteError, Transport, shell};
 
 use crate::fact::holder::{self, HoldersByMount, MountUse};
 use crate::fact::{
-    FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent, identity, journal, maintenance, moosefs, mount,
-    network, node_program, open_files, package, scheduler, system, unit, witness,
+    FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent,
+    identity, journal, maintenance, moosefs, mount, network, node_program, open_files, package,
+    scheduler, system, unit, witness,
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 
-/// The longest time that the survey of one host may take. A healthy host responds in well under a second.
+/// The longest time that the survey of one host may take. A healthy host responds in well under a
+/// second.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest time that a live view waits for a host.
 const LIVE_SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -25,21 +28,37 @@ const BINARY_PROBES: &[&str] = &["files"];
 /// The probes that only planning needs.
 const PLANNING_PROBES: &[&str] = &["block", firewall::NAME];
 /// The probes that a live view omits.
-const EXPENSIVE_PROBES: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME, witness::NAME];
+const EXPENSIVE_PROBES: &[&str] =
+    &["files", "packages", "block", "pending", "program", firewall::NAME, witness::NAME];
 
-/// The probes whose output the debug log may show. The others read configuration files, mount options or repository addresses.
-const LOGGED_PROBES: &[&str] = &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
+/// The probes whose output the debug log may show. The others read configuration files, mount
+/// options or repository addresses.
+const LOGGED_PROBES: &[&str] =
+    &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
 
 /// Returns all probes that apply to a node, according to its roles.
 pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
-    let paths: Vec<String> = node.disks.iter().map(|d| &d.path).chain(node.mounts.iter().map(|m| &m.path)).cloned().collect();
+    let paths: Vec<String> = node
+        .disks
+        .iter()
+        .map(|d| &d.path)
+        .chain(node.mounts.iter().map(|m| &m.path))
+        .cloned()
+        .collect();
     let mut probes = vec![
         file::file_probe(&layout::managed_files(cluster, node)),
         unit::unit_probe(&layout::managed_units(cluster, node)),
         moosefs::moosefs_probe(cluster, node),
-        system::system_probe(&if node.has_role(NodeRole::Master) { vec![cluster.mount_point.clone()] } else { Vec::new() }),
+        system::system_probe(&if node.has_role(NodeRole::Master) {
+            vec![cluster.mount_point.clone()]
+        } else {
+            Vec::new()
+        }),
         package::package_probe(&layout::storage::surveyed_packages(cluster, node)),
-        block::block_device_probe(&layout::storage::surveyed_devices(cluster, node), layout::storage::uses_lvm(node)),
+        block::block_device_probe(
+            &layout::storage::surveyed_devices(cluster, node),
+            layout::storage::uses_lvm(node),
+        ),
         mount::mount_probe(&layout::storage::device_mount_points(cluster, node), &paths),
         firewall::firewall_probe(node.address),
         ShellProbe { name: "pending".to_owned(), script: pending_work_probe(cluster, node) },
@@ -50,7 +69,12 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     }
     if node.has_role(NodeRole::Master) {
         probes.extend(drbd::drbd_probe(cluster, node));
-        probes.extend([network::network_probe(), ha_agent::ha_agent_probe(), maintenance::maintenance_probe(), journal::journal_probe()]);
+        probes.extend([
+            network::network_probe(),
+            ha_agent::ha_agent_probe(),
+            maintenance::maintenance_probe(),
+            journal::journal_probe(),
+        ]);
     }
     if layout::high_availability::is_witness(cluster, node) {
         probes.push(witness::witness_probe(&layout::high_availability::witness_vote_file(cluster)));
@@ -58,7 +82,9 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     if cluster.runs_jobs(node) {
         probes.push(scheduler::jobs_probe());
     }
-    if [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver].into_iter().any(|role| node.has_role(role))
+    if [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver]
+        .into_iter()
+        .any(|role| node.has_role(role))
         || layout::high_availability::is_witness(cluster, node)
         || cluster.stores_backups(node)
     {
@@ -67,7 +93,8 @@ pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     probes
 }
 
-/// Returns the probes of a node without the `omitted` ones. The file that records whether the node was removed is always read.
+/// Returns the probes of a node without the `omitted` ones. The file that records whether the node
+/// was removed is always read.
 fn node_probes_except(cluster: &Cluster, node: &Node, omitted: &[&str]) -> Vec<ShellProbe> {
     let mut probes = node_probes(cluster, node);
     probes.retain(|q| !omitted.contains(&q.name.as_str()));
@@ -77,22 +104,38 @@ fn node_probes_except(cluster: &Cluster, node: &Node, omitted: &[&str]) -> Vec<S
     probes
 }
 
-/// Returns the script that lists the pending markers and the temporary files that interrupted runs have left (see `engine::script`). It
-/// starts no process.
+/// Returns the script that lists the pending markers and the temporary files that interrupted runs
+/// have left (see `engine::script`). It starts no process.
 fn pending_work_probe(cluster: &Cluster, node: &Node) -> String {
-    let globs: Vec<String> =
-        layout::managed_directories(cluster, node).iter().map(|d| format!("{}/.mfsctl.??????", shell::shell_quote(d))).collect();
+    let globs: Vec<String> = layout::managed_directories(cluster, node)
+        .iter()
+        .map(|d| format!("{}/.mfsctl.??????", shell::shell_quote(d)))
+        .collect();
     format!(
-        "for f in {}/*; do [ ! -e \"$f\" ] || echo \"${{f##*/}}\"; done\nfor f in {}; do [ ! -e \"$f\" ] || echo \"$f\"; done",
+        "for f in {}/*; do [ ! -e \"$f\" ] || echo \"${{f##*/}}\"; done\n\
+         for f in {}; do [ ! -e \"$f\" ] || echo \"$f\"; done",
         layout::PENDING_DIR,
         globs.join(" ")
     )
 }
 
-/// Parses the outputs of a node's probes into its facts. Fails if a required output is missing or malformed.
-pub fn parse_host_facts(cluster: &Cluster, node: &Node, outputs: &ProbeOutputs) -> Result<HostFacts, FactError> {
-    let output_of = |name: &str| outputs.get(name).map(|a| a.text.as_str()).ok_or_else(|| FactError::new(name, "an answer", ""));
-    let (leftovers, pending) = output_of("pending")?.lines().map(str::to_owned).partition(|line: &String| line.starts_with('/'));
+/// Parses the outputs of a node's probes into its facts. Fails if a required output is missing or
+/// malformed.
+pub fn parse_host_facts(
+    cluster: &Cluster,
+    node: &Node,
+    outputs: &ProbeOutputs,
+) -> Result<HostFacts, FactError> {
+    let output_of = |name: &str| {
+        outputs
+            .get(name)
+            .map(|a| a.text.as_str())
+            .ok_or_else(|| FactError::new(name, "an answer", ""))
+    };
+    let (leftovers, pending) = output_of("pending")?
+        .lines()
+        .map(str::to_owned)
+        .partition(|line: &String| line.starts_with('/'));
     let mut facts = HostFacts {
         files: file::parse_file_facts(&layout::managed_files(cluster, node), output_of("files")?)?,
         units: unit::parse_units(output_of("units")?)?,
@@ -109,11 +152,17 @@ pub fn parse_host_facts(cluster: &Cluster, node: &Node, outputs: &ProbeOutputs) 
         leftovers,
         ..HostFacts::default()
     };
-    // Otherwise every unit would count as stopped, and steps would promote or mount while the HA agent is running.
-    if let Some(units) = outputs.get("units").filter(|units| units.status != 0 && facts.units.0.is_empty())
+    // Otherwise every unit would count as stopped, and steps would promote or mount while the HA
+    // agent is running.
+    if let Some(units) =
+        outputs.get("units").filter(|units| units.status != 0 && facts.units.0.is_empty())
         && facts.system.init == system::InitSystem::Systemd
     {
-        return Err(FactError::new("units", "their states from systemd", &format!("systemctl show ended with {}", units.status)));
+        return Err(FactError::new(
+            "units",
+            "their states from systemd",
+            &format!("systemctl show ended with {}", units.status),
+        ));
     }
     if let Some(ids) = outputs.get("identity") {
         facts.identity = identity::parse_identity(&ids.text)?;
@@ -136,36 +185,73 @@ fn output_text<'a>(outputs: &'a ProbeOutputs, probe_name: &str) -> &'a str {
 }
 
 /// Runs the given probes on a node in one remote command and returns their outputs by name.
-pub fn run_probes(node: &Node, transport: &mut dyn Transport, probes: &[ShellProbe], timeout: Duration) -> Result<ProbeOutputs, String> {
+pub fn run_probes(
+    node: &Node,
+    transport: &mut dyn Transport,
+    probes: &[ShellProbe],
+    timeout: Duration,
+) -> Result<ProbeOutputs, String> {
     let nonce = frame::generate_nonce();
-    run_probe_request(node, transport, &nonce, &CommandRequest::script(&frame::build_survey_script(probes, &nonce)).with_timeout(timeout))
+    run_probe_request(
+        node,
+        transport,
+        &nonce,
+        &CommandRequest::script(&frame::build_survey_script(probes, &nonce)).with_timeout(timeout),
+    )
 }
 
-/// Runs a prepared survey script and splits its output by probe. On a timeout, the error names what was not responding.
-fn run_probe_request(node: &Node, transport: &mut dyn Transport, nonce: &str, request: &CommandRequest) -> Result<ProbeOutputs, String> {
+/// Runs a prepared survey script and splits its output by probe. On a timeout, the error names what
+/// was not responding.
+fn run_probe_request(
+    node: &Node,
+    transport: &mut dyn Transport,
+    nonce: &str,
+    request: &CommandRequest,
+) -> Result<ProbeOutputs, String> {
     let output = transport.run(request).map_err(|error| match &error {
-        RemoteError::Timeout { partial_stdout: printed, timeout, .. } => frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
-            || error.to_string(),
-            |probe| format!("{}: {} within {} s", node.name, describe_hung_probe(&probe), timeout.as_secs()),
-        ),
+        RemoteError::Timeout { partial_stdout: printed, timeout, .. } => {
+            frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
+                || error.to_string(),
+                |probe| {
+                    format!(
+                        "{}: {} within {} s",
+                        node.name,
+                        describe_hung_probe(&probe),
+                        timeout.as_secs()
+                    )
+                },
+            )
+        }
         _ => error.to_string(),
     })?;
-    frame::split_outputs(&output.stdout, nonce, BINARY_PROBES).inspect(|outputs| log_probe_results(&node.name, outputs)).map_err(|reason| {
-        let stderr = output.stderr_text();
-        let tail = stderr.lines().last().unwrap_or_default();
-        format!("{}: the output of the survey is malformed: {reason}; {tail}", node.name)
-    })
+    frame::split_outputs(&output.stdout, nonce, BINARY_PROBES)
+        .inspect(|outputs| log_probe_results(&node.name, outputs))
+        .map_err(|reason| {
+            let stderr = output.stderr_text();
+            let tail = stderr.lines().last().unwrap_or_default();
+            format!("{}: the output of the survey is malformed: {reason}; {tail}", node.name)
+        })
 }
 
-/// Writes the exit status of each probe to the debug log, with its output if that cannot hold a secret.
+/// Writes the exit status of each probe to the debug log, with its output if that cannot hold a
+/// secret.
 fn log_probe_results(node: &str, results: &ProbeOutputs) {
     for (probe, result) in results {
         let stdout = LOGGED_PROBES.contains(&probe.as_str()).then_some(result.text.as_str());
-        tracing::trace!(target: "command", node, probe, exit = result.status, stdout_bytes = result.text.len(), stdout, "probe finished");
+        tracing::trace!(
+            target: "command",
+            node,
+            probe,
+            exit = result.status,
+            stdout_bytes = result.text.len(),
+            stdout,
+            "probe finished"
+        );
     }
 }
 
-/// Describes for the operator which part of the system is not responding when the named probe hangs.
+/// Describes for the operator which part of the system is not responding when the named probe
+/// hangs.
 fn describe_hung_probe(probe_name: &str) -> String {
     match probe_name {
         "units" => "systemd does not answer `systemctl`".to_owned(),
@@ -179,37 +265,72 @@ fn describe_hung_probe(probe_name: &str) -> String {
     }
 }
 
-/// Finds the processes that hold the given mount points on a node, in one remote command. A hung mount is not accessed.
-pub fn survey_mount_holders(node: &Node, transport: &mut dyn Transport, paths: &[String]) -> Result<HoldersByMount, String> {
+/// Finds the processes that hold the given mount points on a node, in one remote command. A hung
+/// mount is not accessed.
+pub fn survey_mount_holders(
+    node: &Node,
+    transport: &mut dyn Transport,
+    paths: &[String],
+) -> Result<HoldersByMount, String> {
     let probe = holder::holder_probe(paths);
     let outputs = run_probes(node, transport, std::slice::from_ref(&probe), SURVEY_TIMEOUT)?;
-    holder::parse_holders(paths, output_text(&outputs, &probe.name)).map_err(|e| format!("{}: {e}", node.name))
+    holder::parse_holders(paths, output_text(&outputs, &probe.name))
+        .map_err(|e| format!("{}: {e}", node.name))
 }
 
-/// Returns whether neither a process nor the kernel has a file open on the given mount points of a node.
-pub fn survey_mounts_idle(node: &Node, transport: &mut dyn Transport, paths: &[String]) -> Result<bool, String> {
+/// Returns whether neither a process nor the kernel has a file open on the given mount points of a
+/// node.
+pub fn survey_mounts_idle(
+    node: &Node,
+    transport: &mut dyn Transport,
+    paths: &[String],
+) -> Result<bool, String> {
     let holders = survey_mount_holders(node, transport, paths)?;
-    if !holders.values().flatten().all(|holder| matches!(holder.kind, MountUse::Directory | MountUse::Root | MountUse::Mount)) {
+    if !holders
+        .values()
+        .flatten()
+        .all(|holder| matches!(holder.kind, MountUse::Directory | MountUse::Root | MountUse::Mount))
+    {
         return Ok(false);
     }
-    Ok(run_probes(node, transport, &[open_files::open_files_probe()], SURVEY_TIMEOUT)?.values().any(open_files::shows_no_open_file))
+    Ok(run_probes(node, transport, &[open_files::open_files_probe()], SURVEY_TIMEOUT)?
+        .values()
+        .any(open_files::shows_no_open_file))
 }
 
-/// Collects the facts that a live view polls repeatedly, in one remote command. Expensive facts such as files, packages and disks stay
-/// empty.
-pub fn survey_for_live_view(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+/// Collects the facts that a live view polls repeatedly, in one remote command. Expensive facts
+/// such as files, packages and disks stay empty.
+pub fn survey_for_live_view(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> Result<HostFacts, String> {
     survey_node_except(cluster, node, transport, EXPENSIVE_PROBES, LIVE_SURVEY_TIMEOUT)
 }
 
-/// Collects the facts that a health report needs, in one remote command. It omits the facts that only planning needs, which take a quarter
-/// of the time.
-pub fn survey_for_health(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+/// Collects the facts that a health report needs, in one remote command. It omits the facts that
+/// only planning needs, which take a quarter of the time.
+pub fn survey_for_health(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> Result<HostFacts, String> {
     // The firewall of a standby determines whether it could become active.
-    survey_node_except(cluster, node, transport, if node.has_role(NodeRole::Master) { &["block"] } else { PLANNING_PROBES }, SURVEY_TIMEOUT)
+    survey_node_except(
+        cluster,
+        node,
+        transport,
+        if node.has_role(NodeRole::Master) { &["block"] } else { PLANNING_PROBES },
+        SURVEY_TIMEOUT,
+    )
 }
 
 /// Collects all facts of a node in one remote command.
-pub fn survey_node(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+pub fn survey_node(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> Result<HostFacts, String> {
     survey_node_except(cluster, node, transport, &[], SURVEY_TIMEOUT)
 }
 
@@ -220,16 +341,27 @@ pub struct PendingSurvey {
 }
 
 /// Starts a full survey of a node without waiting for its output.
-pub fn start_survey(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<PendingSurvey, String> {
+pub fn start_survey(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> Result<PendingSurvey, String> {
     let nonce = frame::generate_nonce();
-    let request = CommandRequest::script(&frame::build_survey_script(&node_probes(cluster, node), &nonce)).with_timeout(SURVEY_TIMEOUT);
+    let request =
+        CommandRequest::script(&frame::build_survey_script(&node_probes(cluster, node), &nonce))
+            .with_timeout(SURVEY_TIMEOUT);
     transport.start_in_background(&request).map_err(|e| e.to_string())?;
     Ok(PendingSurvey { nonce, request })
 }
 
 impl PendingSurvey {
     /// Waits for the output of the survey and parses it into facts.
-    pub fn finish(self, cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+    pub fn finish(
+        self,
+        cluster: &Cluster,
+        node: &Node,
+        transport: &mut dyn Transport,
+    ) -> Result<HostFacts, String> {
         let outputs = run_probe_request(node, transport, &self.nonce, &self.request)?;
         parse_host_facts(cluster, node, &outputs).map_err(|e| format!("{}: {e}", node.name))
     }
@@ -243,9 +375,12 @@ fn survey_node_except(
     omitted: &[&str],
     timeout: Duration,
 ) -> Result<HostFacts, String> {
-    let mut outputs = run_probes(node, transport, &node_probes_except(cluster, node, omitted), timeout)?;
+    let mut outputs =
+        run_probes(node, transport, &node_probes_except(cluster, node, omitted), timeout)?;
     for name in omitted {
-        outputs.entry((*name).to_owned()).or_insert_with(|| crate::fact::ProbeOutput { text: String::new(), status: 0 });
+        outputs
+            .entry((*name).to_owned())
+            .or_insert_with(|| crate::fact::ProbeOutput { text: String::new(), status: 0 });
     }
     parse_host_facts(cluster, node, &outputs).map_err(|e| format!("{}: {e}", node.name))
 }
@@ -262,10 +397,21 @@ mod tests {
         let cluster = crate::step::testing::reference_cluster();
         let node = cluster.node("node3").unwrap();
         let mut here = LocalTransport::new("node3");
-        let make_probe = |name: &str, script: &str| ShellProbe { name: name.to_owned(), script: script.to_owned() };
-        let script = frame::build_survey_script(&[make_probe("files", "echo well"), make_probe("units", "echo half; sleep 60")], "n");
-        let error =
-            run_probe_request(node, &mut here, "n", &CommandRequest::script(&script).with_timeout(Duration::from_secs(5))).unwrap_err();
+        let make_probe = |name: &str, script: &str| ShellProbe {
+            name: name.to_owned(),
+            script: script.to_owned(),
+        };
+        let script = frame::build_survey_script(
+            &[make_probe("files", "echo well"), make_probe("units", "echo half; sleep 60")],
+            "n",
+        );
+        let error = run_probe_request(
+            node,
+            &mut here,
+            "n",
+            &CommandRequest::script(&script).with_timeout(Duration::from_secs(5)),
+        )
+        .unwrap_err();
         assert_eq!(error, "node3: systemd does not answer `systemctl` within 5 s");
     }
 
@@ -273,18 +419,38 @@ mod tests {
     fn units_do_not_count_as_stopped_when_systemctl_fails() {
         let cluster = crate::step::testing::reference_cluster();
         let node = cluster.node("node3").unwrap();
-        let mut outputs = run_probes(node, &mut LocalTransport::new("node3"), &node_probes(&cluster, node), SURVEY_TIMEOUT).unwrap();
-        outputs.insert("units".to_owned(), crate::fact::ProbeOutput { text: String::new(), status: 1 });
+        let mut outputs = run_probes(
+            node,
+            &mut LocalTransport::new("node3"),
+            &node_probes(&cluster, node),
+            SURVEY_TIMEOUT,
+        )
+        .unwrap();
+        outputs.insert(
+            "units".to_owned(),
+            crate::fact::ProbeOutput { text: String::new(), status: 1 },
+        );
         let mut observe_with = |init: &str| {
             let system = outputs.get_mut("system").unwrap();
-            system.text = system.text.lines().enumerate().flat_map(|(at, line)| [if at == 2 { init } else { line }, "\n"]).collect();
+            system.text = system
+                .text
+                .lines()
+                .enumerate()
+                .flat_map(|(at, line)| [if at == 2 { init } else { line }, "\n"])
+                .collect();
             parse_host_facts(&cluster, node, &outputs)
         };
-        assert!(observe_with("systemd").unwrap_err().to_string().contains("systemctl show ended with 1"));
+        assert!(
+            observe_with("systemd")
+                .unwrap_err()
+                .to_string()
+                .contains("systemctl show ended with 1")
+        );
         observe_with("sysv").expect("a machine without systemd has no units");
     }
 
-    /// Runs on the local machine, which is not part of any cluster: every probe must run and every output must parse.
+    /// Runs on the local machine, which is not part of any cluster: every probe must run and every
+    /// output must parse.
     #[test]
     fn reduced_surveys_omit_their_probes_and_still_parse() {
         let cluster = crate::step::testing::reference_cluster();
@@ -292,16 +458,31 @@ mod tests {
             let node = cluster.node(name).unwrap();
             for omitted in [EXPENSIVE_PROBES, PLANNING_PROBES] {
                 let reduced = node_probes_except(&cluster, node, omitted);
-                let removed = reduced.iter().filter(|q| q.name == "files" && q.script.contains(layout::moosefs::LEAVING_FILE)).count();
+                let removed = reduced
+                    .iter()
+                    .filter(|q| {
+                        q.name == "files" && q.script.contains(layout::moosefs::LEAVING_FILE)
+                    })
+                    .count();
                 assert_eq!(removed, 1, "{name}");
                 let all = node_probes(&cluster, node);
-                let left_out = all.iter().filter(|q| q.name != "files" && omitted.contains(&q.name.as_str())).count();
+                let left_out = all
+                    .iter()
+                    .filter(|q| q.name != "files" && omitted.contains(&q.name.as_str()))
+                    .count();
                 assert_eq!(all.len() - reduced.len(), left_out, "{name}");
             }
-            let facts = survey_for_live_view(&cluster, node, &mut LocalTransport::new(name)).unwrap();
-            assert!(!facts.system.hostname.is_empty() && facts.packages == Default::default(), "{name}");
+            let facts =
+                survey_for_live_view(&cluster, node, &mut LocalTransport::new(name)).unwrap();
+            assert!(
+                !facts.system.hostname.is_empty() && facts.packages == Default::default(),
+                "{name}"
+            );
             let facts = survey_for_health(&cluster, node, &mut LocalTransport::new(name)).unwrap();
-            assert!(facts.packages != Default::default() && facts.blocks == Default::default(), "{name}");
+            assert!(
+                facts.packages != Default::default() && facts.blocks == Default::default(),
+                "{name}"
+            );
         }
     }
 }

@@ -1,9 +1,10 @@
-//! The logic that commands share: observe, evaluate, confirm, act and verify. Commands call this module, never each other. Start with
-//! [`operation::Operation`].
+//! The logic that commands share: observe, evaluate, confirm, act and verify. Commands call this
+//! module, never each other. Start with [`operation::Operation`].
 //!
-//! Every change passes through four submodules. [`operation`] holds the connections, the operator lock and the journal; [`observe`]
-//! collects the cluster's state; [`change`] refuses unsafe plans and obtains confirmation; [`outcome`] reports the result. Each of the
-//! other submodules covers one subject that several commands work on.
+//! Every change passes through four submodules. [`operation`] holds the connections, the operator
+//! lock and the journal; [`observe`] collects the cluster's state; [`change`] refuses unsafe plans
+//! and obtains confirmation; [`outcome`] reports the result. Each of the other submodules covers
+//! one subject that several commands work on.
 
 pub mod backup;
 pub mod change;

@@ -1,5 +1,5 @@
-//! Tests whole commands against in-memory nodes: their exit status, their output, and what they send to each node. Start with
-//! [`run_command`].
+//! Tests whole commands against in-memory nodes: their exit status, their output, and what they
+//! send to each node. Start with [`run_command`].
 //!
 //! `INSTA_UPDATE=always cargo test --test integration commands::` rewrites the snapshots.
 
@@ -14,19 +14,23 @@ use mfsctl::context::CommandContext;
 
 /// The environment variable that passes the command line to the child process.
 const COMMAND_LINE_VAR: &str = "MFSCTL_TEST_WORDS";
-/// The prefix of a command line for the scenario in which another operator provisioned the cluster with a newer mfsctl.
-/// [`cluster::fake_cluster`] lists all scenarios.
+/// The prefix of a command line for the scenario in which another operator provisioned the cluster
+/// with a newer mfsctl. [`cluster::fake_cluster`] lists all scenarios.
 const NEWER_SCENARIO: &str = "newer: ";
 
-/// Runs `[SCENARIO: ]COMMAND` against the fake cluster, writes the requests to the file `sent`, and exits with the command's status. This
-/// process prints exactly what an operator would see.
+/// Runs `[SCENARIO: ]COMMAND` against the fake cluster, writes the requests to the file `sent`, and
+/// exits with the command's status. This process prints exactly what an operator would see.
 fn run_as_child_process(command_line: &str) -> ! {
     let (scenario, command_line) = command_line.split_once(": ").unwrap_or(("", command_line));
     let fake = cluster::fake_cluster(if scenario.ends_with("sigint") { "" } else { scenario });
-    let command_line = std::iter::once("mfsctl").chain(command_line.split(' ')).map(Into::into).collect();
+    let command_line =
+        std::iter::once("mfsctl").chain(command_line.split(' ')).map(Into::into).collect();
     mfsctl::report::print_data("@@");
     let status = mfsctl::command::run_cli(command_line, |global| match scenario {
-        "sigint" => CommandContext::with_connector(global, Arc::new(scripting::InterruptingConnector(Arc::new(fake.clone())))),
+        "sigint" => CommandContext::with_connector(
+            global,
+            Arc::new(scripting::InterruptingConnector(Arc::new(fake.clone()))),
+        ),
         "early-sigint" => {
             scripting::interrupt_this_process();
             std::thread::sleep(std::time::Duration::from_secs(30));
@@ -43,8 +47,8 @@ fn run_command(command_line: &str) -> String {
     run_command_on(cluster::INVENTORY, command_line)
 }
 
-/// Runs a command in a child process, and returns a transcript of its exit status, stdout, stderr and requests to the nodes. Times and
-/// names that differ between runs are masked.
+/// Runs a command in a child process, and returns a transcript of its exit status, stdout, stderr
+/// and requests to the nodes. Times and names that differ between runs are masked.
 fn run_command_on(inventory: &str, command_line: &str) -> String {
     // The test program starts itself again, so that each command has its own process and output.
     if let Ok(command_line) = std::env::var(COMMAND_LINE_VAR) {
@@ -55,8 +59,15 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     let mut command = Command::new("/usr/bin/env");
     // Tests that run as a background job inherit an ignored SIGINT.
     command.arg("--default-signal=INT").arg(std::env::current_exe().unwrap());
-    command.args(["--exact", "commands::clients", "--nocapture"]).env_clear().current_dir(home.path());
-    command.env("HOME", home.path()).env("USER", "tester").env("COLUMNS", "120").env(COMMAND_LINE_VAR, command_line);
+    command
+        .args(["--exact", "commands::clients", "--nocapture"])
+        .env_clear()
+        .current_dir(home.path());
+    command
+        .env("HOME", home.path())
+        .env("USER", "tester")
+        .env("COLUMNS", "120")
+        .env(COMMAND_LINE_VAR, command_line);
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let stdout = text(&output.stdout);
@@ -66,7 +77,10 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     let progress = regex::Regex::new(r"(?m)^ +\d+\.\ds .*\n").unwrap();
     let stderr = progress.replace_all(&stderr, "");
     let sent = std::fs::read_to_string(home.path().join("sent")).unwrap_or_default();
-    let transcript = format!("exit {}\n\n{stdout}\n--- said\n{stderr}\n--- sent\n{sent}", output.status.code().unwrap_or(-1));
+    let transcript = format!(
+        "exit {}\n\n{stdout}\n--- said\n{stderr}\n--- sent\n{sent}",
+        output.status.code().unwrap_or(-1)
+    );
     let volatile_patterns = [
         (r"\d{8}T\d{6}-[0-9a-f]{4}", "RUN"),
         (r"tester@[\w.-]+", "tester@here"),
@@ -81,9 +95,15 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
 
 #[test]
 fn provision_matches_its_snapshots() {
-    insta::assert_snapshot!("provision-dry-run", run_command("provision --only names --dry-run --diff"));
+    insta::assert_snapshot!(
+        "provision-dry-run",
+        run_command("provision --only names --dry-run --diff")
+    );
     insta::assert_snapshot!("provision", run_command("provision --only names --yes"));
-    insta::assert_snapshot!("provision-json", run_command("provision --only names --yes --format json"));
+    insta::assert_snapshot!(
+        "provision-json",
+        run_command("provision --only names --yes --format json")
+    );
     insta::assert_snapshot!("provision-unconfirmed", run_command("provision --only names"));
 }
 
@@ -91,32 +111,50 @@ fn provision_matches_its_snapshots() {
 #[test]
 fn an_mfsctl_older_than_the_last_provisioning_is_refused() {
     let writes_files = |transcript: &str| transcript.contains("mfsctl-write");
-    for command_line in ["provision --only names --yes", "provision --only names --dry-run", "node add k1 --yes", "rotate-secrets --yes"] {
+    for command_line in [
+        "provision --only names --yes",
+        "provision --only names --dry-run",
+        "node add k1 --yes",
+        "rotate-secrets --yes",
+    ] {
         let refused = run_command(&format!("{NEWER_SCENARIO}{command_line}"));
         assert!(
-            refused.starts_with("exit 3\n") && refused.contains("older than the one that provisioned m1, m2"),
+            refused.starts_with("exit 3\n")
+                && refused.contains("older than the one that provisioned m1, m2"),
             "{command_line}: {refused}"
         );
-        assert!(!writes_files(&refused) && refused.contains("`mfsctl provision --accept-older`"), "{command_line}: {refused}");
+        assert!(
+            !writes_files(&refused) && refused.contains("`mfsctl provision --accept-older`"),
+            "{command_line}: {refused}"
+        );
     }
-    let accepted = run_command(&format!("{NEWER_SCENARIO}provision --only names --yes --accept-older"));
+    let accepted =
+        run_command(&format!("{NEWER_SCENARIO}provision --only names --yes --accept-older"));
     assert!(accepted.starts_with("exit 0\n") && writes_files(&accepted), "{accepted}");
-    let last = "ben@desk was the last to change this cluster, on 2026-11-20 14:03 UTC with `mfsctl tenant add b2`";
+    let last = "ben@desk was the last to change this cluster, on 2026-11-20 14:03 UTC with `mfsctl \
+                tenant add b2`";
     assert!(accepted.contains(last), "{accepted}");
 }
 
 #[test]
 fn removing_a_label_that_files_need_requires_accept() {
     let lost = "2: 0 instead of 2 replicas on chunkservers with its labels, missing: A (7 files)";
-    for command_line in ["provision --only chunkservers --yes", "provision --only chunkservers --dry-run"] {
+    for command_line in
+        ["provision --only chunkservers --yes", "provision --only chunkservers --dry-run"]
+    {
         let refused = run_command(&format!("labelled: {command_line}"));
         assert!(
-            refused.starts_with("exit 3\n") && refused.contains(&format!("refused, nothing was changed: {lost}")),
+            refused.starts_with("exit 3\n")
+                && refused.contains(&format!("refused, nothing was changed: {lost}")),
             "{command_line}: {refused}"
         );
-        assert!(!refused.contains("mfsctl-write") && refused.contains("--accept storage-classes"), "{command_line}: {refused}");
+        assert!(
+            !refused.contains("mfsctl-write") && refused.contains("--accept storage-classes"),
+            "{command_line}: {refused}"
+        );
     }
-    let accepted = run_command("labelled: provision --only chunkservers --dry-run --accept storage-classes");
+    let accepted =
+        run_command("labelled: provision --only chunkservers --dry-run --accept storage-classes");
     assert!(accepted.contains(&format!("warning: {lost}")), "{accepted}");
     let other = run_command("provision --dry-run --accept witnesses");
     assert!(other.starts_with("exit 2\n") && other.contains("cannot be skipped"), "{other}");
@@ -128,7 +166,11 @@ fn unreachable_nodes_are_reported_with_a_hint() {
     let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD_CHUNKSERVER);
     for command_line in ["provision --only names --dry-run", "provision --only names --yes"] {
         let transcript = run_command_on(&inventory, command_line);
-        assert!(transcript.starts_with("exit 4\n") && transcript.contains("hint: check the address in the inventory"), "{transcript}");
+        assert!(
+            transcript.starts_with("exit 4\n")
+                && transcript.contains("hint: check the address in the inventory"),
+            "{transcript}"
+        );
     }
 }
 
@@ -143,8 +185,13 @@ fn failover_and_failback_match_their_snapshots() {
 #[test]
 fn a_switchover_announces_and_records_a_warm_standby() {
     let preview = run_command("warm: failover --dry-run --format json");
-    for expected in ["; m2 is warm\"", "\"warm_standby\": {", "\"warm\": true", "\"load_ms\": 13000"] {
-        assert!(preview.starts_with("exit 0\n") && preview.contains(expected), "{expected}: {preview}");
+    for expected in
+        ["; m2 is warm\"", "\"warm_standby\": {", "\"warm\": true", "\"load_ms\": 13000"]
+    {
+        assert!(
+            preview.starts_with("exit 0\n") && preview.contains(expected),
+            "{expected}: {preview}"
+        );
     }
     let result = run_command("warm: failover --yes --format json");
     assert!(result.starts_with("exit 0\n") && result.contains("\"warm\": true"), "{result}");
@@ -155,7 +202,12 @@ fn the_debug_log_records_decisions_and_changes_nothing_else() {
     let log_line = regex::Regex::new(r"(?m)^\S+Z (DEBUG|TRACE) .*\n").unwrap();
     let logged = run_command("failover --yes --format json -vvv");
     assert_eq!(log_line.replace_all(&logged, ""), run_command("failover --yes --format json -v"));
-    let logged = [logged, run_command("slow: failover --yes -vv"), run_command("provision --only names --yes -vv")].concat();
+    let logged = [
+        logged,
+        run_command("slow: failover --yes -vv"),
+        run_command("provision --only names --yes -vv"),
+    ]
+    .concat();
     for expected in [
         "lock: requested the operator lock node=m1 is_reacquire=false answer=held",
         "lock: releasing the operator lock node=m2 changed=true",
@@ -178,48 +230,82 @@ fn the_debug_log_records_decisions_and_changes_nothing_else() {
 #[test]
 fn a_target_that_takes_over_during_the_undo_is_reported_as_the_result() {
     let transcript = run_command("slow: failover --yes");
-    assert!(transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha decline"), "{transcript}");
-    assert!(!transcript.contains("m2 is Primary\n"), "the failure of the undo is shown: {transcript}");
-    assert!(transcript.contains("m2 took over after all: the switchover was not rolled back"), "{transcript}");
+    assert!(
+        transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha decline"),
+        "{transcript}"
+    );
+    assert!(
+        !transcript.contains("m2 is Primary\n"),
+        "the failure of the undo is shown: {transcript}"
+    );
+    assert!(
+        transcript.contains("m2 took over after all: the switchover was not rolled back"),
+        "{transcript}"
+    );
 }
 
-/// With the record left on the old master, the next `failover` would report success and move nothing.
+/// With the record left on the old master, the next `failover` would report success and move
+/// nothing.
 #[test]
 fn a_switchover_that_the_nodes_complete_by_themselves_is_marked_as_finished() {
     let transcript = run_command("overtaken: failover --yes");
-    assert!(transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha unyield"), "{transcript}");
+    assert!(
+        transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha unyield"),
+        "{transcript}"
+    );
 }
 
 /// Each refusal names a command that works.
 #[test]
 fn forced_failover_promotes_a_master_if_both_are_up_and_neither_serves() {
     let refused = run_command("idle: failover --yes");
-    assert!(refused.starts_with("exit 3\n") && refused.contains("`mfsctl failover --force` forces a promotion"), "{refused}");
+    assert!(
+        refused.starts_with("exit 3\n")
+            && refused.contains("`mfsctl failover --force` forces a promotion"),
+        "{refused}"
+    );
     let dry_run = run_command("idle: failover --force --dry-run");
     assert!(
-        dry_run.starts_with("exit 0\n") && dry_run.contains("m1 takes over without m2") && dry_run.contains("leave it on"),
+        dry_run.starts_with("exit 0\n")
+            && dry_run.contains("m1 takes over without m2")
+            && dry_run.contains("leave it on"),
         "{dry_run}"
     );
     let done = run_command("idle: failover --force --yes");
     assert!(done.starts_with("exit 0\n") && done.contains("done: m1 serves"), "{done}");
     let on_healthy_pair = run_command("failover --force --yes");
-    assert!(on_healthy_pair.starts_with("exit 3\n") && on_healthy_pair.contains("both masters can be reached"), "{on_healthy_pair}");
+    assert!(
+        on_healthy_pair.starts_with("exit 3\n")
+            && on_healthy_pair.contains("both masters can be reached"),
+        "{on_healthy_pair}"
+    );
 }
 
-/// The replacement machine has no record of what the lost master served. The peer's DRBD and the witnesses do.
+/// The replacement machine has no record of what the lost master served. The peer's DRBD and the
+/// witnesses do.
 #[test]
 fn stale_metadata_are_not_replicated_to_a_replacement_master() {
-    let provision =
-        |scenario: &str, extra_args: &str| run_command(&format!("replaced {scenario}: provision --only drbd --yes{extra_args}"));
+    let provision = |scenario: &str, extra_args: &str| {
+        run_command(&format!("replaced {scenario}: provision --only drbd --yes{extra_args}"))
+    };
     let creates_drbd_metadata = |transcript: &str| transcript.contains("create DRBD metadata");
     for older in ["Outdated nobody", "UpToDate m1", "Consistent m0"] {
         let refused = provision(older, " --use-metadata-of m2");
-        assert!(refused.starts_with("exit 3\n") && refused.contains("m1 may have had newer metadata than m2"), "{older}: {refused}");
-        assert!(refused.contains("`mfsctl restore-meta --list`") && !creates_drbd_metadata(&refused), "{older}: {refused}");
+        assert!(
+            refused.starts_with("exit 3\n")
+                && refused.contains("m1 may have had newer metadata than m2"),
+            "{older}: {refused}"
+        );
+        assert!(
+            refused.contains("`mfsctl restore-meta --list`") && !creates_drbd_metadata(&refused),
+            "{older}: {refused}"
+        );
     }
     let unconfirmed = provision("UpToDate no-answer", "");
     assert!(
-        unconfirmed.starts_with("exit 3\n") && unconfirmed.contains("add --use-metadata-of m2") && !creates_drbd_metadata(&unconfirmed),
+        unconfirmed.starts_with("exit 3\n")
+            && unconfirmed.contains("add --use-metadata-of m2")
+            && !creates_drbd_metadata(&unconfirmed),
         "{unconfirmed}"
     );
     assert!(creates_drbd_metadata(&provision("UpToDate no-answer", " --accept-loss m2")));
@@ -231,23 +317,41 @@ fn stale_metadata_are_not_replicated_to_a_replacement_master() {
 #[test]
 fn a_side_that_cannot_be_mounted_is_never_discarded_without_an_image() {
     let plan = run_command("unmountable 4096: split-brain resolve --keep m1 --dry-run");
-    let position = |title: &str| plan.find(title).unwrap_or_else(|| unreachable!("no {title}: {plan}"));
-    assert!(plan.starts_with("exit 0\n") && position("save a block image") < position("create new DRBD metadata"), "{plan}");
+    let position =
+        |title: &str| plan.find(title).unwrap_or_else(|| unreachable!("no {title}: {plan}"));
+    assert!(
+        plan.starts_with("exit 0\n")
+            && position("save a block image") < position("create new DRBD metadata"),
+        "{plan}"
+    );
     for (command_line, reason) in [
-        ("unmountable 1024: split-brain resolve --keep m1 --discard m2 --yes", "the image of its volume needs 2"),
+        (
+            "unmountable 1024: split-brain resolve --keep m1 --discard m2 --yes",
+            "the image of its volume needs 2",
+        ),
         ("unmountable 4096: split-brain resolve --keep m2 --discard m1 --yes", "m2 cannot be kept"),
     ] {
         let refused = run_command(command_line);
-        assert!(refused.starts_with("exit 3\n") && refused.contains(reason) && !refused.contains("mfs-ha hold"), "{refused}");
+        assert!(
+            refused.starts_with("exit 3\n")
+                && refused.contains(reason)
+                && !refused.contains("mfs-ha hold"),
+            "{refused}"
+        );
     }
 }
 
-/// A dead chunkserver must not tie the service to a failing master. Checks that concern the standby still cannot be skipped.
+/// A dead chunkserver must not tie the service to a failing master. Checks that concern the standby
+/// still cannot be skipped.
 #[test]
 fn a_dead_chunkserver_blocks_a_switchover_only_until_it_is_accepted() {
     let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD_CHUNKSERVER);
     let refused = run_command_on(&inventory, "failover --yes");
-    assert!(refused.starts_with("exit 3\n") && refused.contains("add `--accept chunkservers-connected`"), "{refused}");
+    assert!(
+        refused.starts_with("exit 3\n")
+            && refused.contains("add `--accept chunkservers-connected`"),
+        "{refused}"
+    );
     let moved = run_command_on(&inventory, "failover --yes --accept chunkservers-connected");
     assert!(moved.starts_with("exit 0\n") && moved.contains("3 connected"), "{moved}");
     assert_eq!(moved.matches("dead: connect").count(), 1, "nobody waits for it once more: {moved}");
@@ -267,9 +371,16 @@ fn stop_matches_its_snapshots() {
 #[test]
 fn restarting_the_master_warns_that_clients_wait() {
     let transcript = run_command("restart masters --yes");
-    assert!(transcript.starts_with("exit 0\n") && transcript.contains("m1: mfsmaster restarts; clients wait"), "{transcript}");
+    assert!(
+        transcript.starts_with("exit 0\n")
+            && transcript.contains("m1: mfsmaster restarts; clients wait"),
+        "{transcript}"
+    );
     let before = run_command("restart masters --dry-run");
-    assert!(before.starts_with("exit 0\n") && before.contains("m1: master (clients wait"), "{before}");
+    assert!(
+        before.starts_with("exit 0\n") && before.contains("m1: master (clients wait"),
+        "{before}"
+    );
 }
 
 #[test]
@@ -284,17 +395,25 @@ fn grow_matches_its_snapshots() {
 fn format_json_prints_exactly_one_document() {
     for command_line in ["ha release", "restart c1 --dry-run", "node remove 10.45.0.99 --dry-run"] {
         let transcript = run_command(&format!("{command_line} --format json"));
-        let printed = transcript.split_once("\n\n").and_then(|(_, rest)| rest.split_once("\n--- said\n")).unwrap().0;
-        serde_json::from_str::<serde_json::Value>(printed).unwrap_or_else(|e| panic!("{command_line}: {e}: {transcript}"));
+        let printed = transcript
+            .split_once("\n\n")
+            .and_then(|(_, rest)| rest.split_once("\n--- said\n"))
+            .unwrap()
+            .0;
+        serde_json::from_str::<serde_json::Value>(printed)
+            .unwrap_or_else(|e| panic!("{command_line}: {e}: {transcript}"));
     }
 }
 
-/// Reading many large backups takes minutes, during which nothing would keep the operator lock alive.
+/// Reading many large backups takes minutes, during which nothing would keep the operator lock
+/// alive.
 #[test]
 fn local_backups_are_read_before_a_node_is_contacted() {
     let transcript = run_command("restore-meta --backups . --yes");
     assert!(
-        transcript.starts_with("exit 2\n") && transcript.contains("no metadata in this directory") && transcript.ends_with("--- sent\n"),
+        transcript.starts_with("exit 2\n")
+            && transcript.contains("no metadata in this directory")
+            && transcript.ends_with("--- sent\n"),
         "{transcript}"
     );
 }
@@ -308,16 +427,26 @@ fn clients() {
 /// The masters of the fake cluster serve without the HA agent that mfsctl installs.
 #[test]
 fn an_unmanaged_cluster_is_not_removed() {
-    for command_line in ["remove-cluster --yes --unsafe fake", "remove-cluster --delete-data fake --yes --unsafe fake"] {
+    for command_line in [
+        "remove-cluster --yes --unsafe fake",
+        "remove-cluster --delete-data fake --yes --unsafe fake",
+    ] {
         let transcript = run_command(command_line);
-        assert!(transcript.starts_with("exit 3\n") && transcript.contains("mfsctl did not start it"), "{transcript}");
+        assert!(
+            transcript.starts_with("exit 3\n") && transcript.contains("mfsctl did not start it"),
+            "{transcript}"
+        );
         assert!(!transcript.contains(": run "), "something was changed: {transcript}");
     }
 }
 
 #[test]
 fn released_names_do_the_same_as_the_current_ones() {
-    for (released, current) in [("failover --dry-run", "switchover --dry-run"), ("ha hold", "ha pause"), ("ha release", "ha resume")] {
+    for (released, current) in [
+        ("failover --dry-run", "switchover --dry-run"),
+        ("ha hold", "ha pause"),
+        ("ha release", "ha resume"),
+    ] {
         let output = |line| run_command(line).split("--- sent").next().unwrap().to_owned();
         assert_eq!(output(released), output(current));
     }
@@ -328,7 +457,10 @@ fn passed_preflight_checks_are_listed_only_with_verbose() {
     let short = run_command("switchover --dry-run");
     let verbose = run_command("switchover --dry-run -v");
     assert!(!short.contains("one-active") && verbose.contains("one-active"), "{short}\n{verbose}");
-    assert!(short.contains("switchover m1 → m2") && short.contains("dry run: nothing was changed"), "{short}");
+    assert!(
+        short.contains("switchover m1 → m2") && short.contains("dry run: nothing was changed"),
+        "{short}"
+    );
 }
 
 #[test]

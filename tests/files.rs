@@ -1,5 +1,5 @@
-//! Tests the commands on files and on the trash against a real MooseFS: a master, chunkservers, a mount and an sshd in their own
-//! namespaces. The fixture is [`harness::MooseFsSandbox`].
+//! Tests the commands on files and on the trash against a real MooseFS: a master, chunkservers, a
+//! mount and an sshd in their own namespaces. The fixture is [`harness::MooseFsSandbox`].
 //!
 //! Needs root, `/dev/fuse`, and what `scripts/setup` puts under `target/moosefs`.
 
@@ -10,7 +10,8 @@ mod refusals;
 mod settings;
 mod trash;
 
-/// Returns file names that a careless tool misreads: with blanks, quotes, line breaks, `|`, `%`, UTF-8, GBK, dashes and glob patterns.
+/// Returns file names that a careless tool misreads: with blanks, quotes, line breaks, `|`, `%`,
+/// UTF-8, GBK, dashes and glob patterns.
 pub fn awkward_file_names() -> Vec<Vec<u8>> {
     let mut names: Vec<Vec<u8>> = [
         &b"plain"[..],

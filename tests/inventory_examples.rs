@@ -8,16 +8,26 @@ use mfsctl::inventory::{self, LoadOptions, LoadedInventory, model::NodeRole};
 fn load_example(name: &str) -> LoadedInventory {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("inventory").join(name);
     let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
-    inventory::load_inventory(&path, &options)
-        .unwrap_or_else(|errors| panic!("{}", errors.iter().map(|e| format!("{e}\n")).collect::<String>()))
+    inventory::load_inventory(&path, &options).unwrap_or_else(|errors| {
+        panic!("{}", errors.iter().map(|e| format!("{e}\n")).collect::<String>())
+    })
 }
 
 #[test]
 fn every_example_loads() {
     for (name, clients) in [("minimal.yaml", 1), ("reference.yaml", 3), ("lab.yaml", 3)] {
         let loaded = load_example(name);
-        assert_eq!(NodeRole::ALL.map(|role| loaded.cluster.nodes_with_role(role).count()), [2, 2, 3, clients], "{name}");
-        let warnings: Vec<String> = loaded.warnings.iter().map(ToString::to_string).filter(|w| !w.contains("in plain text")).collect();
+        assert_eq!(
+            NodeRole::ALL.map(|role| loaded.cluster.nodes_with_role(role).count()),
+            [2, 2, 3, clients],
+            "{name}"
+        );
+        let warnings: Vec<String> = loaded
+            .warnings
+            .iter()
+            .map(ToString::to_string)
+            .filter(|w| !w.contains("in plain text"))
+            .collect();
         assert_eq!(warnings, Vec::<String>::new(), "{name}");
     }
 }

@@ -1,4 +1,5 @@
-//! Tests `mfsctl inventory init --from`, and compares its own reader of Ansible inventories with `ansible-inventory`.
+//! Tests `mfsctl inventory init --from`, and compares its own reader of Ansible inventories with
+//! `ansible-inventory`.
 
 use std::fs;
 use std::path::Path;
@@ -17,41 +18,94 @@ const GENERATED_INVENTORIES: u64 = 16;
 fn import(file: &Path, with_ansible: bool) -> String {
     let home = tempfile::tempdir().unwrap();
     let mut command = Command::new(assert_cmd::cargo::cargo_bin!("mfsctl"));
-    command.args(["inventory", "init", "--dry-run", "--vip", "10.20.0.50", "--disk", "/dev/sdb", "--from"]).arg(file);
+    command
+        .args([
+            "inventory",
+            "init",
+            "--dry-run",
+            "--vip",
+            "10.20.0.50",
+            "--disk",
+            "/dev/sdb",
+            "--from",
+        ])
+        .arg(file);
     command
         .current_dir(&home)
         .env_clear()
         .env("HOME", home.path())
         .envs(std::env::vars().filter(|(name, _)| with_ansible && name == "PATH"));
     let output = command.output().unwrap();
-    format!("exit {}\n{}", output.status.code().unwrap(), String::from_utf8([output.stderr, output.stdout].concat()).unwrap())
+    format!(
+        "exit {}\n{}",
+        output.status.code().unwrap(),
+        String::from_utf8([output.stderr, output.stdout].concat()).unwrap()
+    )
 }
 
 /// Asserts that `result` contains each of `expected`, and nothing that follows a `!`.
 #[track_caller]
 fn assert_result(result: &str, expected: &[&str]) {
     for part in expected {
-        assert!(part.strip_prefix('!').map_or_else(|| result.contains(part), |absent| !result.contains(absent)), "{part}:\n{result}");
+        assert!(
+            part.strip_prefix('!')
+                .map_or_else(|| result.contains(part), |absent| !result.contains(absent)),
+            "{part}:\n{result}"
+        );
     }
 }
 
 #[test]
 fn files_from_reports_are_read_correctly_with_and_without_ansible() {
     let cases: [(&str, &[&str]); 10] = [
-        ("host-named-mfsmaster.ini", &["mfsmaster: {address: 10.20.0.11, roles: [master", "name: mfsvip}", "!still missing"]),
-        ("sibling-groups.ini", &["m1: {address: 10.20.0.11, roles: [master, metalogger], ssh: {port: 2202, user: zurich}}"]),
-        ("hash-in-quotes.ini", &["m1: {address: 10.20.0.11, roles: [master, metalogger], ssh: {port: 2222}}"]),
+        (
+            "host-named-mfsmaster.ini",
+            &["mfsmaster: {address: 10.20.0.11, roles: [master", "name: mfsvip}", "!still missing"],
+        ),
+        (
+            "sibling-groups.ini",
+            &["m1: {address: 10.20.0.11, roles: [master, metalogger], ssh: {port: 2202, user: \
+               zurich}}"],
+        ),
+        (
+            "hash-in-quotes.ini",
+            &["m1: {address: 10.20.0.11, roles: [master, metalogger], ssh: {port: 2222}}"],
+        ),
         ("addresses-with-variables.ini", &["user: deploy", "ssh: {port: 2222}"]),
-        ("other-products.ini", &["meta2: {address: 192.0.2.12, roles: [master", "left out: puppet1, mail1;"]),
-        ("typo-in-first-line.txt", &["exit 2", "typo-in-first-line.txt:1: this line has an invalid address"]),
+        (
+            "other-products.ini",
+            &["meta2: {address: 192.0.2.12, roles: [master", "left out: puppet1, mail1;"],
+        ),
+        (
+            "typo-in-first-line.txt",
+            &["exit 2", "typo-in-first-line.txt:1: this line has an invalid address"],
+        ),
         ("one-line.txt", &[": 4 machines", "address: 10.20.0.22"]),
-        ("role-column.csv", &["store1: {address: 10.20.0.21, roles: [chunkserver]", "app1: {address: 10.20.0.31, roles: [client]"]),
-        ("ipmi-column.csv", &["master1: {address: 10.20.0.11", "left out: the columns ipmi", "!10.99."]),
-        ("huge-range.ini", &["exit 2", "huge-range.ini:5: this exceeds the limit of 10000 machines", "!ansible-inventory"]),
+        (
+            "role-column.csv",
+            &[
+                "store1: {address: 10.20.0.21, roles: [chunkserver]",
+                "app1: {address: 10.20.0.31, roles: [client]",
+            ],
+        ),
+        (
+            "ipmi-column.csv",
+            &["master1: {address: 10.20.0.11", "left out: the columns ipmi", "!10.99."],
+        ),
+        (
+            "huge-range.ini",
+            &[
+                "exit 2",
+                "huge-range.ini:5: this exceeds the limit of 10000 machines",
+                "!ansible-inventory",
+            ],
+        ),
     ];
     for (name, expected) in cases {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/import").join(name);
-        [false, true].into_iter().for_each(|with_ansible| assert_result(&import(&file, with_ansible), expected));
+        [false, true]
+            .into_iter()
+            .for_each(|with_ansible| assert_result(&import(&file, with_ansible), expected));
     }
 }
 
@@ -59,17 +113,35 @@ fn files_from_reports_are_read_correctly_with_and_without_ansible() {
 fn everything_in_a_file_is_used_or_named() {
     let cases: [(&str, &[&str]); 22] = [
         ("n1.example.com,10.20.0.1,s3cret\n", &["n1.example.com: {", "!s3cret"]),
-        ("#ip,password,name\n10.20.0.1,s3cret,a\n#10.20.0.2,x,b\n", &["a: {address: 10.20.0.1", "line 3, a comment", "!s3cret"]),
+        (
+            "#ip,password,name\n10.20.0.1,s3cret,a\n#10.20.0.2,x,b\n",
+            &["a: {address: 10.20.0.1", "line 3, a comment", "!s3cret"],
+        ),
         ("# IP hostname\n127.0.0.1 localhost\n10.20.0.1 a.lan a\n", &["a: {address: 10.20.0.1"]),
         ("name,ip,note\na,10.20.0.1,\"new\nb,10.20.0.2,x\n", &["hosts:2: a quoted cell"]),
-        ("Our servers\nServer Name   IP Address\na   10.20.0.1\n", &["a: {address: 10.20.0.1", "line 1, above the header"]),
+        (
+            "Our servers\nServer Name   IP Address\na   10.20.0.1\n",
+            &["a: {address: 10.20.0.1", "line 1, above the header"],
+        ),
         ("name\t\tip\nstore-01\t10.20.0.1\n", &["store-01: {address: 10.20.0.1"]),
-        ("name,ip,role,note\na,10.20.0.1,master\na,10.20.0.1,chunk\n", &["roles: [master, metalogger, chunkserver]"]),
+        (
+            "name,ip,role,note\na,10.20.0.1,master\na,10.20.0.1,chunk\n",
+            &["roles: [master, metalogger, chunkserver]"],
+        ),
         ("IP list\n10.20.0.1 a Ubuntu 22.04\n", &["a: {address: 10.20.0.1"]),
-        ("[masters]\na\n[all:vars]\nansible_password: s3cret==\n", &["left out: ansible_password;", "!s3cret"]),
+        (
+            "[masters]\na\n[all:vars]\nansible_password: s3cret==\n",
+            &["left out: ansible_password;", "!s3cret"],
+        ),
         ("[masters]\na\n[web]\nbüro\n[fd00::1]:22\n", &["left out: büro, fd00::1;"]),
         ("ip,password\n10.20.0.1,s3cret\n", &["exit 0", "the columns password", "!s3cret"]),
-        ("sep=;\r\nName;IP Address;Role\r\n\r\na;10.20.0.1;\"master; chunk\"\r\n;;\r\n", &["roles: [master, metalogger, chunkserver]"]),
+        (
+            "sep=;\r\n\
+             Name;IP Address;Role\r\n\r\n\
+             a;10.20.0.1;\"master; chunk\"\r\n\
+             ;;\r\n",
+            &["roles: [master, metalogger, chunkserver]"],
+        ),
         ("| host | ip |\n|---|---|\n| a | 10.20.0.1 |\n", &["a: {address: 10.20.0.1"]),
         ("name,ip\r\na,10.20.0.1\r\n\r\nb,10.20.0.256\r\n", &["exit 2", "hosts:4: the address"]),
         ("ip name password\n10.20.0.1 s3cret\n", &["hosts:2: this row has 2 cells", "!s3cret"]),
@@ -80,7 +152,10 @@ fn everything_in_a_file_is_used_or_named() {
         ),
         ("10.20.0.1 mfsmaster\n10.20.0.2 b\n", &["mfsmaster: {address: 10.20.0.1"]),
         ("[masters]\na\nb ansible_password='s3cret\n", &["hosts:3: this is not a host", "!s3cret"]),
-        ("[masters]\na\n[master:vars]\nansible_user=x\n", &["hosts:3: the group master is not defined"]),
+        (
+            "[masters]\na\n[master:vars]\nansible_user=x\n",
+            &["hosts:3: the group master is not defined"],
+        ),
         ("[a]\nh\n[a:children]\nb\n[b:children]\na\n", &["contain each other"]),
         ("all:\n  hosts:\n    - a\n", &["hosts:3: this is not a mapping"]),
     ];
@@ -93,21 +168,40 @@ fn everything_in_a_file_is_used_or_named() {
 
 #[test]
 fn both_readers_agree_on_generated_inventories() {
-    for seed in 0..std::env::var("MFSCTL_TEST_INVENTORIES").map_or(GENERATED_INVENTORIES, |count| count.parse().unwrap()) {
+    for seed in 0..std::env::var("MFSCTL_TEST_INVENTORIES")
+        .map_or(GENERATED_INVENTORIES, |count| count.parse().unwrap())
+    {
         let directory = tempfile::tempdir().unwrap();
         let mut rng = StdRng::seed_from_u64(seed);
         let groups = generate_groups(&mut rng);
-        let text = if seed % 2 == 0 { render_ini(&groups, &mut rng) } else { serde_yaml::to_string(&groups).unwrap() };
+        let text = if seed % 2 == 0 {
+            render_ini(&groups, &mut rng)
+        } else {
+            serde_yaml::to_string(&groups).unwrap()
+        };
         let file = directory.path().join("hosts");
         fs::write(&file, &text).unwrap();
-        let paths = ["group_vars/all.yml", "group_vars/zurich", "group_vars/prod/a.yml", "group_vars/prod/b", "host_vars/m1.json"];
-        for path in paths.sample(&mut rng, seed as usize % 4).map(|path| directory.path().join(path)).collect::<Vec<_>>() {
+        let paths = [
+            "group_vars/all.yml",
+            "group_vars/zurich",
+            "group_vars/prod/a.yml",
+            "group_vars/prod/b",
+            "host_vars/m1.json",
+        ];
+        for path in paths
+            .sample(&mut rng, seed as usize % 4)
+            .map(|path| directory.path().join(path))
+            .collect::<Vec<_>>()
+        {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, generate_variables(&mut rng).to_string()).unwrap();
         }
         let own = import(&file, false);
         let ansible = import(&file, true);
-        assert!(ansible.contains(ASKED_ANSIBLE) && own.starts_with("exit 0"), "seed {seed}:\n{text}\n{ansible}");
+        assert!(
+            ansible.contains(ASKED_ANSIBLE) && own.starts_with("exit 0"),
+            "seed {seed}:\n{text}\n{ansible}"
+        );
         assert_eq!(own, ansible.replace(ASKED_ANSIBLE, ""), "seed {seed}:\n{text}");
     }
 }
@@ -125,16 +219,21 @@ fn generate_variables(rng: &mut StdRng) -> Value {
     all.into_iter().filter(|_| rng.random_bool(0.35)).chain(legacy).collect()
 }
 
-/// Generates groups in the structure of Ansible's YAML format, with overlapping hosts and several levels of parents.
+/// Generates groups in the structure of Ansible's YAML format, with overlapping hosts and several
+/// levels of parents.
 fn generate_groups(rng: &mut StdRng) -> Value {
     let mut names = ["masters", "chunkservers", "clients", "zurich", "Basel", "prod"];
     names.shuffle(rng);
     let mut groups = vec![("all", json!({ "vars": generate_variables(rng) }))];
     for (index, name) in names.into_iter().enumerate() {
         let mut group = json!({ "hosts": {}, "vars": generate_variables(rng) });
-        for pattern in ["m1", "m[1:2]", "cs[08:12:2].lan", "db-[a:b]:2222", "10.20.0.[7:8]", "web:2200"].sample(rng, 2).collect::<Vec<_>>()
+        for pattern in
+            ["m1", "m[1:2]", "cs[08:12:2].lan", "db-[a:b]:2222", "10.20.0.[7:8]", "web:2200"]
+                .sample(rng, 2)
+                .collect::<Vec<_>>()
         {
-            group["hosts"][pattern] = if rng.random_bool(0.3) { generate_variables(rng) } else { Value::Null };
+            group["hosts"][pattern] =
+                if rng.random_bool(0.3) { generate_variables(rng) } else { Value::Null };
         }
         for child in names[..index].iter().filter(|_| rng.random_bool(0.25)) {
             group["children"][child] = Value::Null;
@@ -155,16 +254,23 @@ fn render_ini(groups: &Value, rng: &mut StdRng) -> String {
     for (name, group) in entries(groups) {
         let comment = ["", " # note", "\t# it's"].choose(rng).unwrap();
         let quote = ["\"", "'"].choose(rng).unwrap();
-        let assign = |(name, value): (String, Value), equals: &str| format!("{name}{equals}{}", value.to_string().replace('"', quote));
+        let assign = |(name, value): (String, Value), equals: &str| {
+            format!("{name}{equals}{}", value.to_string().replace('"', quote))
+        };
         text += &format!("; a group\n[{name}]{comment}\n");
         for (pattern, variables) in entries(&group["hosts"]) {
-            let words: Vec<String> = entries(&variables).into_iter().map(|variable| assign(variable, "=")).collect();
+            let words: Vec<String> =
+                entries(&variables).into_iter().map(|variable| assign(variable, "=")).collect();
             text += &format!("  {pattern}\t{}{comment}\n", words.join(" "));
         }
         text += &format!("[{name}:children]\n");
         text.extend(entries(&group["children"]).keys().map(|child| format!("{child}{comment}\n")));
         text += &format!("[{name}:vars]\n");
-        text.extend(entries(&group["vars"]).into_iter().map(|variable| format!("{}{comment}\n", assign(variable, " = "))));
+        text.extend(
+            entries(&group["vars"])
+                .into_iter()
+                .map(|variable| format!("{}{comment}\n", assign(variable, " = "))),
+        );
     }
     text
 }

@@ -1,5 +1,6 @@
-//! Tests inventories as people, editors and programs write them: other encodings, look-alike characters, sizes without units, and thousands
-//! of nodes. Start with [`parse_inventory`] and [`example_with`].
+//! Tests inventories as people, editors and programs write them: other encodings, look-alike
+//! characters, sizes without units, and thousands of nodes. Start with [`parse_inventory`] and
+//! [`example_with`].
 
 use std::fmt::Write;
 
@@ -9,7 +10,8 @@ const EXAMPLE: &str = include_str!("../inventory/lab.yaml");
 
 /// Parses an inventory. The error holds all error diagnostics as text, without the warnings.
 fn parse_inventory(text: &str) -> Result<LoadedInventory, String> {
-    inventory::parse_inventory_text("i.yaml", text).map_err(|all| all.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect())
+    inventory::parse_inventory_text("i.yaml", text)
+        .map_err(|all| all.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect())
 }
 
 /// Returns the example inventory with the first occurrence of `old` replaced by `new`.
@@ -45,7 +47,8 @@ fn other_encodings_give_the_same_cluster() {
     let file = directory.path().join("i.yaml");
     let load = |bytes: &[u8]| {
         std::fs::write(&file, bytes).unwrap();
-        inventory::load_inventory(&file, &LoadOptions::default()).map(|l| serde_json::to_value(l.cluster).unwrap())
+        inventory::load_inventory(&file, &LoadOptions::default())
+            .map(|l| serde_json::to_value(l.cluster).unwrap())
     };
     let plain = load(EXAMPLE.as_bytes()).unwrap();
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
@@ -62,7 +65,8 @@ fn other_encodings_give_the_same_cluster() {
     let gbk = [b"# ".as_slice(), &[0xbc, 0xaf, 0xc8, 0xba], b"\n", EXAMPLE.as_bytes()].concat();
     let diagnostics = load(&gbk).unwrap_err()[0].to_string();
     assert!(
-        diagnostics.contains("i.yaml:1:3: not UTF-8 text, probably GB18030") && diagnostics.contains("iconv -f GB18030 -t UTF-8"),
+        diagnostics.contains("i.yaml:1:3: not UTF-8 text, probably GB18030")
+            && diagnostics.contains("iconv -f GB18030 -t UTF-8"),
         "{diagnostics}"
     );
 }
@@ -80,19 +84,30 @@ fn confusable_characters_are_reported_first_and_with_their_line() {
         let diagnostics = parse_inventory(&example_with(old, new)).unwrap_err();
         let place = format!("i.yaml:{}:", line("name: "));
         assert!(
-            diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains(expected.lines().next().unwrap()),
+            diagnostics.starts_with(&place)
+                && diagnostics.lines().next().unwrap().contains(expected.lines().next().unwrap()),
             "{new:?}: {diagnostics}"
         );
     }
     // Here the following line is the first that cannot be parsed.
-    let diagnostics = parse_inventory(&example_with("masters:\n  disk", "masters:\n\u{a0} \u{a0} disk")).unwrap_err();
+    let diagnostics =
+        parse_inventory(&example_with("masters:\n  disk", "masters:\n\u{a0} \u{a0} disk"))
+            .unwrap_err();
     let place = format!("i.yaml:{}:", line("masters:") + 1);
-    assert!(diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains("(U+00A0)"), "{diagnostics}");
-    let diagnostics = parse_inventory(&example_with("address: 172.16.0.41, ", "address: 172.16.0.41， ")).unwrap_err();
+    assert!(
+        diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains("(U+00A0)"),
+        "{diagnostics}"
+    );
+    let diagnostics =
+        parse_inventory(&example_with("address: 172.16.0.41, ", "address: 172.16.0.41， "))
+            .unwrap_err();
     assert!(diagnostics.contains("'，' is not ','"), "{diagnostics}");
     // A crash leaves NUL bytes at the end of a file.
     let diagnostics = parse_inventory(&format!("{EXAMPLE}\0\0")).unwrap_err();
-    assert!(diagnostics.contains("an invisible character (U+0000)") && !diagnostics.contains("tabs"), "{diagnostics}");
+    assert!(
+        diagnostics.contains("an invisible character (U+0000)") && !diagnostics.contains("tabs"),
+        "{diagnostics}"
+    );
     // In quoted strings and in comments these characters are allowed.
     assert!(parse_inventory(&example_with("\nname: ", "\n# 名：集群，\nname: ")).is_ok());
 }
@@ -101,7 +116,11 @@ fn confusable_characters_are_reported_first_and_with_their_line() {
 #[test]
 fn capitalised_booleans_are_accepted() {
     for (word, value) in [("True", true), ("FALSE", false), ("false", false)] {
-        let loaded = parse_inventory(&example_with_lines_after("moosefs: distribution", &format!("  elrepo: {word}"))).unwrap();
+        let loaded = parse_inventory(&example_with_lines_after(
+            "moosefs: distribution",
+            &format!("  elrepo: {word}"),
+        ))
+        .unwrap();
         assert_eq!(loaded.cluster.repositories.elrepo, value, "{word}");
     }
 }
@@ -113,7 +132,9 @@ fn warm_standby_is_a_keyword_or_a_boolean() {
         parse_inventory(&text).map(|loaded| loaded.cluster.ha.warm_standby.as_str())
     };
     assert_eq!(parse_inventory(EXAMPLE).unwrap().cluster.ha.warm_standby.as_str(), "auto");
-    for (value, mode) in [("auto", "auto"), ("yes", "yes"), ("'no'", "no"), ("true", "yes"), ("False", "no")] {
+    for (value, mode) in
+        [("auto", "auto"), ("yes", "yes"), ("'no'", "no"), ("true", "yes"), ("False", "no")]
+    {
         assert_eq!(mode_for(value), Ok(mode), "{value}");
     }
     assert!(mode_for("always").unwrap_err().contains("possible: auto, yes, no"));
@@ -135,19 +156,30 @@ fn group_commit_is_a_keyword_or_a_boolean() {
 
 #[test]
 fn a_secret_with_confusable_characters_causes_a_warning_that_hides_it() {
-    let loaded =
-        parse_inventory(&example_with("auth: lab-auth-code", "auth: lab-auth-code\nssh: {user: root, password: 'lab，pass'}")).unwrap();
+    let loaded = parse_inventory(&example_with(
+        "auth: lab-auth-code",
+        "auth: lab-auth-code\nssh: {user: root, password: 'lab，pass'}",
+    ))
+    .unwrap();
     let diagnostics: String = loaded.warnings.iter().map(|w| format!("{w}\n")).collect();
     assert!(
-        diagnostics.contains("ssh password has a full-width or typographic character") && !diagnostics.contains("lab，pass"),
+        diagnostics.contains("ssh password has a full-width or typographic character")
+            && !diagnostics.contains("lab，pass"),
         "{diagnostics}"
     );
 }
 
 #[test]
 fn a_value_with_a_control_character_is_refused() {
-    let diagnostics = parse_inventory(&example_with_lines_after("auth: lab-auth-code", r#"ssh: {user: "root\nroot"}"#)).unwrap_err();
-    assert!(diagnostics.contains("ssh user contains a control character or a line break"), "{diagnostics}");
+    let diagnostics = parse_inventory(&example_with_lines_after(
+        "auth: lab-auth-code",
+        r#"ssh: {user: "root\nroot"}"#,
+    ))
+    .unwrap_err();
+    assert!(
+        diagnostics.contains("ssh user contains a control character or a line break"),
+        "{diagnostics}"
+    );
 }
 
 #[test]
@@ -156,10 +188,17 @@ fn a_secret_that_is_the_name_of_a_file_causes_a_warning() {
     let file = directory.path().join("i.yaml");
     std::fs::create_dir(directory.path().join("secrets")).unwrap();
     std::fs::write(directory.path().join("secrets/auth"), "s3cret\n").unwrap();
-    for (auth, is_warned_of) in [("secrets/auth", true), ("!file secrets/auth", false), ("secrets/other", false), ("secrets", false)] {
-        std::fs::write(&file, example_with("auth: lab-auth-code", &format!("auth: {auth}"))).unwrap();
+    for (auth, is_warned_of) in [
+        ("secrets/auth", true),
+        ("!file secrets/auth", false),
+        ("secrets/other", false),
+        ("secrets", false),
+    ] {
+        std::fs::write(&file, example_with("auth: lab-auth-code", &format!("auth: {auth}")))
+            .unwrap();
         let warnings = inventory::load_inventory(&file, &LoadOptions::default()).unwrap().warnings;
-        let warned = warnings.iter().any(|w| w.message.contains("moosefs auth is the name of a file"));
+        let warned =
+            warnings.iter().any(|w| w.message.contains("moosefs auth is the name of a file"));
         assert_eq!(warned, is_warned_of, "{auth}: {warnings:?}");
     }
 }
@@ -185,17 +224,32 @@ fn extra_lines_in_a_secret_file_are_reported_as_the_cause() {
 fn sizes_and_rates_need_their_unit() {
     let base = example_with("\nmasters:\n", "\nmasters:\n  size: 60\n");
     let diagnostics = parse_inventory(&base).unwrap_err();
-    assert!(diagnostics.contains("masters size has no unit: \"60\"\n  hint: write 60GiB or 60MiB"), "{diagnostics}");
+    assert!(
+        diagnostics.contains("masters size has no unit: \"60\"\n  hint: write 60GiB or 60MiB"),
+        "{diagnostics}"
+    );
     let bytes = parse_inventory(&base.replace("size: 60", "size: 64424509440")).unwrap();
     let master = bytes.cluster.nodes.iter().find_map(|n| n.storage.clone()).unwrap();
     assert_eq!(master.size, Some(60 << 30));
-    assert!(bytes.warnings.iter().any(|w| w.message.contains("would be bytes (61440 MiB)")), "{:?}", bytes.warnings);
-    let diagnostics = parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
-    assert!(diagnostics.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"), "{diagnostics}");
+    assert!(
+        bytes.warnings.iter().any(|w| w.message.contains("would be bytes (61440 MiB)")),
+        "{:?}",
+        bytes.warnings
+    );
+    let diagnostics =
+        parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
+    assert!(
+        diagnostics.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"),
+        "{diagnostics}"
+    );
     let disk = |limit: &str| {
         parse_inventory(&example_with(
             "\nnodes:\n",
-            &format!("\ngroups: {{g: {{nodes: [node3], disks: [{{path: /mnt/a, limit: {limit}}}]}}}}\nnodes:\n"),
+            &format!(
+                "\n\
+                 groups: {{g: {{nodes: [node3], disks: [{{path: /mnt/a, limit: {limit}}}]}}}}\n\
+                 nodes:\n"
+            ),
         ))
     };
     for limit in ["50", "1e-3", "+0.5"] {
@@ -204,17 +258,30 @@ fn sizes_and_rates_need_their_unit() {
     assert!(disk("50GiB").unwrap().warnings.is_empty());
     assert!(disk("107374182400B").is_ok());
     for limit in ["0.9", "-5"] {
-        assert!(disk(limit).unwrap().warnings[0].message.contains("has no effect"), "earlier inventories have {limit}");
+        assert!(
+            disk(limit).unwrap().warnings[0].message.contains("has no effect"),
+            "earlier inventories have {limit}"
+        );
     }
 }
 
-/// `inventory check` refuses everything that a plan would refuse regardless of the state of the nodes.
+/// `inventory check` refuses everything that a plan would refuse regardless of the state of the
+/// nodes.
 #[test]
 fn validation_rejects_what_a_plan_would_refuse() {
     for (text, expected) in [
-        (example_with("secret: lab-drbd-secret", &format!("secret: {}", "x".repeat(64))), "1 to 63"),
-        (example_with_master_setting("CHANGELOG_PRESERVE_SECOND: 3600"), "did you mean CHANGELOG_PRESERVE_SECONDS?"),
-        (example_with("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]"), "MooseFS would truncate the password"),
+        (
+            example_with("secret: lab-drbd-secret", &format!("secret: {}", "x".repeat(64))),
+            "1 to 63",
+        ),
+        (
+            example_with_master_setting("CHANGELOG_PRESERVE_SECOND: 3600"),
+            "did you mean CHANGELOG_PRESERVE_SECONDS?",
+        ),
+        (
+            example_with("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]"),
+            "MooseFS would truncate the password",
+        ),
     ] {
         let diagnostics = parse_inventory(&text).unwrap_err();
         assert!(diagnostics.contains(expected), "{expected}: {diagnostics}");
@@ -225,10 +292,19 @@ fn validation_rejects_what_a_plan_would_refuse() {
 fn a_restriction_without_a_value_causes_a_warning() {
     let exports = EXAMPLE.split("\nexports:\n").nth(1).unwrap().split("\n\n").next().unwrap();
     assert_valid_with_warnings(&[
-        (example_with("password: lab-business-1", "password:"), "`password:` has no value, so clients need no password"),
-        (example_with("network: 172.16.0.0/24", "network:"), "`network:` has no value, so every address is allowed"),
+        (
+            example_with("password: lab-business-1", "password:"),
+            "`password:` has no value, so clients need no password",
+        ),
+        (
+            example_with("network: 172.16.0.0/24", "network:"),
+            "`network:` has no value, so every address is allowed",
+        ),
         (example_with_tenant_line("quota:"), "the tenant can fill the cluster"),
-        (example_with(exports, ""), "`exports:` has no value, so every machine may mount everything"),
+        (
+            example_with(exports, ""),
+            "`exports:` has no value, so every machine may mount everything",
+        ),
     ]);
 }
 
@@ -237,19 +313,33 @@ fn a_restriction_without_a_value_causes_a_warning() {
 fn ambiguous_numbers_cause_a_warning() {
     let tenant = |line: &str| parse_inventory(&example_with_tenant_line(line));
     for (line, expected, fix) in [
-        ("mode: 504", "mode 504 does not give the owner full access", "write 0770; or 0504, if you mean that"),
+        (
+            "mode: 504",
+            "mode 504 does not give the owner full access",
+            "write 0770; or 0504, if you mean that",
+        ),
         ("mode: 511", "mode 511 does not give the owner full access", "write 0777"),
         ("trashtime: 7", "trash time 7 has no unit", "write 7d for days"),
         ("trashtime: 180", "trash time 180 has no unit", "write 180d for days"),
     ] {
         let warnings = tenant(line).unwrap().warnings;
         let warning = warnings.iter().find(|w| w.message.contains(expected));
-        assert!(warning.is_some_and(|w| w.hint.as_ref().is_some_and(|hint| hint.contains(fix))), "{line}: {warnings:?}");
+        assert!(
+            warning.is_some_and(|w| w.hint.as_ref().is_some_and(|hint| hint.contains(fix))),
+            "{line}: {warnings:?}"
+        );
     }
     assert!(tenant("mode: 493").unwrap_err().contains("write 0755"));
-    for line in
-        ["mode: 0750", "mode: 2770", "mode: \"0500\"", "mode: 0504", "trashtime: 0", "trashtime: 600", "trashtime: 3600", "trashtime: 30m"]
-    {
+    for line in [
+        "mode: 0750",
+        "mode: 2770",
+        "mode: \"0500\"",
+        "mode: 0504",
+        "trashtime: 0",
+        "trashtime: 600",
+        "trashtime: 3600",
+        "trashtime: 30m",
+    ] {
         let warnings = tenant(line).unwrap().warnings;
         assert!(warnings.is_empty(), "{line}: {warnings:?}");
     }
@@ -258,68 +348,138 @@ fn ambiguous_numbers_cause_a_warning() {
 /// In YAML `#` begins a comment and `&` an anchor, so nothing of such a password is left.
 #[test]
 fn passwords_swallowed_by_yaml_syntax_cause_a_warning() {
-    let ssh = |line: &str| example_with("\nclients:\n", &format!("\nssh:\n  user: root\n  {line}\nclients:\n"));
+    let ssh = |line: &str| {
+        example_with("\nclients:\n", &format!("\nssh:\n  user: root\n  {line}\nclients:\n"))
+    };
     let mount = "mounts:\n    - path: /mnt/mfs\n      password: #s3cret";
     assert_valid_with_warnings(&[
-        (ssh("password: &s3cret"), "`password:` has no value, so mfsctl logs in without a password"),
-        (ssh("sudo_password: #s3cret"), "`sudo_password:` has no value, so no password is passed to sudo"),
-        (example_with("mounts: [/mnt/mfs]", mount), "`password:` has no value, so the mount sends no password"),
-        (example_with("auth: lab-auth-code", "auth: None"), "moosefs auth is a template's placeholder for a missing value"),
+        (
+            ssh("password: &s3cret"),
+            "`password:` has no value, so mfsctl logs in without a password",
+        ),
+        (
+            ssh("sudo_password: #s3cret"),
+            "`sudo_password:` has no value, so no password is passed to sudo",
+        ),
+        (
+            example_with("mounts: [/mnt/mfs]", mount),
+            "`password:` has no value, so the mount sends no password",
+        ),
+        (
+            example_with("auth: lab-auth-code", "auth: None"),
+            "moosefs auth is a template's placeholder for a missing value",
+        ),
     ]);
     for empty in ["", " ~", " # not needed"] {
         let loaded = parse_inventory(&ssh(&format!("sudo_password:{empty}"))).unwrap();
         assert!(loaded.warnings.is_empty(), "{empty}: {:?}", loaded.warnings);
     }
-    let diagnostics = parse_inventory(&example_with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
-    assert!(diagnostics.contains("missing key \"auth\"") && diagnostics.contains("in quotes if it begins with `#`"), "{diagnostics}");
+    let diagnostics =
+        parse_inventory(&example_with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
+    assert!(
+        diagnostics.contains("missing key \"auth\"")
+            && diagnostics.contains("in quotes if it begins with `#`"),
+        "{diagnostics}"
+    );
 }
 
-/// They are no errors, because an operator whose inventory has them must still be able to request a switchover.
+/// They are no errors, because an operator whose inventory has them must still be able to request a
+/// switchover.
 #[test]
 fn misleading_values_of_earlier_inventories_cause_only_a_warning() {
     let chunkserver = |setting: &str| example_with("HDD_LEAVE_SPACE_DEFAULT: 128MiB", setting);
     assert_valid_with_warnings(&[
         (example_with_tenant_line("trashtime: 3650d"), "2730d is used"),
-        (example_with_master_setting("MATOCL_LISTEN_HOST: 172.16.0.41"), "mfsmaster cannot start on the other master"),
-        (example_with_master_setting("CHUNKS_SOFT_DEL_LIMIT: 0"), "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0"),
+        (
+            example_with_master_setting("MATOCL_LISTEN_HOST: 172.16.0.41"),
+            "mfsmaster cannot start on the other master",
+        ),
+        (
+            example_with_master_setting("CHUNKS_SOFT_DEL_LIMIT: 0"),
+            "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0",
+        ),
         (example_with_master_setting("RESERVE_SPACE: 5"), "5 bytes reserve nothing"),
         (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5"), "5 bytes reserve nothing"),
-        (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5%"), "reads HDD_LEAVE_SPACE_DEFAULT = 5% as 256MiB"),
-        (chunkserver("MASTER_TIMEOUT: 60"), "chunks may be unavailable for 20 seconds"),
-        (example_with_master_setting("MATOCS_TIMEOUT: 60"), "chunks may be unavailable for 20 seconds"),
-        (chunkserver("HDD_FSYNC_BEFORE_CLOSE: true"), "mfschunkserver reads HDD_FSYNC_BEFORE_CLOSE = true as 0"),
-        (example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 1h"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1"),
-        (example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 3.600"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3"),
-        (example_with("drbd:\n", "drbd:\n  resync_rate: 102400\n"), "102400 KiB per second"),
-        (example_with("\nmasters:\n", "\nmasters:\n  size: 256MiB\n"), "the metadata volume is too small"),
         (
-            example_with("172.16.0.41, roles: [master, ", "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, "),
+            chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5%"),
+            "reads HDD_LEAVE_SPACE_DEFAULT = 5% as 256MiB",
+        ),
+        (chunkserver("MASTER_TIMEOUT: 60"), "chunks may be unavailable for 20 seconds"),
+        (
+            example_with_master_setting("MATOCS_TIMEOUT: 60"),
+            "chunks may be unavailable for 20 seconds",
+        ),
+        (
+            chunkserver("HDD_FSYNC_BEFORE_CLOSE: true"),
+            "mfschunkserver reads HDD_FSYNC_BEFORE_CLOSE = true as 0",
+        ),
+        (
+            example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 1h"),
+            "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1",
+        ),
+        (
+            example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 3.600"),
+            "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3",
+        ),
+        (example_with("drbd:\n", "drbd:\n  resync_rate: 102400\n"), "102400 KiB per second"),
+        (
+            example_with("\nmasters:\n", "\nmasters:\n  size: 256MiB\n"),
+            "the metadata volume is too small",
+        ),
+        (
+            example_with(
+                "172.16.0.41, roles: [master, ",
+                "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, ",
+            ),
             "/data/drbd/chunks of master \"node1\" collides with the metadata volume at /data/drbd",
         ),
-        (example_with("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}"), "\"node3\" has the name of the vip"),
-        (example_with("\nha:\n", "\nha:\n  reserve: 33554432\n"), "33554432 would be bytes (32 MiB)"),
+        (
+            example_with("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}"),
+            "\"node3\" has the name of the vip",
+        ),
+        (
+            example_with("\nha:\n", "\nha:\n  reserve: 33554432\n"),
+            "33554432 would be bytes (32 MiB)",
+        ),
     ]);
     let long = parse_inventory(&example_with_tenant_line("trashtime: 3650d")).unwrap();
     assert_eq!(long.cluster.tenants[0].trashtime, Some(65_535 * 3600));
 }
 
-/// Returns an inventory with two masters and `chunkserver_count` chunkservers, which are all in one group.
+/// Returns an inventory with two masters and `chunkserver_count` chunkservers, which are all in one
+/// group.
 fn large_inventory(chunkserver_count: usize) -> String {
     let head = EXAMPLE.split("\nnodes:\n").next().unwrap();
-    let mut text = head.split("\ntenants:").next().unwrap().to_owned() + "\ngroups: {all: {nodes: [";
+    let mut text =
+        head.split("\ntenants:").next().unwrap().to_owned() + "\ngroups: {all: {nodes: [";
     let chunkservers = || (0..chunkserver_count).map(|n| format!("c{n}"));
     chunkservers().for_each(|name| write!(text, "{name}, ").unwrap());
-    text += "]}}\nnodes:\n  node1: {address: 172.16.0.41, roles: [master]}\n  node2: {address: 172.16.0.42, roles: [master]}\n";
+    text += "]}}\n\
+             nodes:\n  node1: {address: 172.16.0.41, roles: [master]}\n  node2: {address: \
+             172.16.0.42, roles: [master]}\n";
     for (n, name) in chunkservers().enumerate() {
-        writeln!(text, "  {name}: {{address: 10.{}.{}.{}, roles: [chunkserver], disks: [/mnt/a]}}", n >> 14, n >> 7 & 127, n & 127)
-            .unwrap();
+        writeln!(
+            text,
+            "  {name}: {{address: 10.{}.{}.{}, roles: [chunkserver], disks: [/mnt/a]}}",
+            n >> 14,
+            n >> 7 & 127,
+            n & 127
+        )
+        .unwrap();
     }
     text
 }
 
-/// Returns the CPU time of this thread in nanoseconds, which other work on the machine does not affect.
+/// Returns the CPU time of this thread in nanoseconds, which other work on the machine does not
+/// affect.
 fn thread_cpu_nanos() -> u64 {
-    std::fs::read_to_string("/proc/thread-self/schedstat").unwrap().split(' ').next().unwrap().parse().unwrap()
+    std::fs::read_to_string("/proc/thread-self/schedstat")
+        .unwrap()
+        .split(' ')
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 #[test]
@@ -328,22 +488,42 @@ fn parse_time_is_roughly_linear_in_the_number_of_nodes() {
         let text = large_inventory(nodes);
         let begun = thread_cpu_nanos();
         let read = parse_inventory(&text);
-        assert!(read.as_ref().is_ok_and(|l| l.cluster.nodes.len() == nodes + 2), "{}", read.err().unwrap_or_default());
+        assert!(
+            read.as_ref().is_ok_and(|l| l.cluster.nodes.len() == nodes + 2),
+            "{}",
+            read.err().unwrap_or_default()
+        );
         thread_cpu_nanos() - begun
     };
     time(1000);
     let small = time(1000);
     let big = time(10_000);
-    assert!(big < 20 * small, "1,000 nodes take {} ms, 10,000 take {} ms", small / 1_000_000, big / 1_000_000);
+    assert!(
+        big < 20 * small,
+        "1,000 nodes take {} ms, 10,000 take {} ms",
+        small / 1_000_000,
+        big / 1_000_000
+    );
 }
 
 #[test]
 fn the_number_and_length_of_errors_are_limited() {
-    let unknown = |line: &str| if line.starts_with("groups:") { line.replace("[c", "[x").replace(" c", " x") } else { line.to_owned() };
-    let diagnostics = parse_inventory(&large_inventory(2000).lines().map(|l| unknown(l) + "\n").collect::<String>()).unwrap_err();
+    let unknown = |line: &str| {
+        if line.starts_with("groups:") {
+            line.replace("[c", "[x").replace(" c", " x")
+        } else {
+            line.to_owned()
+        }
+    };
+    let diagnostics = parse_inventory(
+        &large_inventory(2000).lines().map(|l| unknown(l) + "\n").collect::<String>(),
+    )
+    .unwrap_err();
     let errors = diagnostics.lines().filter(|l| l.starts_with("i.yaml:")).count();
     assert!(errors == 301 && diagnostics.contains("more errors are not listed"), "{errors}");
-    let long = parse_inventory(&example_with("\nname: ", &format!("\nname: {}", "é".repeat(100_000)))).unwrap_err();
+    let long =
+        parse_inventory(&example_with("\nname: ", &format!("\nname: {}", "é".repeat(100_000))))
+            .unwrap_err();
     assert!(long.len() < 5000, "{} bytes", long.len());
 }
 
@@ -359,10 +539,14 @@ fn a_value_truncated_by_a_comment_causes_a_warning() {
         ("password: \"winter #2026\"", None),
         ("user: root #not admin", None),
     ] {
-        let loaded = parse_inventory(&example_with("\nmasters:\n", &format!("\nssh:\n  {ssh}\nmasters:\n"))).unwrap();
-        let diagnostics: String = loaded.warnings.iter().filter(|w| w.line == 8).map(|w| format!("{w}\n")).collect();
+        let loaded =
+            parse_inventory(&example_with("\nmasters:\n", &format!("\nssh:\n  {ssh}\nmasters:\n")))
+                .unwrap();
+        let diagnostics: String =
+            loaded.warnings.iter().filter(|w| w.line == 8).map(|w| format!("{w}\n")).collect();
         assert!(
-            expected.map_or(diagnostics.is_empty(), |expected| diagnostics.contains(expected)) && !diagnostics.contains("2026"),
+            expected.map_or(diagnostics.is_empty(), |expected| diagnostics.contains(expected))
+                && !diagnostics.contains("2026"),
             "{ssh}: {diagnostics}"
         );
     }
@@ -372,12 +556,23 @@ fn a_value_truncated_by_a_comment_causes_a_warning() {
 #[test]
 fn extension_keys_anchors_and_merge_keys_work() {
     let anchors = "x-disks: &disks\n  fs: xfs\n  device: /dev/ubdb\nname: lab\n";
-    let text = example_with("name: lab\n", anchors)
-        .replace("{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}", "{path: /mnt/mfs1, fs: ext4, <<: *disks}");
-    let disk = |text: &str| parse_inventory(text).unwrap().cluster.node("node3").unwrap().disks[0].clone();
-    assert_eq!((disk(&text).device.as_deref(), disk(&text).fs.as_str()), (Some("/dev/ubdb"), "ext4"), "its own keys count more");
+    let text = example_with("name: lab\n", anchors).replace(
+        "{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}",
+        "{path: /mnt/mfs1, fs: ext4, <<: *disks}",
+    );
+    let disk =
+        |text: &str| parse_inventory(text).unwrap().cluster.node("node3").unwrap().disks[0].clone();
+    assert_eq!(
+        (disk(&text).device.as_deref(), disk(&text).fs.as_str()),
+        (Some("/dev/ubdb"), "ext4"),
+        "its own keys count more"
+    );
     assert!(disk(&text.replace("<<: *disks", "<<: [*disks, {limit: 5GiB}]")).limit.is_some());
-    assert!(parse_inventory(&text.replace("<<: *disks", "<<: disks")).unwrap_err().contains("write `<<: *name`"));
+    assert!(
+        parse_inventory(&text.replace("<<: *disks", "<<: disks"))
+            .unwrap_err()
+            .contains("write `<<: *name`")
+    );
     assert!(parse_inventory(&text.replace("x-disks", "disks")).is_err());
 }
 
@@ -394,11 +589,24 @@ fn hosts_accept_the_syntax_of_ssh() {
         ("ssh://ops@gate:2222", "gate Some(2222) Some(\"ops\")"),
         ("gate:2222, port: 22", "gate Some(22) None"),
     ] {
-        let cluster = parse_inventory(&example_with("\nmasters:\n", &format!("\nssh: {{host: {host}}}\nmasters:\n"))).unwrap().cluster;
+        let cluster = parse_inventory(&example_with(
+            "\nmasters:\n",
+            &format!("\nssh: {{host: {host}}}\nmasters:\n"),
+        ))
+        .unwrap()
+        .cluster;
         let ssh = &cluster.nodes[0].ssh;
-        assert_eq!(format!("{} {:?} {:?}", ssh.host.as_deref().unwrap_or_default(), ssh.port, ssh.user), expected, "{host}");
+        assert_eq!(
+            format!("{} {:?} {:?}", ssh.host.as_deref().unwrap_or_default(), ssh.port, ssh.user),
+            expected,
+            "{host}"
+        );
     }
-    assert!(parse_inventory(&example_with("\nmasters:\n", "\nssh: {host: a b}\nmasters:\n")).unwrap_err().contains("unsafe ssh host"));
+    assert!(
+        parse_inventory(&example_with("\nmasters:\n", "\nssh: {host: a b}\nmasters:\n"))
+            .unwrap_err()
+            .contains("unsafe ssh host")
+    );
 }
 
 #[test]
@@ -416,14 +624,19 @@ fn files_of_other_formats_get_a_single_error() {
     ] {
         let diagnostics = parse_inventory(text).unwrap_err();
         assert!(
-            diagnostics.starts_with(&format!("i.yaml:1:1: this is {expected}, not an mfsctl inventory\n"))
+            diagnostics
+                .starts_with(&format!("i.yaml:1:1: this is {expected}, not an mfsctl inventory\n"))
                 && diagnostics.lines().count() == 2,
             "{diagnostics}"
         );
     }
     for ours in ["name: lab\nvip 10.0.0.1\n", "vip：10.0.0.1\n", "nods:\n  a: {}\n"] {
         assert!(
-            !["not an inventory", "not an mfsctl inventory"].iter().any(|text| parse_inventory(ours).unwrap_err().contains(*text)),
+            !["not an inventory", "not an mfsctl inventory"].iter().any(|text| parse_inventory(
+                ours
+            )
+            .unwrap_err()
+            .contains(*text)),
             "{ours}"
         );
     }

@@ -1,23 +1,35 @@
-//! Property tests: whatever a file contains, parsing returns a cluster or a list of errors, and never panics. Start with
-//! [`check_parse_result`].
+//! Property tests: whatever a file contains, parsing returns a cluster or a list of errors, and
+//! never panics. Start with [`check_parse_result`].
 
 use std::path::Path;
 
 use mfsctl::inventory::{self, LoadEnvironment, SourceText};
 use proptest::prelude::*;
 
-const VALID_INVENTORIES: [&str; 3] =
-    [include_str!("../inventory/minimal.yaml"), include_str!("../inventory/reference.yaml"), include_str!("../inventory/lab.yaml")];
+const VALID_INVENTORIES: [&str; 3] = [
+    include_str!("../inventory/minimal.yaml"),
+    include_str!("../inventory/reference.yaml"),
+    include_str!("../inventory/lab.yaml"),
+];
 
-/// Parses `texts` as an inventory with overlays. If that fails, checks that there is an error, and that the diagnostics are sorted and have
-/// line numbers.
+/// Parses `texts` as an inventory with overlays. If that fails, checks that there is an error, and
+/// that the diagnostics are sorted and have line numbers.
 fn check_parse_result(texts: &[&str]) -> Result<(), TestCaseError> {
-    let texts: Vec<SourceText> =
-        texts.iter().enumerate().map(|(i, t)| SourceText { name: format!("{i}.yaml"), text: (*t).to_owned() }).collect();
-    let around = LoadEnvironment { base: Path::new(""), home: None, secret_resolver: None, readable_file: None };
+    let texts: Vec<SourceText> = texts
+        .iter()
+        .enumerate()
+        .map(|(i, t)| SourceText { name: format!("{i}.yaml"), text: (*t).to_owned() })
+        .collect();
+    let around = LoadEnvironment {
+        base: Path::new(""),
+        home: None,
+        secret_resolver: None,
+        readable_file: None,
+    };
     if let Err(errors) = inventory::parse_inventory(&texts, &around) {
         prop_assert!(errors.iter().any(|e| !e.warning), "refused without an error");
-        // A confusable character is reported before everything else on its line, so columns are not compared.
+        // A confusable character is reported before everything else on its line, so columns are not
+        // compared.
         let places: Vec<_> = errors.iter().map(|e| (e.file.clone(), e.line)).collect();
         prop_assert!(places.is_sorted(), "not sorted: {places:?}");
         prop_assert!(errors.iter().all(|e| e.line > 0), "without a place: {errors:?}");

@@ -1,4 +1,5 @@
-//! Tests that input past a limit is refused quickly and with little memory, and that the message names the limit.
+//! Tests that input past a limit is refused quickly and with little memory, and that the message
+//! names the limit.
 
 use std::fs;
 use std::process::Command;
@@ -10,37 +11,88 @@ const BACKUP: &str = "mkdir b; cd b; echo {} >manifest.json; sha256sum manifest.
 
 #[test]
 fn input_past_a_limit_is_refused_within_a_second_and_100_mb() {
-    let level = |name: char, inner: char| format!("x-{name}: &{name} [{}]\n", format!("*{inner}, ").repeat(30));
-    let aliases = format!("vip: &a {}\n{}{}{}", "x".repeat(100_000), level('b', 'a'), level('c', 'b'), level('d', 'c'));
+    let level = |name: char, inner: char| {
+        format!("x-{name}: &{name} [{}]\n", format!("*{inner}, ").repeat(30))
+    };
+    let aliases = format!(
+        "vip: &a {}\n{}{}{}",
+        "x".repeat(100_000),
+        level('b', 'a'),
+        level('c', 'b'),
+        level('d', 'c')
+    );
     let variables = format!("[a]\nh[1:9000]\n[a:vars]\nansible_user={}\n", "x".repeat(100_000));
     let reason = "x".repeat(100_000);
     let cases: [(&str, &str, &str, &str); 14] = [
-        (&format!("{{vip: [{}]}}", "1,".repeat(600_000)), "", "-i input inventory check", "500,000 values"),
+        (
+            &format!("{{vip: [{}]}}", "1,".repeat(600_000)),
+            "",
+            "-i input inventory check",
+            "500,000 values",
+        ),
         (&aliases, "", "-i input inventory check", "more than 40 MiB"),
         ("", "truncate -s 5G input", "-i input inventory check", "16 MiB"),
-        ("[a]\n10.[0:255].[0:255].[1:254]\n", "", "-i - inventory init --from input", "10000 machines"),
+        (
+            "[a]\n10.[0:255].[0:255].[1:254]\n",
+            "",
+            "-i - inventory init --from input",
+            "10000 machines",
+        ),
         ("[a]\na[1:9000]\nb[1:9000]\n", "", "-i - inventory init --from input", "10000 machines"),
         (&variables, "", "-i - inventory init --from input", "32 MiB"),
-        ("", "mkdir mfsctl; truncate -s 5G mfsctl/history.jsonl", "history", "line 1 exceeds the limit of 128 MiB"),
+        (
+            "",
+            "mkdir mfsctl; truncate -s 5G mfsctl/history.jsonl",
+            "history",
+            "line 1 exceeds the limit of 128 MiB",
+        ),
         ("", "mkdir mfsctl; mkfifo mfsctl/history.jsonl", "history", "not a regular file"),
-        ("", &format!("{BACKUP}; truncate -s 50G manifest.json"), "backup-meta --verify b --local", "8 MiB"),
-        ("", &format!("{BACKUP}; truncate -s 50G SHA256SUMS"), "backup-meta --verify b --local", "8 MiB"),
-        ("", &format!("{BACKUP}; rm manifest.json; mkfifo manifest.json"), "backup-meta --verify b --local", "not a regular file"),
+        (
+            "",
+            &format!("{BACKUP}; truncate -s 50G manifest.json"),
+            "backup-meta --verify b --local",
+            "8 MiB",
+        ),
+        (
+            "",
+            &format!("{BACKUP}; truncate -s 50G SHA256SUMS"),
+            "backup-meta --verify b --local",
+            "8 MiB",
+        ),
+        (
+            "",
+            &format!("{BACKUP}; rm manifest.json; mkfifo manifest.json"),
+            "backup-meta --verify b --local",
+            "not a regular file",
+        ),
         ("", "", &format!("ha hold --reason {reason}"), "1000 characters"),
         ("", "", &format!("stop --reason {reason}"), "1000 characters"),
         ("", "", &format!("maintenance on node3 --reason {reason}"), "1000 characters"),
     ];
     for (input, setup, command_line, limit) in cases {
         let home = tempfile::tempdir().unwrap();
-        fs::write(home.path().join("inventory.yaml"), include_str!("lab/inventories/small.yaml")).unwrap();
+        fs::write(home.path().join("inventory.yaml"), include_str!("lab/inventories/small.yaml"))
+            .unwrap();
         fs::write(home.path().join("input"), input).unwrap();
-        assert!(Command::new("sh").args(["-ec", setup]).current_dir(&home).status().unwrap().success());
+        assert!(
+            Command::new("sh").args(["-ec", setup]).current_dir(&home).status().unwrap().success()
+        );
         let mut command = Command::new("/usr/bin/timeout");
-        command.args(["60", "prlimit"]).args(RESOURCE_LIMITS).arg(assert_cmd::cargo::cargo_bin!("mfsctl")).args(command_line.split(' '));
-        let output =
-            command.current_dir(&home).env_clear().envs([("HOME", home.path()), ("XDG_STATE_HOME", home.path())]).output().unwrap();
+        command
+            .args(["60", "prlimit"])
+            .args(RESOURCE_LIMITS)
+            .arg(assert_cmd::cargo::cargo_bin!("mfsctl"))
+            .args(command_line.split(' '));
+        let output = command
+            .current_dir(&home)
+            .env_clear()
+            .envs([("HOME", home.path()), ("XDG_STATE_HOME", home.path())])
+            .output()
+            .unwrap();
         let message = String::from_utf8_lossy(&output.stderr);
-        let is_refused = matches!(output.status.code(), Some(1..=3)) && message.contains(limit) && message.len() < 1000;
+        let is_refused = matches!(output.status.code(), Some(1..=3))
+            && message.contains(limit)
+            && message.len() < 1000;
         assert!(is_refused, "{setup}; {command_line:.60}: {}\n{message:.1000}", output.status);
     }
 }

@@ -1,5 +1,6 @@
-//! The integration tests of mfsctl, in one program so that they are linked once. `scripts/test` runs them kind by kind, and
-//! `cargo test --test integration cli::` runs one module. The tests on virtual machines are a separate program, in `lab/`.
+//! The integration tests of mfsctl, in one program so that they are linked once. `scripts/test`
+//! runs them kind by kind, and `cargo test --test integration cli::` runs one module. The tests on
+//! virtual machines are a separate program, in `lab/`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod apt_scripts;

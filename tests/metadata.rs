@@ -1,5 +1,6 @@
-//! Tests the two readers of metadata directories, the library and the node program, on directories that real masters and metaloggers of
-//! MooseFS 3.0.117 left. Both must agree, also on damaged directories. Start with [`read_with_both`].
+//! Tests the two readers of metadata directories, the library and the node program, on directories
+//! that real masters and metaloggers of MooseFS 3.0.117 left. Both must agree, also on damaged
+//! directories. Start with [`read_with_both`].
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -8,7 +9,10 @@ use std::process::Command;
 
 use mfsctl::archive::read_metadata_directory;
 use mfsctl::workflow::backup::download::scan_metadata_directory;
-use moosefs::metadata::{ChangeRange, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, best_restore_source};
+use moosefs::metadata::{
+    ChangeRange, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind,
+    best_restore_source,
+};
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 use remote::local::LocalTransport;
@@ -36,7 +40,8 @@ fn read_with_node_program(dir: &Path) -> MetadataDirectory {
     scan_metadata_directory(&mut LocalTransport::new("n"), dir.to_str().unwrap()).unwrap()
 }
 
-/// Reads a metadata directory with the library and with the node program, asserts that they agree, and returns the result.
+/// Reads a metadata directory with the library and with the node program, asserts that they agree,
+/// and returns the result.
 fn read_with_both(dir: &Path) -> MetadataDirectory {
     let read = read_metadata_directory(dir).unwrap();
     assert_eq!(read_with_node_program(dir), read);
@@ -54,7 +59,9 @@ fn the_program_and_the_library_agree() {
 #[test]
 fn shellcheck_finds_nothing() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("playbooks/files/mfs-metadata");
-    for (script, shell) in [("program.sh", "sh"), ("scratch.sh", "sh"), ("state.sh", "sh"), ("pin.sh", "bash")] {
+    for (script, shell) in
+        [("program.sh", "sh"), ("scratch.sh", "sh"), ("state.sh", "sh"), ("pin.sh", "bash")]
+    {
         let out = Command::new("shellcheck")
             .args(["-s", shell])
             .arg(dir.join(script))
@@ -73,8 +80,18 @@ fn real_directories_restore_to_the_expected_versions() {
         ("ml2.crash2", "metadata_ml.mfs.back", 125, 203),
     ] {
         let best = read_with_both(&fixture_dir(name)).best_candidate().unwrap();
-        assert_eq!((best.base.as_str(), best.version, best.next_version), (base, version, next), "{name}");
-        assert!(best.contiguous && best.torn.is_empty() && best.doubtful.is_empty() && best.missing.is_none(), "{name}");
+        assert_eq!(
+            (best.base.as_str(), best.version, best.next_version),
+            (base, version, next),
+            "{name}"
+        );
+        assert!(
+            best.contiguous
+                && best.torn.is_empty()
+                && best.doubtful.is_empty()
+                && best.missing.is_none(),
+            "{name}"
+        );
         assert_eq!(best.id, Some(METADATA_ID), "{name}");
     }
     // The metalogger of a new cluster has every change, but no metadata to begin from.
@@ -96,7 +113,10 @@ fn both_readers_detect_the_same_changelog_damage() {
         let dir = copy_fixture("m1.crash2");
         fs::write(dir.path().join("changelog.0.mfs"), bytes).unwrap();
         let read = read_with_both(dir.path());
-        let FileSummary::Changelog(log) = read.file("changelog.0.mfs").unwrap().content.clone() else { panic!("no changelog") };
+        let FileSummary::Changelog(log) = read.file("changelog.0.mfs").unwrap().content.clone()
+        else {
+            panic!("no changelog")
+        };
         (log, read.best_candidate().unwrap())
     };
     for (tail, kind) in [
@@ -110,14 +130,28 @@ fn both_readers_detect_the_same_changelog_damage() {
         (b"gar\0bage\n203: 1", ChangelogTail::Nul),
     ] {
         let (log, best) = log(&with(tail));
-        assert_eq!((log.tail, log.valid_length, log.last.unwrap().id), (kind, cut as u64, 202), "{}", String::from_utf8_lossy(tail));
+        assert_eq!(
+            (log.tail, log.valid_length, log.last.unwrap().id),
+            (kind, cut as u64, 202),
+            "{}",
+            String::from_utf8_lossy(tail)
+        );
         assert_eq!((best.next_version, best.torn), (203, vec!["changelog.0.mfs".to_owned()]));
     }
     let (torn, best) = log(&whole[..whole.len() - 1]);
-    assert_eq!((torn.tail, torn.last.unwrap().id, best.next_version), (ChangelogTail::Torn, 201, 202));
+    assert_eq!(
+        (torn.tail, torn.last.unwrap().id, best.next_version),
+        (ChangelogTail::Torn, 201, 202)
+    );
     let (gap, best) = log(&without_line(150));
-    assert_eq!((gap.gaps, gap.missing, best.next_version), (1, vec![ChangeRange { from: 150, to: 150 }], 150));
-    assert_eq!((best.contiguous, best.missing, best.last), (false, Some(ChangeRange { from: 150, to: 150 }), None));
+    assert_eq!(
+        (gap.gaps, gap.missing, best.next_version),
+        (1, vec![ChangeRange { from: 150, to: 150 }], 150)
+    );
+    assert_eq!(
+        (best.contiguous, best.missing, best.last),
+        (false, Some(ChangeRange { from: 150, to: 150 }), None)
+    );
     let (inside, best) = log(&[&whole[..5300], b"\0\0\0", &whole[5303..]].concat());
     assert_eq!((inside.damaged, inside.gaps, inside.tail), (1, 1, ChangelogTail::Clean));
     assert_eq!(best.doubtful, ["changelog.0.mfs"]);
@@ -128,7 +162,8 @@ fn both_readers_detect_the_same_changelog_damage() {
     assert_eq!((best.doubtful.len(), best.torn.len()), (1, 1), "the end hides nothing before it");
     let (empty, best) = log(b"");
     assert_eq!((empty.first, empty.tail, best.next_version), (None, ChangelogTail::Clean, 125));
-    let (long, _) = log(&with(format!("203: 1|WRITE({})\n204: 1|WRITE(1)\n", "x".repeat(200_100)).as_bytes()));
+    let (long, _) =
+        log(&with(format!("203: 1|WRITE({})\n204: 1|WRITE(1)\n", "x".repeat(200_100)).as_bytes()));
     assert_eq!((long.damaged, long.last.unwrap().id, long.gaps), (1, 204, 1));
 }
 
@@ -136,7 +171,9 @@ fn both_readers_detect_the_same_changelog_damage() {
 #[test]
 fn a_line_with_a_large_attribute_is_valid_but_a_longer_one_is_not() {
     let dir = tempfile::tempdir().unwrap();
-    let line = |id: u64, length: usize| format!("{id}: 1795342444|SETXATTR(1,user.a,{},0)\n", "%00".repeat(length / 3));
+    let line = |id: u64, length: usize| {
+        format!("{id}: 1795342444|SETXATTR(1,user.a,{},0)\n", "%00".repeat(length / 3))
+    };
     let read = |text: &str| {
         fs::write(dir.path().join("changelog.0.mfs"), text).unwrap();
         match &read_with_both(dir.path()).files[0].content {
@@ -172,13 +209,17 @@ fn a_sparse_file_of_terabytes_is_not_read() {
     file.set_len(4 << 40).unwrap_or_else(|_| file.set_len(9 << 30).unwrap());
     let started = std::time::Instant::now();
     for read in [read_with_node_program(dir.path()), read_metadata_directory(dir.path()).unwrap()] {
-        assert!(matches!(read.file("changelog.0.mfs").unwrap().content, FileSummary::Unread(_)), "{read:?}");
+        assert!(
+            matches!(read.file("changelog.0.mfs").unwrap().content, FileSummary::Unread(_)),
+            "{read:?}"
+        );
         assert_eq!(read.best_candidate().unwrap().doubtful, ["changelog.0.mfs"]);
     }
     assert!(started.elapsed().as_secs() < 60);
 }
 
-/// ZFS compresses, and reports fewer blocks than the size of a changelog needs. Holes have the same effect here.
+/// ZFS compresses, and reports fewer blocks than the size of a changelog needs. Holes have the same
+/// effect here.
 #[test]
 fn a_changelog_with_fewer_blocks_than_bytes_is_read() {
     let dir = copy_fixture("m1.crash2");
@@ -189,7 +230,9 @@ fn a_changelog_with_fewer_blocks_than_bytes_is_read() {
         file.write_all_at(b"\n", whole + hole * 65_536).unwrap();
     }
     let read = read_with_both(dir.path());
-    let FileSummary::Changelog(log) = &read.file("changelog.0.mfs").unwrap().content else { panic!("{read:?}") };
+    let FileSummary::Changelog(log) = &read.file("changelog.0.mfs").unwrap().content else {
+        panic!("{read:?}")
+    };
     assert_eq!((log.valid_length, log.tail), (whole, ChangelogTail::Nul));
     assert_eq!(read.best_candidate().unwrap().next_version, 203);
 }
@@ -207,7 +250,11 @@ fn a_metalogger_agrees_with_its_master_but_a_diverged_copy_does_not() {
     assert!(master.conflicts_with(&read_with_both(other.path()), 125));
     // A start of the master may have omitted the end of a write.
     let with = |change: &str| {
-        fs::write(other.path().join("changelog.0.mfs"), text.replace("|UNLOCK(16)\n", &format!("|{change}\n"))).unwrap();
+        fs::write(
+            other.path().join("changelog.0.mfs"),
+            text.replace("|UNLOCK(16)\n", &format!("|{change}\n")),
+        )
+        .unwrap();
         read_with_both(other.path())
     };
     assert!(!master.conflicts_with(&with("ACCESS(1)"), 125));
@@ -233,31 +280,45 @@ fn the_best_of_several_directories_is_chosen() {
     assert_eq!(best_restore_source(&all, Some(METADATA_ID)).unwrap().0.path, logger.path);
 }
 
-/// The changelogs have several thousand lines and cross block boundaries. An old one need not be read.
+/// The changelogs have several thousand lines and cross block boundaries. An old one need not be
+/// read.
 #[test]
 fn long_changelogs_are_split_into_blocks_and_unneeded_ones_are_skipped() {
     let dir = copy_fixture("m1.crash2");
-    let line = |id: u64| format!("{id}: {}|WRITE({},0,1,{id},0):{id}\n", 1_795_342_932 + id / 50, id % 97);
-    let write =
-        |name: &str, ids: std::ops::RangeInclusive<u64>| fs::write(dir.path().join(name), ids.map(line).collect::<String>()).unwrap();
+    let line =
+        |id: u64| format!("{id}: {}|WRITE({},0,1,{id},0):{id}\n", 1_795_342_932 + id / 50, id % 97);
+    let write = |name: &str, ids: std::ops::RangeInclusive<u64>| {
+        fs::write(dir.path().join(name), ids.map(line).collect::<String>()).unwrap()
+    };
     write("changelog.1.mfs", 203..=3_456);
     write("changelog.0.mfs", 3_457..=9_999);
     let read = read_with_both(dir.path());
     assert_eq!(read.best_candidate().unwrap().next_version, 125, "what was in changelog.0 is gone");
-    let blocks: Vec<ChangeRange> = read.scanned_changelogs().flat_map(|(_, log)| log.blocks.iter().map(|b| b.range)).collect();
+    let blocks: Vec<ChangeRange> =
+        read.scanned_changelogs().flat_map(|(_, log)| log.blocks.iter().map(|b| b.range)).collect();
     assert_eq!(blocks.len(), 7 + 4);
-    assert_eq!((blocks[0], blocks[1]), (ChangeRange { from: 3_457, to: 3_999 }, ChangeRange { from: 4_000, to: 4_999 }));
+    assert_eq!(
+        (blocks[0], blocks[1]),
+        (ChangeRange { from: 3_457, to: 3_999 }, ChangeRange { from: 4_000, to: 4_999 })
+    );
 
     let mut newer = fs::read(dir.path().join("metadata.mfs.back")).unwrap();
     newer.splice(8..16, 9_000_u64.to_be_bytes());
     fs::write(dir.path().join("metadata.mfs.back"), newer).unwrap();
     let needed = read_with_node_program(dir.path());
-    assert_eq!(needed.file("changelog.1.mfs").unwrap().content, FileSummary::EndsOnly(ChangeRange { from: 203, to: 3_456 }));
+    assert_eq!(
+        needed.file("changelog.1.mfs").unwrap().content,
+        FileSummary::EndsOnly(ChangeRange { from: 203, to: 3_456 })
+    );
     let best = needed.best_candidate().unwrap();
-    assert_eq!((best.version, best.next_version, best.changelogs), (9_000, 10_000, vec!["changelog.0.mfs".to_owned()]));
+    assert_eq!(
+        (best.version, best.next_version, best.changelogs),
+        (9_000, 10_000, vec!["changelog.0.mfs".to_owned()])
+    );
 }
 
-/// Generates a fragment of a changelog: mostly a valid line, and otherwise random bytes, NUL bytes or a malformed line.
+/// Generates a fragment of a changelog: mostly a valid line, and otherwise random bytes, NUL bytes
+/// or a malformed line.
 fn changelog_fragment() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         6 => (1_u64..60, 0_u64..3, "[A-Z]{1,6}", "[a-z0-9,]{0,9}").prop_map(|(id, time, op, args)| format!("{id}: {time}|{op}({args})\n").into_bytes()),

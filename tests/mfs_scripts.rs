@@ -1,5 +1,5 @@
-//! Runs the node-side shell scripts for MooseFS, DRBD's module and adoption in a temporary directory, with stubs for the daemons. The
-//! fixture is [`NodeScriptSandbox`].
+//! Runs the node-side shell scripts for MooseFS, DRBD's module and adoption in a temporary
+//! directory, with stubs for the daemons. The fixture is [`NodeScriptSandbox`].
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,7 +8,8 @@ use std::process::{Command, Output, Stdio};
 
 const SAVED_METADATA: &str = "MFSM 2.0 some metadata [MFS EOF MARKER]";
 
-/// A stub of mfsmaster that handles its files like the real one, and kills the calling script at the point that `DIE` names.
+/// A stub of mfsmaster that handles its files like the real one, and kills the calling script at
+/// the point that `DIE` names.
 const MFSMASTER_STUB: &str = r#"#!/bin/sh
 shift 2
 all=; [ "$1" != -a ] || { all=1; shift; }
@@ -31,14 +32,15 @@ esac
 [ "$DIE" != "after-$1" ] || kill -9 $PPID
 "#;
 
-/// A temporary directory that stands for a node, with stubs of system programs in its `bin`. The stubs keep their state in files under
-/// `$STATE`.
+/// A temporary directory that stands for a node, with stubs of system programs in its `bin`. The
+/// stubs keep their state in files under `$STATE`.
 struct NodeScriptSandbox {
     root: tempfile::TempDir,
 }
 
 impl NodeScriptSandbox {
-    /// Creates the sandbox with its default stubs. The stub of `grep` succeeds while the file `listening` exists.
+    /// Creates the sandbox with its default stubs. The stub of `grep` succeeds while the file
+    /// `listening` exists.
     fn new() -> Self {
         let node = Self { root: tempfile::tempdir().unwrap() };
         fs::create_dir_all(node.path("bin")).unwrap();
@@ -72,14 +74,25 @@ impl NodeScriptSandbox {
     /// Builds a command that finds the stubs first in its `PATH`.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
-        command.env("PATH", format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap())).env("STATE", self.root.path());
+        command
+            .env(
+                "PATH",
+                format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap()),
+            )
+            .env("STATE", self.root.path());
         command
     }
 
-    /// Runs `mfs-first-metadata.sh`. It is killed at `kill_point`, such as `after-start`, unless that is empty.
+    /// Runs `mfs-first-metadata.sh`. It is killed at `kill_point`, such as `after-start`, unless
+    /// that is empty.
     fn run_first_metadata_script(&self, kill_point: &str) -> Output {
         let script = fs::read_to_string("playbooks/files/mfs-first-metadata.sh").unwrap();
-        let arguments = [self.path("mount"), self.path("mount/mfs"), PathBuf::from("/etc/mfs/mfsmaster.cfg"), PathBuf::from("24CD")];
+        let arguments = [
+            self.path("mount"),
+            self.path("mount/mfs"),
+            PathBuf::from("/etc/mfs/mfsmaster.cfg"),
+            PathBuf::from("24CD"),
+        ];
         self.command("sh")
             .args(["-c", &script, "mfsctl"])
             .args(arguments)
@@ -90,11 +103,15 @@ impl NodeScriptSandbox {
             .unwrap()
     }
 
-    /// Asserts that the script succeeded, saved the metadata, removed its marker and the template, and stopped the master.
+    /// Asserts that the script succeeded, saved the metadata, removed its marker and the template,
+    /// and stopped the master.
     fn assert_first_metadata_created(&self, output: &Output) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(fs::read_to_string(self.data_path("metadata.mfs")).unwrap(), SAVED_METADATA);
-        assert!(!self.data_path(".mfsctl-first-metadata").exists() && !self.data_path("metadata.mfs.empty").exists());
+        assert!(
+            !self.data_path(".mfsctl-first-metadata").exists()
+                && !self.data_path("metadata.mfs.empty").exists()
+        );
         assert!(!self.path("listening").exists());
     }
 }
@@ -138,7 +155,11 @@ fn existing_metadata_are_never_touched() {
         let node = NodeScriptSandbox::new();
         write_with_parents(&node.data_path(name), "precious");
         let output = node.run_first_metadata_script("");
-        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("this is not a new cluster"), "{name}");
+        assert!(
+            !output.status.success()
+                && String::from_utf8_lossy(&output.stderr).contains("this is not a new cluster"),
+            "{name}"
+        );
         assert_eq!(fs::read_to_string(node.data_path(name)).unwrap(), "precious");
         assert!(!node.path("log").exists());
     }
@@ -150,10 +171,16 @@ fn no_first_metadata_is_made_in_a_directory_that_cannot_be_read() {
     fs::create_dir(node.data_path("")).unwrap();
     // `stat` fails on a symbolic link to itself, as it does on a damaged inode.
     std::os::unix::fs::symlink("metadata.mfs", node.data_path("metadata.mfs")).unwrap();
-    assert!(!node.run_first_metadata_script("").status.success() && node.data_path("metadata.mfs").is_symlink());
+    assert!(
+        !node.run_first_metadata_script("").status.success()
+            && node.data_path("metadata.mfs").is_symlink()
+    );
     let node = NodeScriptSandbox::new();
     node.write_stub("find", "#!/bin/sh\nexit 1\n");
-    assert!(!node.run_first_metadata_script("").status.success() && !node.data_path("metadata.mfs").exists());
+    assert!(
+        !node.run_first_metadata_script("").status.success()
+            && !node.data_path("metadata.mfs").exists()
+    );
 }
 
 #[test]
@@ -170,7 +197,8 @@ fn nothing_is_made_where_the_volume_is_not_mounted_or_a_master_serves() {
     assert!(!node.data_path("metadata.mfs").exists());
 }
 
-/// No signal ends a process that waits for mfsmount, so a script that waits for that process hangs just as long.
+/// No signal ends a process that waits for mfsmount, so a script that waits for that process hangs
+/// just as long.
 #[test]
 fn a_mount_whose_master_is_gone_is_detached() {
     let node = NodeScriptSandbox::new();
@@ -178,9 +206,20 @@ fn a_mount_whose_master_is_gone_is_detached() {
     node.write_stub("stat", "#!/bin/sh\nkill -STOP $PPID\n/bin/sleep 5\nkill -CONT $PPID\n");
     node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = -l ] && rm \"$STATE/listening\"\n");
     write_with_parents(&node.path("listening"), "");
-    let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
-    let output = node.command("/usr/bin/timeout").args(["20", "sh", "-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
-    assert!(output.status.success(), "{:?} {}", output.status, String::from_utf8_lossy(&output.stderr));
+    let script = ["mounted", "unmount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
+    let output = node
+        .command("/usr/bin/timeout")
+        .args(["20", "sh", "-c", &script, "mfsctl", "/mnt/mfs"])
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{:?} {}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr)
+    );
     assert!(!node.path("listening").exists());
 }
 
@@ -192,15 +231,25 @@ fn a_mount_kept_busy_by_an_nfs_export_is_reported() {
     node.write_stub("umount", "#!/bin/sh\nexit 1\n");
     write_with_parents(
         &node.path("exports"),
-        "# Version 1.1\n/mnt/mfs\t*(rw)\n/mnt/mfs\t10.0.0.7(rw)\n/mnt/mfs/a\\040b\t*(ro)\n/mnt/mfs2\t*(ro)\n",
+        "# Version 1.1\n\
+         /mnt/mfs\t*(rw)\n\
+         /mnt/mfs\t10.0.0.7(rw)\n\
+         /mnt/mfs/a\\040b\t*(ro)\n\
+         /mnt/mfs2\t*(ro)\n",
     );
     node.write_stub("timeout", "#!/bin/sh\n");
-    let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
-    let script = script.replace("/proc/fs/nfs/exports", &node.path("exports").display().to_string());
+    let script = ["mounted", "unmount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
+    let script =
+        script.replace("/proc/fs/nfs/exports", &node.path("exports").display().to_string());
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
     assert!(!output.status.success());
-    let exports = |path: &str| format!("NFS exports {path}, until you run: systemctl stop nfs-server\n");
-    let expected = ["/mnt/mfs is in use by:\n".to_owned(), exports("/mnt/mfs"), exports("/mnt/mfs/a b")].concat();
+    let exports =
+        |path: &str| format!("NFS exports {path}, until you run: systemctl stop nfs-server\n");
+    let expected =
+        ["/mnt/mfs is in use by:\n".to_owned(), exports("/mnt/mfs"), exports("/mnt/mfs/a b")]
+            .concat();
     assert_eq!(String::from_utf8(output.stderr).unwrap(), expected);
     // The process that used the mount has ended meanwhile.
     write_with_parents(&node.path("exports"), "");
@@ -216,27 +265,45 @@ fn a_mount_point_with_a_blank_in_its_name_is_unmounted() {
     node.write_stub("timeout", "#!/bin/sh\n");
     node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = '/mnt/my files' ] && : >\"$STATE/mounts\"\n");
     write_with_parents(&node.path("mounts"), "mfs#mfsmaster:9421 /mnt/my\\040files fuse rw 0 0\n");
-    let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
+    let script = ["mounted", "unmount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
     let script = script.replace("/proc/mounts", &node.path("mounts").display().to_string());
-    let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/my files"]).output().unwrap();
+    let output =
+        node.command("sh").args(["-c", &script, "mfsctl", "/mnt/my files"]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert_eq!(fs::read_to_string(node.path("mounts")).unwrap(), "");
 }
 
-/// systemd 248 to 251 may still consider a mount that was just removed as mounted. It then starts nothing and exits with 0.
+/// systemd 248 to 251 may still consider a mount that was just removed as mounted. It then starts
+/// nothing and exits with 0.
 #[test]
 fn a_mount_that_systemd_wrongly_considers_mounted_is_started_again() {
     let node = NodeScriptSandbox::new();
     node.write_stub("modprobe", "#!/bin/sh\n");
-    node.write_stub("systemctl", "#!/bin/sh\n[ ! -e \"$STATE/asked\" ] || : >\"$STATE/listening\"\n: >\"$STATE/asked\"\n");
-    let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
+    node.write_stub(
+        "systemctl",
+        "#!/bin/sh\n\
+         [ ! -e \"$STATE/asked\" ] || : >\"$STATE/listening\"\n\
+         : >\"$STATE/asked\"\n",
+    );
+    let script = ["mounted", "mount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
     let script = script.replace("[ ! -d /run/systemd/system ]", "false");
-    let output = node.command("sh").args(["-c", &script, "mfsctl"]).arg(node.path("mount")).args(["mnt-mfs.mount", "20"]).output().unwrap();
+    let output = node
+        .command("sh")
+        .args(["-c", &script, "mfsctl"])
+        .arg(node.path("mount"))
+        .args(["mnt-mfs.mount", "20"])
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(node.path("listening").exists());
 }
 
-/// File systems created by MooseFS 4.57 or later refuse clients of 3.0, which only see "Operation not permitted".
+/// File systems created by MooseFS 4.57 or later refuse clients of 3.0, which only see "Operation
+/// not permitted".
 #[test]
 fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
     let mount_stderr = |reason: &str, failing: &str| {
@@ -244,23 +311,46 @@ fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
         node.write_stub("modprobe", "#!/bin/sh\n");
         node.write_stub("systemctl", "#!/bin/sh\n: >\"$STATE/listening\"\n");
         node.write_stub(failing, "#!/bin/sh\nexit 1\n");
-        node.write_stub("grep", "#!/bin/sh\n[ \"$1\" = -qsF ] || exec env PATH=/usr/bin:/bin grep \"$@\"\n[ -e \"$STATE/listening\" ]\n");
+        node.write_stub(
+            "grep",
+            "#!/bin/sh\n\
+             [ \"$1\" = -qsF ] || exec env PATH=/usr/bin:/bin grep \"$@\"\n\
+             [ -e \"$STATE/listening\" ]\n",
+        );
         let log = format!("#!/bin/sh\necho 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
-        node.write_stub("journalctl", &(log + &"echo \"cl mfsmount[7]: can't stat my mountpoint (/mnt/mfs): EIO\"\n".repeat(3)));
-        let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
+        node.write_stub(
+            "journalctl",
+            &(log
+                + &"echo \"cl mfsmount[7]: can't stat my mountpoint (/mnt/mfs): EIO\"\n".repeat(3)),
+        );
+        let script = ["mounted", "mount"]
+            .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+            .concat();
         let script = script.replace("[ ! -d /run/systemd/system ]", "false");
-        let output =
-            node.command("sh").args(["-c", &script, "mfsctl"]).arg(node.path("mount")).args(["mnt-mfs.mount", "0"]).output().unwrap();
+        let output = node
+            .command("sh")
+            .args(["-c", &script, "mfsctl"])
+            .arg(node.path("mount"))
+            .args(["mnt-mfs.mount", "0"])
+            .output()
+            .unwrap();
         assert!(!output.status.success(), "{reason}");
         String::from_utf8(output.stderr).unwrap()
     };
     let old = mount_stderr("Operation not permitted", "stat");
-    assert!(old.contains("refuses clients older than MooseFS 4.26") && !old.contains("does an export"), "{old}");
+    assert!(
+        old.contains("refuses clients older than MooseFS 4.26") && !old.contains("does an export"),
+        "{old}"
+    );
     assert!(old.contains("mfsmount[7]: mfsmaster register error"), "{old}");
     // Without an export, mfsmount reports a size but fails every access inside the mount.
     for failing in ["stat", "df"] {
         let refused = mount_stderr("Permission denied", failing);
-        assert!(refused.contains("does an export allow this client?") && refused.contains("register error"), "{failing}: {refused}");
+        assert!(
+            refused.contains("does an export allow this client?")
+                && refused.contains("register error"),
+            "{failing}: {refused}"
+        );
     }
 }
 
@@ -270,13 +360,19 @@ fn a_failed_remount_leaves_a_marker() {
     let node = NodeScriptSandbox::new();
     node.write_stub("modprobe", "#!/bin/sh\n");
     node.write_stub("systemctl", "#!/bin/sh\nexit 1\n");
-    let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
+    let script = ["mounted", "mount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
     let script = script.replace("[ ! -d /run/systemd/system ]", "false");
     let marker = node.path("pending/mark");
     let is_marked = |umount: &str| {
         node.write_stub("umount", &format!("#!/bin/sh\n{umount}\n"));
         let mut command = node.command("sh");
-        command.args(["-c", &script, "mfsctl"]).arg(node.path("point")).args(["mnt-mfs.mount", "1"]).arg(&marker);
+        command
+            .args(["-c", &script, "mfsctl"])
+            .arg(node.path("point"))
+            .args(["mnt-mfs.mount", "1"])
+            .arg(&marker);
         assert!(!command.output().unwrap().status.success());
         marker.exists()
     };
@@ -287,8 +383,9 @@ fn a_failed_remount_leaves_a_marker() {
     assert!(is_marked("exit 1"), "nor is it after another attempt");
 }
 
-/// A bind mount and a container keep the mount that they were given, with its old password. A unit with its own mount namespace does not
-/// count if it has the mount at the same path, because that copy is unmounted too.
+/// A bind mount and a container keep the mount that they were given, with its old password. A unit
+/// with its own mount namespace does not count if it has the mount at the same path, because that
+/// copy is unmounted too.
 #[test]
 fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
     let node = NodeScriptSandbox::new();
@@ -300,13 +397,25 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
         let text: String = lines.iter().map(|line| [line, " - x x rw\n"].concat()).collect();
         write_with_parents(&node.path(&format!("proc/{process}/mountinfo")), &text);
         fs::create_dir_all(node.path(&format!("proc/{process}/ns"))).unwrap();
-        std::os::unix::fs::symlink(format!("mnt:[{process}]"), node.path(&format!("proc/{process}/ns/mnt"))).unwrap();
+        std::os::unix::fs::symlink(
+            format!("mnt:[{process}]"),
+            node.path(&format!("proc/{process}/ns/mnt")),
+        )
+        .unwrap();
     };
-    let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
-    let script = script.replace("/proc/", &format!("{}/", node.path("proc").display())).replace("[ ! -d /run/systemd/system ]", "false");
+    let script = ["mounted", "mount"]
+        .map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap())
+        .concat();
+    let script = script
+        .replace("/proc/", &format!("{}/", node.path("proc").display()))
+        .replace("[ ! -d /run/systemd/system ]", "false");
     let remount = || {
         write_with_parents(&node.path("listening"), "");
-        let output = node.command("sh").args(["-c", &script, "mfsctl", &point, "mnt-mfs.mount", "1"]).output().unwrap();
+        let output = node
+            .command("sh")
+            .args(["-c", &script, "mfsctl", &point, "mnt-mfs.mount", "1"])
+            .output()
+            .unwrap();
         (node.path("listening").exists(), String::from_utf8(output.stderr).unwrap())
     };
     let original_mount = format!("30 20 0:45 / {point} rw");
@@ -315,31 +424,52 @@ fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
     write_mountinfo("60", &["220 201 0:99 / / rw", "230 220 0:45 /www /data rw"]);
     let (stays, stderr) = remount();
     assert!(
-        stays && stderr.contains("bind mount /var/www\n") && stderr.contains("/proc/60: /data\n") && !stderr.contains("/proc/50"),
+        stays
+            && stderr.contains("bind mount /var/www\n")
+            && stderr.contains("/proc/60: /data\n")
+            && !stderr.contains("/proc/50"),
         "{stderr}"
     );
-    write_with_parents(&node.path("proc/self/mountinfo"), &format!("20 1 8:1 / / rw - x x rw\n{original_mount} - x x rw\n"));
+    write_with_parents(
+        &node.path("proc/self/mountinfo"),
+        &format!("20 1 8:1 / / rw - x x rw\n{original_mount} - x x rw\n"),
+    );
     write_with_parents(&node.path("proc/60/mountinfo"), "220 201 0:99 / / rw - x x rw\n");
     let (stays, stderr) = remount();
     assert!(!stays, "{stderr}");
 }
 
-/// ELRepo's newest module is built for a newer kernel than CentOS 7.3 runs, and its package pulls that kernel in.
+/// ELRepo's newest module is built for a newer kernel than CentOS 7.3 runs, and its package pulls
+/// that kernel in.
 #[test]
 fn a_module_for_another_kernel_asks_for_a_reboot() {
     let node = NodeScriptSandbox::new();
     node.write_stub("uname", "#!/bin/sh\necho 3.10.0-514.el7\n");
     node.write_stub("modprobe", "#!/bin/sh\necho 'FATAL: Module drbd not found.' >&2\nexit 1\n");
     let load = || {
-        let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+        let output = node
+            .command("sh")
+            .arg("playbooks/files/drbd-load.sh")
+            .arg(node.path("modules"))
+            .output()
+            .unwrap();
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     };
     assert_eq!(load(), (false, "FATAL: Module drbd not found.\n".to_owned()), "no module at all");
     write_with_parents(&node.path("modules/3.10.0-1160.el7/extra/drbd84/drbd.ko"), "");
     write_with_parents(&node.path("modules/3.10.0-1160.el7/modules.builtin"), "");
     let (done, stderr) = load();
-    assert!(!done && stderr.contains("for the kernel 3.10.0-1160.el7, but 3.10.0-514.el7 runs: reboot this node"), "{stderr}");
-    write_with_parents(&node.path("modules/3.10.0-514.el7/kernel/drivers/block/drbd/drbd.ko.xz"), "");
+    assert!(
+        !done
+            && stderr.contains(
+                "for the kernel 3.10.0-1160.el7, but 3.10.0-514.el7 runs: reboot this node"
+            ),
+        "{stderr}"
+    );
+    write_with_parents(
+        &node.path("modules/3.10.0-514.el7/kernel/drivers/block/drbd/drbd.ko.xz"),
+        "",
+    );
     assert_eq!(load().1.lines().count(), 1, "the running kernel has one: a reboot changes nothing");
     node.write_stub("modprobe", "#!/bin/sh\n");
     assert_eq!(load(), (true, String::new()));
@@ -349,11 +479,29 @@ fn a_module_for_another_kernel_asks_for_a_reboot() {
 #[test]
 fn a_kernel_that_loads_no_more_modules_asks_for_a_reboot() {
     let node = NodeScriptSandbox::new();
-    node.write_stub("modprobe", "#!/bin/sh\necho \"modprobe: ERROR: could not insert 'drbd': Operation not permitted\" >&2\nexit 1\n");
-    let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+    node.write_stub(
+        "modprobe",
+        "#!/bin/sh\n\
+         echo \"modprobe: ERROR: could not insert 'drbd': Operation not permitted\" >&2\n\
+         exit 1\n",
+    );
+    let output = node
+        .command("sh")
+        .arg("playbooks/files/drbd-load.sh")
+        .arg(node.path("modules"))
+        .output()
+        .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && stderr.contains("kernel.modules_disabled") && stderr.contains("reboot this node"), "{stderr}");
-    assert!(stderr.contains("If it says 0, Secure Boot refuses the module"), "its lockdown has the same words: {stderr}");
+    assert!(
+        !output.status.success()
+            && stderr.contains("kernel.modules_disabled")
+            && stderr.contains("reboot this node"),
+        "{stderr}"
+    );
+    assert!(
+        stderr.contains("If it says 0, Secure Boot refuses the module"),
+        "its lockdown has the same words: {stderr}"
+    );
 }
 
 /// After a system update, a reboot would only start the same kernel again.
@@ -364,21 +512,33 @@ fn a_module_for_older_kernels_only_asks_for_no_reboot() {
     node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
     node.write_stub("dkms", "#!/bin/sh\n");
     let load_stderr = || {
-        let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+        let output = node
+            .command("sh")
+            .arg("playbooks/files/drbd-load.sh")
+            .arg(node.path("modules"))
+            .output()
+            .unwrap();
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
     write_with_parents(&node.path("modules/6.1.0-9-amd64/updates/dkms/drbd.ko.xz"), "");
     write_with_parents(&node.path("modules/6.1.0-9-amd64/modules.builtin"), "");
     let older = load_stderr();
-    assert!(older.contains("older kernel 6.1.0-9-amd64") && older.contains("`dkms autoinstall`"), "{older}");
+    assert!(
+        older.contains("older kernel 6.1.0-9-amd64") && older.contains("`dkms autoinstall`"),
+        "{older}"
+    );
     assert!(!older.contains("reboot this node"), "{older}");
     write_with_parents(&node.path("modules/6.1.0-41-amd64/updates/dkms/drbd.ko.xz"), "");
     write_with_parents(&node.path("modules/6.1.0-41-amd64/modules.builtin"), "");
-    assert!(load_stderr().contains("for the kernel 6.1.0-41-amd64, but 6.1.0-40-amd64 runs: reboot this node"));
+    assert!(
+        load_stderr()
+            .contains("for the kernel 6.1.0-41-amd64, but 6.1.0-40-amd64 runs: reboot this node")
+    );
 }
 
-/// ELRepo's module is built for the first kernel of a minor release, and is linked into the kernels with which it is compatible.
+/// ELRepo's module is built for the first kernel of a minor release, and is linked into the kernels
+/// with which it is compatible.
 #[test]
 fn booting_a_kernel_that_is_not_installed_is_never_advised() {
     let node = NodeScriptSandbox::new();
@@ -386,17 +546,32 @@ fn booting_a_kernel_that_is_not_installed_is_never_advised() {
     node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
     node.write_stub("grubby", "#!/bin/sh\n");
     let load_stderr = || {
-        let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+        let output = node
+            .command("sh")
+            .arg("playbooks/files/drbd-load.sh")
+            .arg(node.path("modules"))
+            .output()
+            .unwrap();
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
     write_with_parents(&node.path("modules/5.14.0-687.5.3.el9_8.x86_64/extra/drbd9x/drbd.ko"), "");
     let gone = load_stderr();
-    assert!(gone.contains("5.14.0-687.5.3.el9_8.x86_64, which is not installed") && !gone.contains("grubby"), "{gone}");
-    write_with_parents(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/weak-updates/drbd9x/drbd.ko"), "");
+    assert!(
+        gone.contains("5.14.0-687.5.3.el9_8.x86_64, which is not installed")
+            && !gone.contains("grubby"),
+        "{gone}"
+    );
+    write_with_parents(
+        &node.path("modules/5.14.0-687.10.1.el9_8.x86_64/weak-updates/drbd9x/drbd.ko"),
+        "",
+    );
     write_with_parents(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/modules.builtin"), "");
     let older = load_stderr();
-    assert!(older.contains("`grubby --set-default /boot/vmlinuz-5.14.0-687.10.1.el9_8.x86_64`"), "{older}");
+    assert!(
+        older.contains("`grubby --set-default /boot/vmlinuz-5.14.0-687.10.1.el9_8.x86_64`"),
+        "{older}"
+    );
 }
 
 /// Ubuntu's cloud kernels have the module in an extra package, so a reboot does not help.
@@ -404,23 +579,59 @@ fn booting_a_kernel_that_is_not_installed_is_never_advised() {
 fn a_module_in_another_package_is_named() {
     let node = NodeScriptSandbox::new();
     node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
-    write_with_parents(&node.path("modules/5.15.0-89-generic/kernel/drivers/block/drbd/drbd.ko"), "");
+    write_with_parents(
+        &node.path("modules/5.15.0-89-generic/kernel/drivers/block/drbd/drbd.ko"),
+        "",
+    );
     for (kernel, installed, later) in [
         ("5.15.0-91-generic", "linux-image-virtual\t5.15.0.91.88", "linux-image-extra-virtual"),
-        ("6.8.0-40-generic", "linux-image-virtual\t\nlinux-image-virtual-hwe-22.04\t6.8.0-40.40", "linux-image-extra-virtual-hwe-22.04"),
+        (
+            "6.8.0-40-generic",
+            "linux-image-virtual\t\nlinux-image-virtual-hwe-22.04\t6.8.0-40.40",
+            "linux-image-extra-virtual-hwe-22.04",
+        ),
         ("6.8.0-1021-aws", "", "linux-modules-extra-aws"),
     ] {
-        node.write_stub("uname", &format!("#!/bin/sh\n[ \"$1\" != -r ] || exec echo {kernel}\necho '#101-Ubuntu SMP'\n"));
+        node.write_stub(
+            "uname",
+            &format!(
+                "#!/bin/sh\n\
+                 [ \"$1\" != -r ] || exec echo {kernel}\n\
+                 echo '#101-Ubuntu SMP'\n"
+            ),
+        );
         node.write_stub("dpkg-query", &format!("#!/bin/sh\ncat <<'END'\n{installed}\nEND\n"));
-        let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+        let output = node
+            .command("sh")
+            .arg("playbooks/files/drbd-load.sh")
+            .arg(node.path("modules"))
+            .output()
+            .unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success() && stderr.contains(&format!("install linux-modules-extra-{kernel} {later}`, then")), "{stderr}");
+        assert!(
+            !output.status.success()
+                && stderr.contains(&format!("install linux-modules-extra-{kernel} {later}`, then")),
+            "{stderr}"
+        );
     }
     // The kernel of KVM images and minimal images is built without DRBD.
-    node.write_stub("uname", "#!/bin/sh\n[ \"$1\" != -r ] || exec echo 5.15.0-1050-kvm\necho '#55-Ubuntu SMP'\n");
-    let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
+    node.write_stub(
+        "uname",
+        "#!/bin/sh\n\
+         [ \"$1\" != -r ] || exec echo 5.15.0-1050-kvm\n\
+         echo '#55-Ubuntu SMP'\n",
+    );
+    let output = node
+        .command("sh")
+        .arg("playbooks/files/drbd-load.sh")
+        .arg(node.path("modules"))
+        .output()
+        .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && stderr.contains("`apt-get install linux-image-extra-virtual`"), "{stderr}");
+    assert!(
+        !output.status.success() && stderr.contains("`apt-get install linux-image-extra-virtual`"),
+        "{stderr}"
+    );
     assert!(!stderr.contains("linux-modules-extra"), "there is no such package: {stderr}");
 }
 
@@ -436,14 +647,20 @@ fn only_the_apt_scripts_call_sync_with_arguments() {
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();
-        let sync_call = text.lines().find(|line| !line.trim_start().starts_with('#') && call.is_match(line));
-        assert!(sync_call.is_none() || path.to_str().unwrap().contains("apt"), "{}: {sync_call:?}", path.display());
+        let sync_call =
+            text.lines().find(|line| !line.trim_start().starts_with('#') && call.is_match(line));
+        assert!(
+            sync_call.is_none() || path.to_str().unwrap().contains("apt"),
+            "{}: {sync_call:?}",
+            path.display()
+        );
         script_count += usize::from(text.starts_with("#!"));
     }
     assert!(script_count > 10, "the scripts are elsewhere");
 }
 
-/// At every moment one of the two directories has all metadata, and the next run finishes an interrupted move.
+/// At every moment one of the two directories has all metadata, and the next run finishes an
+/// interrupted move.
 #[test]
 fn adoption_moves_the_metadata_into_their_own_directory() {
     let node = NodeScriptSandbox::new();
@@ -453,17 +670,30 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
     fs::create_dir_all(&to).unwrap();
     let names = ["metadata.mfs", "metadata.mfs.back.1", "changelog.0.mfs", "stats.mfs"];
     let script = join_scripts(&["examine.sh", "mfs-adopt-move.sh"]);
-    let move_them = || node.command("sh").args(["-c", &script, "move"]).args([&from, &to]).arg("/").output().unwrap();
+    let move_them = || {
+        node.command("sh")
+            .args(["-c", &script, "move"])
+            .args([&from, &to])
+            .arg("/")
+            .output()
+            .unwrap()
+    };
     assert!(!move_them().status.success(), "there are no metadata anywhere");
     // A copy that is already in the new directory is not the one that mfsmaster worked with.
     fs::write(to.join("metadata.mfs"), "an old copy").unwrap();
     names.iter().for_each(|name| fs::write(from.join(name), name).unwrap());
     // `stat` fails on a symbolic link to itself, as it does on a file on a failing disk.
     std::os::unix::fs::symlink("changelog.1.mfs", from.join("changelog.1.mfs")).unwrap();
-    assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "a changelog would stay behind");
+    assert!(
+        !move_them().status.success() && from.join("metadata.mfs").exists(),
+        "a changelog would stay behind"
+    );
     fs::remove_file(from.join("changelog.1.mfs")).unwrap();
     std::os::unix::fs::symlink("sessions.mfs", from.join("sessions.mfs")).unwrap();
-    assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "the sessions would stay behind");
+    assert!(
+        !move_them().status.success() && from.join("metadata.mfs").exists(),
+        "the sessions would stay behind"
+    );
     fs::remove_file(from.join("sessions.mfs")).unwrap();
     for _ in 0..2 {
         let output = move_them();
@@ -477,14 +707,18 @@ fn adoption_moves_the_metadata_into_their_own_directory() {
     }
 }
 
-/// Returns the script `name` with `replace.sh` prepended, as nodes receive the scripts that edit files that mfsctl does not own.
+/// Returns the script `name` with `replace.sh` prepended, as nodes receive the scripts that edit
+/// files that mfsctl does not own.
 fn script_with_replace_helper(name: &str) -> String {
     join_scripts(&["replace.sh", name])
 }
 
 /// Returns the concatenation of these files of `playbooks/files`.
 fn join_scripts(names: &[&str]) -> String {
-    names.iter().map(|name| fs::read_to_string(format!("playbooks/files/{name}")).unwrap()).collect()
+    names
+        .iter()
+        .map(|name| fs::read_to_string(format!("playbooks/files/{name}")).unwrap())
+        .collect()
 }
 
 /// Returns `mfs-adopt.sh` with its helpers, as nodes receive it.
@@ -492,8 +726,8 @@ fn adopt_script() -> String {
     join_scripts(&["examine.sh", "replace.sh", "first-checkpoint.sh", "mfs-adopt.sh"])
 }
 
-/// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The closure returns whether the script succeeded,
-/// and its stderr.
+/// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The
+/// closure returns whether the script succeeded, and its stderr.
 fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, String) {
     let root = node.root.path().display().to_string();
     let places = [
@@ -505,14 +739,21 @@ fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, S
         ("/sys/fs/cgroup", "sys"),
     ];
     let script = adopt_script().replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
-    let script = places.iter().fold(script, |text, (from, to)| text.replace(from, &format!("{root}/{to}/")));
+    let script =
+        places.iter().fold(script, |text, (from, to)| text.replace(from, &format!("{root}/{to}/")));
     move |args| {
-        let output = Command::new("sh").args(["-c", &script, "mfsctl"]).args(args).env("STATE", &root).output().unwrap();
+        let output = Command::new("sh")
+            .args(["-c", &script, "mfsctl"])
+            .args(args)
+            .env("STATE", &root)
+            .output()
+            .unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 
-/// Otherwise the witnesses' copies of earlier checkpoints would make the HA agent report a rollback.
+/// Otherwise the witnesses' copies of earlier checkpoints would make the HA agent report a
+/// rollback.
 #[test]
 fn an_adoption_after_an_undo_starts_with_a_later_checkpoint() {
     let node = NodeScriptSandbox::new();
@@ -528,7 +769,11 @@ fn an_adoption_after_an_undo_starts_with_a_later_checkpoint() {
         fs::read_to_string(node.path("var/mfs-ha/checkpoint")).unwrap()
     };
     assert_eq!(checkpoint_when_adopted_at(100), "100000 0 0 0\n");
-    assert_eq!(checkpoint_when_adopted_at(150), "100000 0 0 0\n", "a resumed adoption keeps its checkpoint");
+    assert_eq!(
+        checkpoint_when_adopted_at(150),
+        "100000 0 0 0\n",
+        "a resumed adoption keeps its checkpoint"
+    );
     assert_eq!(adopt(&["undo", "mfs", &root, &root]), (true, String::new()));
     assert_eq!(checkpoint_when_adopted_at(200), "200000 0 0 0\n");
 }
@@ -549,7 +794,10 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
         let _ = fs::remove_file(&path);
         std::os::unix::fs::symlink(&path, &path).unwrap();
         let (succeeded, stderr) = adopt(args);
-        assert!(!succeeded && stderr.contains("cannot be examined (Too many levels of symbolic links)"), "{broken}, {args:?}: {stderr}");
+        assert!(
+            !succeeded && stderr.contains("cannot be examined (Too many levels of symbolic links)"),
+            "{broken}, {args:?}: {stderr}"
+        );
     };
     // An undo would delete a file that was recorded as absent.
     let config = format!("{root}/etc/mfs/mfsmaster.cfg");
@@ -561,17 +809,25 @@ fn an_adoption_never_takes_a_path_that_it_cannot_examine_for_absent() {
     assert_fails_at("volume", &["empty", &format!("{root}/volume")]);
     assert_fails_at("etc/drbd.d/r0.res", &["single", "mfs"]);
     assert_fails_at("etc/rc.local", &["boot", "/data"]);
-    assert_fails_at("etc/mfs/mfschunkserver.cfg", &["retry_undo", &format!("{root}/etc/mfs/mfschunkserver.cfg")]);
+    assert_fails_at(
+        "etc/mfs/mfschunkserver.cfg",
+        &["retry_undo", &format!("{root}/etc/mfs/mfschunkserver.cfg")],
+    );
     // This test runs in a pipeline, and must end the whole script all the same.
     assert_fails_at("etc/keepalived/master.sh", &["clear"]);
     assert!(adopt(&["left"]).0, "the removal would be skipped");
-    // A second `keep` would replace the saved files, and an undo would report success without restoring them.
+    // A second `keep` would replace the saved files, and an undo would report success without
+    // restoring them.
     assert_fails_at("var/mfsctl/adopted/state", &["keep", "active"]);
     assert_fails_at("var/mfsctl/adopted/state", &["undo", "mfs", &root, &root]);
-    assert_eq!(fs::read_to_string(format!("{root}/var/mfsctl/adopted/files{config}")).unwrap(), "by hand\n");
+    assert_eq!(
+        fs::read_to_string(format!("{root}/var/mfsctl/adopted/files{config}")).unwrap(),
+        "by hand\n"
+    );
 }
 
-/// With cgroup v1, a process that leaves the unit of its parent stays in that unit's groups of the other controllers.
+/// With cgroup v1, a process that leaves the unit of its parent stays in that unit's groups of the
+/// other controllers.
 #[test]
 fn a_master_that_keepalived_started_outlives_it() {
     let node = NodeScriptSandbox::new();
@@ -579,11 +835,14 @@ fn a_master_that_keepalived_started_outlives_it() {
     node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && echo 7\n");
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
     // Simulates the kernel, which moves the processes that are written to `cgroup.procs`.
-    let kernel = "[ ! -s \"$STATE/sys/systemd/cgroup.procs\" ] || sed -i 's,systemd:.*,systemd:/,' \"$STATE/proc/7/cgroup\"";
+    let kernel = "[ ! -s \"$STATE/sys/systemd/cgroup.procs\" ] || sed -i 's,systemd:.*,systemd:/,' \
+                  \"$STATE/proc/7/cgroup\"";
     node.write_stub("grep", &format!("#!/bin/sh\n{kernel}\nexec /bin/grep \"$@\"\n"));
     let unit = "/system.slice/keepalived.service";
-    for (name, text) in [("proc/7/cgroup", format!("9:pids:{unit}\n1:name=systemd:{unit}\n")), ("sys/systemd/cgroup.procs", String::new())]
-    {
+    for (name, text) in [
+        ("proc/7/cgroup", format!("9:pids:{unit}\n1:name=systemd:{unit}\n")),
+        ("sys/systemd/cgroup.procs", String::new()),
+    ] {
         write_with_parents(&node.path(name), &text);
     }
     let adopt = adopt_script_runner(&node);
@@ -592,12 +851,18 @@ fn a_master_that_keepalived_started_outlives_it() {
     assert_eq!(fs::read_to_string(node.path("sys/systemd/cgroup.procs")).unwrap(), "7\n");
 }
 
-/// The undo restores everything that an adoption changed on a master, even if it is interrupted and run again.
+/// The undo restores everything that an adoption changed on a master, even if it is interrupted and
+/// run again.
 #[test]
 fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    node.write_stub("systemctl", "#!/bin/sh\n[ \"$*\" != 'is-active keepalived' ] || echo active\necho \"$*\" >>\"$STATE/calls\"\n");
+    node.write_stub(
+        "systemctl",
+        "#!/bin/sh\n\
+         [ \"$*\" != 'is-active keepalived' ] || echo active\n\
+         echo \"$*\" >>\"$STATE/calls\"\n",
+    );
     node.write_stub("drbdadm", "#!/bin/sh\n[ ! -e \"$STATE/torn\" ]\n");
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
     node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
@@ -606,7 +871,8 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     let put = |name: &str, text: &str| write_with_parents(&node.path(name), text);
     let files = || {
         let list = "find etc volume -type f | sort | xargs tail -n +1";
-        let output = Command::new("sh").args(["-c", list]).current_dir(node.root.path()).output().unwrap();
+        let output =
+            Command::new("sh").args(["-c", list]).current_dir(node.root.path()).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
     put("etc/keepalived/keepalived.conf", "by hand\n");
@@ -616,12 +882,24 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     put("volume/mfs/stray", "written while nothing was mounted\n");
     let before = files();
     let [keepalived, drbd, master, conf, volume] =
-        ["etc/keepalived", "etc/drbd.d", "etc/mfs/mfsmaster.cfg", "etc/mfs-ha.conf", "volume"].map(|name| format!("{root}/{name}"));
+        ["etc/keepalived", "etc/drbd.d", "etc/mfs/mfsmaster.cfg", "etc/mfs-ha.conf", "volume"]
+            .map(|name| format!("{root}/{name}"));
     let done = (true, String::new());
     assert_eq!(adopt(&["keep", "standby", &keepalived, &drbd, &master, &conf]), done);
-    assert_eq!((adopt(&["empty", &volume]), adopt(&["single", "mfs"])), (done.clone(), done.clone()));
-    assert!(fs::read_dir(&volume).unwrap().next().is_none(), "something lies under the mount point");
-    for name in ["etc/keepalived/keepalived.conf", "etc/drbd.d/mfs.res", "etc/mfs/mfsmaster.cfg", "etc/mfs-ha.conf"] {
+    assert_eq!(
+        (adopt(&["empty", &volume]), adopt(&["single", "mfs"])),
+        (done.clone(), done.clone())
+    );
+    assert!(
+        fs::read_dir(&volume).unwrap().next().is_none(),
+        "something lies under the mount point"
+    );
+    for name in [
+        "etc/keepalived/keepalived.conf",
+        "etc/drbd.d/mfs.res",
+        "etc/mfs/mfsmaster.cfg",
+        "etc/mfs-ha.conf",
+    ] {
         put(name, "# Written by mfsctl.\n");
         put(&format!("{name}.mfsctl-previous"), "the one before\n");
     }
@@ -630,16 +908,23 @@ fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
     fs::remove_file(node.path("torn")).unwrap();
     assert_eq!(adopt(&["undo", "mfs", &volume, &volume]), done);
     assert_eq!(files(), before);
-    assert!(fs::read_to_string(node.path("calls")).unwrap().contains("start keepalived\n") && !node.path("var/mfsctl/adopted").exists());
+    assert!(
+        fs::read_to_string(node.path("calls")).unwrap().contains("start keepalived\n")
+            && !node.path("var/mfsctl/adopted").exists()
+    );
 }
 
-/// A power cut right after the undo loses none of the restored files. A power cut before its end does not leave half of the saved copies to
-/// the next undo.
+/// A power cut right after the undo loses none of the restored files. A power cut before its end
+/// does not leave half of the saved copies to the next undo.
 #[test]
 fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
     let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    for (name, text) in [("systemctl", "#!/bin/sh\n"), ("drbdadm", "#!/bin/sh\n"), ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n")] {
+    for (name, text) in [
+        ("systemctl", "#!/bin/sh\n"),
+        ("drbdadm", "#!/bin/sh\n"),
+        ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n"),
+    ] {
         node.write_stub(name, text);
     }
     node.write_stub("sync", "#!/bin/sh\ncat \"$STATE/etc/mfs/mfsmaster.cfg\" >\"$STATE/disk\"\n");
@@ -661,28 +946,39 @@ fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
     assert_eq!(undo(), (true, String::new()));
 }
 
-/// After a rolled-back adoption the metadata stay in their own directory, so the unchanged old configuration would point at an empty one.
+/// After a rolled-back adoption the metadata stay in their own directory, so the unchanged old
+/// configuration would point at an empty one.
 #[test]
 fn the_old_configuration_finds_metadata_that_were_moved() {
     let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    for (name, text) in [("systemctl", "#!/bin/sh\n"), ("drbdadm", "#!/bin/sh\n"), ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n")] {
+    for (name, text) in [
+        ("systemctl", "#!/bin/sh\n"),
+        ("drbdadm", "#!/bin/sh\n"),
+        ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n"),
+    ] {
         node.write_stub(name, text);
     }
     fs::write(node.path("unmounted"), "").unwrap();
     let adopt = adopt_script_runner(&node);
     let cfg = node.path("etc/mfs/mfsmaster.cfg");
-    for (before, after) in
-        [("/data/drbd", "/data/drbd/mfs"), ("/data/drbd/ # here", "/data/drbd/mfs # here"), ("/data/drbd2", "/data/drbd2")]
-    {
+    for (before, after) in [
+        ("/data/drbd", "/data/drbd/mfs"),
+        ("/data/drbd/ # here", "/data/drbd/mfs # here"),
+        ("/data/drbd2", "/data/drbd2"),
+    ] {
         write_with_parents(&cfg, &format!("#DATA_PATH = /data/drbd\nDATA_PATH = {before}\n"));
         assert!(adopt(&["keep", "standby", &format!("{root}/etc/mfs/mfsmaster.cfg")]).0);
         assert_eq!(adopt(&["undo", "mfs", "/data/drbd", "/data/drbd/mfs"]), (true, String::new()));
-        assert_eq!(fs::read_to_string(&cfg).unwrap(), format!("#DATA_PATH = /data/drbd\nDATA_PATH = {after}\n"));
+        assert_eq!(
+            fs::read_to_string(&cfg).unwrap(),
+            format!("#DATA_PATH = /data/drbd\nDATA_PATH = {after}\n")
+        );
     }
 }
 
-/// The old keepalived starts in the BACKUP state, and its script for that state would stop the serving mfsmaster.
+/// The old keepalived starts in the BACKUP state, and its script for that state would stop the
+/// serving mfsmaster.
 #[test]
 fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     let node = NodeScriptSandbox::new();
@@ -690,7 +986,11 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     let begins = "\"$STATE/own/backup.sh\"; [ ! -e \"$STATE/cut\" ] || kill -9 $PPID";
     node.write_stub(
         "systemctl",
-        &format!("#!/bin/sh\ncase $* in 'is-active keepalived') echo active ;; 'start keepalived') {begins} ;; esac\n"),
+        &format!(
+            "#!/bin/sh\n\
+             case $* in 'is-active keepalived') echo active ;; 'start keepalived') {begins} ;; \
+             esac\n"
+        ),
     );
     node.write_stub("drbdadm", "#!/bin/sh\n");
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
@@ -700,7 +1000,10 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     let demotes = "#!/bin/sh\n: >\"$STATE/demoted\"\n";
     write_with_parents(&script, demotes);
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    let conf = format!("vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n", script.display());
+    let conf = format!(
+        "vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n",
+        script.display()
+    );
     write_with_parents(&node.path("etc/keepalived/keepalived.conf"), &conf);
     let adopt = adopt_script_runner(&node);
     let mount = format!("{root}/mount");
@@ -710,14 +1013,18 @@ fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
     assert!(!done && stderr.contains("nobody is served"), "{stderr}");
     fs::write(node.path("runs"), "").unwrap();
     fs::write(node.path("cut"), "").unwrap();
-    assert!(!undo().0 && fs::read_to_string(&script).unwrap() != demotes, "it was cut off before its script was back");
+    assert!(
+        !undo().0 && fs::read_to_string(&script).unwrap() != demotes,
+        "it was cut off before its script was back"
+    );
     fs::remove_file(node.path("cut")).unwrap();
     assert_eq!(undo(), (true, String::new()));
     assert_eq!(fs::read_to_string(&script).unwrap(), demotes);
     assert!(!node.path("demoted").exists(), "the serving mfsmaster was stopped");
 }
 
-/// The old `notify_master` script may restart mfsmaster, which clients would notice. If no mfsmaster runs, that script must start it.
+/// The old `notify_master` script may restart mfsmaster, which clients would notice. If no
+/// mfsmaster runs, that script must start it.
 #[test]
 fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
     let node = NodeScriptSandbox::new();
@@ -725,7 +1032,11 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
     let elects = "\"$STATE/own/master.sh\"";
     node.write_stub(
         "systemctl",
-        &format!("#!/bin/sh\ncase $* in 'is-active keepalived') echo active ;; 'start keepalived') {elects} ;; esac\n"),
+        &format!(
+            "#!/bin/sh\n\
+             case $* in 'is-active keepalived') echo active ;; 'start keepalived') {elects} ;; \
+             esac\n"
+        ),
     );
     node.write_stub("drbdadm", "#!/bin/sh\n");
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
@@ -741,7 +1052,11 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
     let adopt = adopt_script_runner(&node);
     let mount = format!("{root}/mount");
     for runs in [true, false] {
-        let set = if runs { fs::write(node.path("runs"), "") } else { fs::remove_file(node.path("runs")) };
+        let set = if runs {
+            fs::write(node.path("runs"), "")
+        } else {
+            fs::remove_file(node.path("runs"))
+        };
         set.unwrap();
         assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
         assert_eq!(adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]), (true, String::new()));
@@ -749,7 +1064,8 @@ fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
     }
 }
 
-/// If they were run out of habit, they would take the volume and the virtual IP without the HA agent knowing.
+/// If they were run out of habit, they would take the volume and the virtual IP without the HA
+/// agent knowing.
 #[test]
 fn old_keepalived_scripts_are_removed_wherever_they_are() {
     let node = NodeScriptSandbox::new();
@@ -763,10 +1079,14 @@ fn old_keepalived_scripts_are_removed_wherever_they_are() {
     let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
     assert!(adopt(&["left"]).0 && adopt(&["clear"]).0 && !adopt(&["left"]).0);
-    assert!(scripts.iter().all(|name| !node.path(name).exists()) && node.path("etc/keepalived/keepalived.conf").exists());
+    assert!(
+        scripts.iter().all(|name| !node.path(name).exists())
+            && node.path("etc/keepalived/keepalived.conf").exists()
+    );
 }
 
-/// Passwords stay in use after an adoption, and the old files that contain them may be world-readable.
+/// Passwords stay in use after an adoption, and the old files that contain them may be
+/// world-readable.
 #[test]
 fn no_password_stays_readable_beside_the_new_files() {
     let node = NodeScriptSandbox::new();
@@ -774,7 +1094,8 @@ fn no_password_stays_readable_beside_the_new_files() {
     let adopt = adopt_script_runner(&node);
     let boot = node.path("etc/rc.local");
     let resource = node.path("etc/drbd.d/r0.res");
-    let lines = "mfsmount -H m -o mfspassword=old-secret,ro /data\nmfsmount /other -o mfspassword=other\n";
+    let lines = "mfsmount -H m -o mfspassword=old-secret,ro /data\n\
+                 mfsmount /other -o mfspassword=other\n";
     write_with_parents(&boot, lines);
     fs::set_permissions(&boot, fs::Permissions::from_mode(0o755)).unwrap();
     assert_eq!(adopt(&["boot", "/data"]), (true, String::new()));
@@ -788,7 +1109,8 @@ fn no_password_stays_readable_beside_the_new_files() {
     assert!(!adopt(&["boot", "/data"]).0, "the file cannot be changed");
 }
 
-/// Commenting out the mount line would leave an `if` empty, and the commands after the mount would not start.
+/// Commenting out the mount line would leave an `if` empty, and the commands after the mount would
+/// not start.
 #[test]
 fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
     let node = NodeScriptSandbox::new();
@@ -798,12 +1120,27 @@ fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
     let adopt = adopt_script_runner(&node);
     let boot = node.path("etc/rc.local");
     for (lines, calls) in [
-        ("if :; then\n\tmfsmount /data -H m\nfi\nsystemctl start web\n", "start /data\nstart web\n"),
+        (
+            "if :; then\n\tmfsmount /data -H m\nfi\nsystemctl start web\n",
+            "start /data\nstart web\n",
+        ),
         ("case a in\na) mfsmount /data/ -H m ;;\nesac\n", "start /data\n"),
-        ("mfsmount -H m /data >/dev/null 2>&1 && systemctl start web\n", "start /data\nstart web\n"),
-        ("(sleep 1; mfsmount -H m /data)\nmfsmount /data2 -H m # not /data\n", "start /data\nmfsmount /data2 -H m\n"),
-        ("mfsmount -o 'mfspassword=a,ro' \\\n  /data\nsystemctl start web\n", "start /data\nstart web\n"),
-        ("mfsmount /b -H m; mfsmount \"/data\" -o \"mfspassword=a\"\n", "mfsmount /b -H m\nstart /data\n"),
+        (
+            "mfsmount -H m /data >/dev/null 2>&1 && systemctl start web\n",
+            "start /data\nstart web\n",
+        ),
+        (
+            "(sleep 1; mfsmount -H m /data)\nmfsmount /data2 -H m # not /data\n",
+            "start /data\nmfsmount /data2 -H m\n",
+        ),
+        (
+            "mfsmount -o 'mfspassword=a,ro' \\\n  /data\nsystemctl start web\n",
+            "start /data\nstart web\n",
+        ),
+        (
+            "mfsmount /b -H m; mfsmount \"/data\" -o \"mfspassword=a\"\n",
+            "mfsmount /b -H m\nstart /data\n",
+        ),
         ("# mfsmount /data \\\nsystemctl start web\n", "start web\n"),
     ] {
         write_with_parents(&boot, lines);
@@ -818,7 +1155,8 @@ fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
     }
 }
 
-/// keepalived's `notify_backup` need not be a script, and a system program cannot be replaced temporarily.
+/// keepalived's `notify_backup` need not be a script, and a system program cannot be replaced
+/// temporarily.
 #[test]
 fn a_system_program_as_notify_backup_is_suppressed_too() {
     let node = NodeScriptSandbox::new();
@@ -833,19 +1171,33 @@ fn a_system_program_as_notify_backup_is_suppressed_too() {
     node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
     let conf = node.path("etc/keepalived/keepalived.conf");
     let demoted = node.path("demoted");
-    write_with_parents(&conf, &format!("vrrp_instance mfs {{\n    notify_backup \"/usr/bin/touch {}\" # old\n}}\n", demoted.display()));
+    write_with_parents(
+        &conf,
+        &format!(
+            "vrrp_instance mfs {{\n    notify_backup \"/usr/bin/touch {}\" # old\n}}\n",
+            demoted.display()
+        ),
+    );
     let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
     let mount = format!("{root}/mount");
     assert_eq!(adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]), (true, String::new()));
     assert!(!demoted.exists(), "the serving mfsmaster was stopped");
     let script = node.path("etc/keepalived/keepalived-notify-2.sh");
-    assert!(fs::read_to_string(conf).unwrap().contains(&format!("notify_backup \"/bin/sh {}\" # old\n", script.display())));
-    assert!(Command::new("sh").arg(script).status().unwrap().success() && demoted.exists(), "from now on it does what it did");
+    assert!(
+        fs::read_to_string(conf)
+            .unwrap()
+            .contains(&format!("notify_backup \"/bin/sh {}\" # old\n", script.display()))
+    );
+    assert!(
+        Command::new("sh").arg(script).status().unwrap().success() && demoted.exists(),
+        "from now on it does what it did"
+    );
 }
 
-/// A chunkserver that mfsctl does not manage yet is set to reconnect every second. The rest of its file stays as it was written, even after
-/// a power cut, because all chunkservers are changed at the same time.
+/// A chunkserver that mfsctl does not manage yet is set to reconnect every second. The rest of its
+/// file stays as it was written, even after a power cut, because all chunkservers are changed at
+/// the same time.
 #[test]
 fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
     let directory = tempfile::tempdir().unwrap();
@@ -854,18 +1206,31 @@ fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
     let adopt = |subcommand: &str| {
         let script = adopt_script().replace("$(pidof mfschunkserver)", "");
         let script = format!("dd() {{ cp \"${{2#of=}}\" \"${{2#of=}}.disk\"; }}\n{script}");
-        let output = Command::new("sh").args(["-c", &script, "mfsctl", subcommand]).arg(&path).output().unwrap();
-        assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
+        let output = Command::new("sh")
+            .args(["-c", &script, "mfsctl", subcommand])
+            .arg(&path)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(fs::read_to_string(path.with_extension("cfg.disk")).unwrap(), text);
         text
     };
     let reconnection_delays = |text: &str| {
-        let lines = text.lines().filter_map(|line| line.trim().strip_prefix("MASTER_RECONNECTION_DELAY"));
+        let lines =
+            text.lines().filter_map(|line| line.trim().strip_prefix("MASTER_RECONNECTION_DELAY"));
         lines.map(|rest| rest.trim_matches([' ', '=']).to_owned()).collect::<Vec<_>>()
     };
     let rest = "# MASTER_RECONNECTION_DELAY = 5\nAUTH_CODE = a/b&c\n";
-    for before in [rest.to_owned(), format!("  MASTER_RECONNECTION_DELAY=7\n{rest}"), format!("{rest}MASTER_RECONNECTION_DELAY = 5\r\n")] {
+    for before in [
+        rest.to_owned(),
+        format!("  MASTER_RECONNECTION_DELAY=7\n{rest}"),
+        format!("{rest}MASTER_RECONNECTION_DELAY = 5\r\n"),
+    ] {
         fs::write(&path, &before).unwrap();
         for _ in 0..2 {
             let text = adopt("retry");
@@ -883,7 +1248,12 @@ fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
 fn an_old_master_reads_changed_exports_twice() {
     let node = NodeScriptSandbox::new();
     node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.write_stub("reloads", "#!/bin/sh\n{ cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\nexit \"$ENDS\"\n");
+    node.write_stub(
+        "reloads",
+        "#!/bin/sh\n\
+         { cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\n\
+         exit \"$ENDS\"\n",
+    );
     let exports = node.path("mfsexports.cfg");
     let all = "# ours\n*\t/\trw,alldirs\n*\t.\trw\n10.0.0.1\t/a.b\tro\n";
     fs::write(&exports, all).unwrap();
@@ -892,10 +1262,18 @@ fn an_old_master_reads_changed_exports_twice() {
     let reload = |exit_status: &str| {
         let _ = fs::remove_file(node.path("read"));
         let mut command = node.command("sh");
-        command.args(["-c", &script, "mfsctl"]).arg(&exports).arg("reloads").env("ENDS", exit_status);
+        command
+            .args(["-c", &script, "mfsctl"])
+            .arg(&exports)
+            .arg("reloads")
+            .env("ENDS", exit_status);
         let done = command.status().unwrap().success();
         assert_eq!(fs::read_to_string(&exports).unwrap(), all);
-        assert_eq!(fs::read_to_string(node.path("disk")).unwrap(), all, "a power cut would empty it");
+        assert_eq!(
+            fs::read_to_string(node.path("disk")).unwrap(),
+            all,
+            "a power cut would empty it"
+        );
         (done, fs::read_to_string(node.path("read")).unwrap())
     };
     let first = all.replace("*\t.\trw\n", "");
@@ -903,25 +1281,47 @@ fn an_old_master_reads_changed_exports_twice() {
     assert_eq!(reload("1"), (false, first));
 }
 
-/// A master before 3.0.112 hangs up on new clients when it has just started. Any other error is final.
+/// A master before 3.0.112 hangs up on new clients when it has just started. Any other error is
+/// final.
 #[test]
 fn tenant_setup_waits_until_a_new_master_accepts_clients() {
     let node = NodeScriptSandbox::new();
-    node.write_stub("grep", "#!/bin/sh\ncase $* in *'error receiving'*) exec /bin/grep \"$@\" ;; esac\n[ -e \"$STATE/mounted\" ]\n");
+    node.write_stub(
+        "grep",
+        "#!/bin/sh\n\
+         case $* in *'error receiving'*) exec /bin/grep \"$@\" ;; esac\n\
+         [ -e \"$STATE/mounted\" ]\n",
+    );
     node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
-    let mfsmount =
-        "#!/bin/sh\necho >>\"$STATE/tries\"\n[ ! -e \"$STATE/says\" ] || { cat \"$STATE/says\" >&2; rm \"$STATE/says\"; exit 1; }\n";
+    let mfsmount = "#!/bin/sh\n\
+                    echo >>\"$STATE/tries\"\n\
+                    [ ! -e \"$STATE/says\" ] || { cat \"$STATE/says\" >&2; rm \"$STATE/says\"; \
+                    exit 1; }\n";
     node.write_stub("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
     let private = node.path("private").display().to_string();
-    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap().replace("/run/mfsctl-admin", &private);
+    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
+        .unwrap()
+        .replace("/run/mfsctl-admin", &private);
     let run_script = |first_error: &str| {
         fs::write(node.path("says"), first_error).unwrap();
         fs::write(node.path("tries"), "").unwrap();
-        let output = node.command("sh").args(["-c", &script, "mfsctl", "mfsmaster", "9421"]).stdin(Stdio::null()).output().unwrap();
+        let output = node
+            .command("sh")
+            .args(["-c", &script, "mfsctl", "mfsmaster", "9421"])
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
         assert!(!node.path("private").exists());
-        (output.status.success(), fs::read(node.path("tries")).unwrap().len(), String::from_utf8(output.stderr).unwrap())
+        (
+            output.status.success(),
+            fs::read(node.path("tries")).unwrap().len(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
     };
-    assert_eq!(run_script("error receiving data from mfsmaster: Success\n"), (true, 2, String::new()));
+    assert_eq!(
+        run_script("error receiving data from mfsmaster: Success\n"),
+        (true, 2, String::new())
+    );
     let refused = "mfsmaster register error: Access denied\n";
     assert_eq!(run_script(refused), (false, 1, refused.to_owned()));
 }
@@ -940,9 +1340,13 @@ fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
         fs::create_dir_all(folder(name)).unwrap();
         fs::set_permissions(folder(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
-    let tenants = [["/old", ""], ["/given", "0750"], ["/a/new", ""]].map(|[folder, mode]| [folder, mode, "", "", "", ""]);
+    let tenants = [["/old", ""], ["/given", "0750"], ["/a/new", ""]]
+        .map(|[folder, mode]| [folder, mode, "", "", "", ""]);
     let mut command = node.command("sh");
-    command.args(["-c", &script, "mfsctl", "mfsmaster", "9421"]).args(tenants.concat()).stdin(Stdio::null());
+    command
+        .args(["-c", &script, "mfsctl", "mfsmaster", "9421"])
+        .args(tenants.concat())
+        .stdin(Stdio::null());
     let output = command.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let mode = |name: &str| fs::metadata(folder(name)).unwrap().permissions().mode() & 0o7777;
@@ -958,12 +1362,23 @@ fn a_storage_class_that_this_version_cannot_create_is_reported() {
     node.write_stub("mfssetsclass", "#!/bin/sh\necho \"$2: No such class\"\nexit 1\n");
     node.write_stub("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
     let private = node.path("private").display().to_string();
-    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap().replace("/run/mfsctl-admin", &private);
+    let script = fs::read_to_string("playbooks/files/mfs-tenants.sh")
+        .unwrap()
+        .replace("/run/mfsctl-admin", &private);
     // This machine may have the tools of MooseFS 4.
     let script = script.replace("mfscreatesclass", "mfscreatesclass-of-4");
     let tenant = ["mfsctl", "mfsmaster", "9421", "/x", "0770", "", "class 2CP", "", ""];
-    let output = node.command("sh").args(["-c", &script]).args(tenant).stdin(Stdio::null()).output().unwrap();
+    let output = node
+        .command("sh")
+        .args(["-c", &script])
+        .args(tenant)
+        .stdin(Stdio::null())
+        .output()
+        .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && stderr.contains("2CP: ") && stderr.contains("No such class"), "{stderr}");
+    assert!(
+        !output.status.success() && stderr.contains("2CP: ") && stderr.contains("No such class"),
+        "{stderr}"
+    );
     assert!(stderr.contains("set a goal") && !stderr.contains("admin"), "{stderr}");
 }

@@ -1,4 +1,5 @@
-//! Provides the node program that is embedded in mfsctl, and that `provision` installs, as an executable file.
+//! Provides the node program that is embedded in mfsctl, and that `provision` installs, as an
+//! executable file.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -7,13 +8,19 @@ use std::sync::OnceLock;
 
 use mfsctl::step::ha_agent::installation;
 
-/// Returns the path of the embedded node program, which the first call writes to cargo's temporary directory.
+/// Returns the path of the embedded node program, which the first call writes to cargo's temporary
+/// directory.
 pub fn program_path() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mfs-ha");
         let new = path.with_extension(std::process::id().to_string());
-        fs::write(&new, installation::node_program::embedded_binary(std::env::consts::ARCH).expect("mfsctl was built without it")).unwrap();
+        fs::write(
+            &new,
+            installation::node_program::embedded_binary(std::env::consts::ARCH)
+                .expect("mfsctl was built without it"),
+        )
+        .unwrap();
         fs::set_permissions(&new, fs::Permissions::from_mode(0o755)).unwrap();
         fs::rename(&new, &path).unwrap();
         path

@@ -1,4 +1,5 @@
-//! Tests that every playbook loads, that the probes are valid shell, and how `provision` is planned for unreachable and misnamed servers.
+//! Tests that every playbook loads, that the probes are valid shell, and how `provision` is planned
+//! for unreachable and misnamed servers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -32,10 +33,17 @@ fn every_probe_is_valid_shell_and_has_a_unique_name() {
         let probes = mfsctl::survey::node_probes(&cluster, node);
         let script = mfsctl::survey::frame::build_survey_script(&probes, "n");
         for shell in ["dash", "bash"] {
-            let checked = std::process::Command::new(shell).args(["-n", "-c", &script]).output().unwrap();
-            assert!(checked.status.success(), "{}: {}", node.name, String::from_utf8_lossy(&checked.stderr));
+            let checked =
+                std::process::Command::new(shell).args(["-n", "-c", &script]).output().unwrap();
+            assert!(
+                checked.status.success(),
+                "{}: {}",
+                node.name,
+                String::from_utf8_lossy(&checked.stderr)
+            );
         }
-        let names: std::collections::BTreeSet<&str> = probes.iter().map(|q| q.name.as_str()).collect();
+        let names: std::collections::BTreeSet<&str> =
+            probes.iter().map(|q| q.name.as_str()).collect();
         assert_eq!(names.len(), probes.len());
     }
 }
@@ -44,10 +52,20 @@ fn every_probe_is_valid_shell_and_has_a_unique_name() {
 fn an_unknown_host_has_stages_and_no_actions() {
     let cluster = load_lab_cluster();
     let playbook = playbook::load_embedded_playbook("provision").unwrap();
-    let state: ClusterState = cluster.nodes.iter().map(|n| (n.name.clone(), Err("no route".to_owned()))).collect();
-    let plan = plan::build_plan(&playbook, &cluster, &state, &PlanScope::default(), &RunOptions::default()).unwrap();
+    let state: ClusterState =
+        cluster.nodes.iter().map(|n| (n.name.clone(), Err("no route".to_owned()))).collect();
+    let plan = plan::build_plan(
+        &playbook,
+        &cluster,
+        &state,
+        &PlanScope::default(),
+        &RunOptions::default(),
+    )
+    .unwrap();
     assert!(plan.is_empty());
-    assert!(plan.hosts.iter().all(|h| h.unknown.as_deref() == Some("no route") && !h.stages.is_empty()));
+    assert!(
+        plan.hosts.iter().all(|h| h.unknown.as_deref() == Some("no route") && !h.stages.is_empty())
+    );
     let text = mfsctl::report::plan::render_plan(&plan, true, true, &SecretMasker::new(&cluster));
     assert!(text.contains("node1: not known: no route"));
 }
@@ -68,19 +86,38 @@ fn bare_server_facts(name: &str, cluster: &Cluster) -> HostFacts {
 fn a_wrong_host_name_refuses_the_host_and_what_comes_after() {
     let cluster = load_lab_cluster();
     let playbook = playbook::load_embedded_playbook("provision").unwrap();
-    let mut state: BTreeMap<String, Result<HostFacts, String>> =
-        cluster.nodes.iter().map(|n| (n.name.clone(), Ok(bare_server_facts(&n.name, &cluster)))).collect();
+    let mut state: BTreeMap<String, Result<HostFacts, String>> = cluster
+        .nodes
+        .iter()
+        .map(|n| (n.name.clone(), Ok(bare_server_facts(&n.name, &cluster))))
+        .collect();
     state.insert(
         "node2".to_owned(),
-        Ok(HostFacts { system: bare_server_facts("node4", &cluster).system, ..bare_server_facts("node2", &cluster) }),
+        Ok(HostFacts {
+            system: bare_server_facts("node4", &cluster).system,
+            ..bare_server_facts("node2", &cluster)
+        }),
     );
-    let plan = plan::build_plan(&playbook, &cluster, &state, &PlanScope::default(), &RunOptions::default()).unwrap();
+    let plan = plan::build_plan(
+        &playbook,
+        &cluster,
+        &state,
+        &PlanScope::default(),
+        &RunOptions::default(),
+    )
+    .unwrap();
     let host = plan.host("node2").unwrap();
     let (stage, step, refusal) = host.first_refusal().unwrap();
     assert_eq!((stage, step), ("names", "hostname"));
-    assert!(refusal.found.contains("node4") && refusal.fix.contains("hostnamectl set-hostname node2"), "{refusal:?}");
+    assert!(
+        refusal.found.contains("node4") && refusal.fix.contains("hostnamectl set-hostname node2"),
+        "{refusal:?}"
+    );
     assert_eq!(host.actions().count(), 0, "nothing is planned behind a refusal");
     let steps: usize = host.stages.iter().map(|s| s.steps.len()).sum();
     assert_eq!(steps, 1);
-    assert!(matches!(plan.host("node6").unwrap().stages[0].steps[0].outcome, StepOutcome::Unchanged(_)));
+    assert!(matches!(
+        plan.host("node6").unwrap().stages[0].steps[0].outcome,
+        StepOutcome::Unchanged(_)
+    ));
 }

@@ -1,4 +1,5 @@
-//! Tests the bookkeeping of `scripts/release-check` in a small repository. `make` is a stub that records its calls.
+//! Tests the bookkeeping of `scripts/release-check` in a small repository. `make` is a stub that
+//! records its calls.
 
 mod lab_bookkeeping;
 
@@ -35,18 +36,26 @@ impl Checkout {
         fs::write(dir.path().join("make"), format!("#!/bin/sh\n{MAKE_STUB}\n")).unwrap();
         fs::set_permissions(dir.path().join("make"), Permissions::from_mode(0o755)).unwrap();
         let checkout = Self(dir);
-        checkout.commit("git init -q && git config user.name test && git config user.email test@example.org");
+        checkout.commit(
+            "git init -q && git config user.name test && git config user.email test@example.org",
+        );
         checkout
     }
 
-    /// Runs a shell line in the repository, and asserts its exit code and its calls of `make`. Returns the output with single spaces.
+    /// Runs a shell line in the repository, and asserts its exit code and its calls of `make`.
+    /// Returns the output with single spaces.
     #[track_caller]
     fn assert_run(&self, line: &str, exit_code: i32, calls: &[&str]) -> String {
         let dir = self.0.path();
         fs::write(dir.join("calls"), "").unwrap();
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(dir.join("tree"));
-        let output = shell.env_clear().env("HOME", dir).env("PATH", format!("{}:/usr/bin:/bin", dir.display())).output().unwrap();
+        let output = shell
+            .env_clear()
+            .env("HOME", dir)
+            .env("PATH", format!("{}:/usr/bin:/bin", dir.display()))
+            .output()
+            .unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert_eq!(output.status.code(), Some(exit_code), "{text}");
 
@@ -66,11 +75,20 @@ impl Checkout {
 #[test]
 fn results_survive_a_change_of_the_docs_but_not_of_the_code() {
     let checkout = Checkout::new();
-    assert!(checkout.assert_run("scripts/release-check", 0, &ALL_CALLS).contains("9 of 9 checks have passed"));
-    checkout.commit("mkdir -p docs tests/lab && touch tests/lab/results.csv README.md docs/figure.svg");
+    assert!(
+        checkout
+            .assert_run("scripts/release-check", 0, &ALL_CALLS)
+            .contains("9 of 9 checks have passed")
+    );
+    checkout
+        .commit("mkdir -p docs tests/lab && touch tests/lab/results.csv README.md docs/figure.svg");
     checkout.assert_run("scripts/release-check", 0, &[]);
     checkout.commit("touch tests/expected.md");
-    assert!(checkout.assert_run("scripts/release-check --table", 1, &[]).contains("0 of 9 checks have passed"));
+    assert!(
+        checkout
+            .assert_run("scripts/release-check --table", 1, &[])
+            .contains("0 of 9 checks have passed")
+    );
     checkout.assert_run("scripts/release-check", 0, &ALL_CALLS);
 }
 
@@ -79,14 +97,24 @@ fn a_failed_check_is_repeated_and_stays_on_record() {
     let checkout = Checkout::new();
     checkout.assert_run("DURING_SIMULATION=false scripts/release-check", 1, &ALL_CALLS);
     let table = checkout.assert_run("scripts/release-check", 0, &[SIMULATION_CALL]);
-    assert!(regex::Regex::new(r"simulate passed \d+ 1 simulate-upgrade").unwrap().is_match(&table), "{table}");
+    assert!(
+        regex::Regex::new(r"simulate passed \d+ 1 simulate-upgrade").unwrap().is_match(&table),
+        "{table}"
+    );
 }
 
 #[test]
 fn an_interrupted_run_continues_with_the_interrupted_checks() {
     let checkout = Checkout::new();
-    let checks = format!("DURING_SIMULATION='echo >../started; sleep 120' DURING_TEST='{WAIT_FOR_START}; kill -TERM $PPID $$'");
-    checkout.assert_run(&format!("{checks} scripts/release-check"), 130, &["lint", "test", "static-build", SIMULATION_CALL]);
+    let checks = format!(
+        "DURING_SIMULATION='echo >../started; sleep 120' DURING_TEST='{WAIT_FOR_START}; kill -TERM \
+         $PPID $$'"
+    );
+    checkout.assert_run(
+        &format!("{checks} scripts/release-check"),
+        130,
+        &["lint", "test", "static-build", SIMULATION_CALL],
+    );
 
     let table = checkout.assert_run("scripts/release-check --table", 1, &[]);
     assert!(table.contains("test not run") && table.contains("simulate not run"), "{table}");
@@ -95,15 +123,24 @@ fn an_interrupted_run_continues_with_the_interrupted_checks() {
 
 #[test]
 fn simulations_run_beside_the_tests_at_idle_priority() {
-    let checks = format!("DURING_SIMULATION='chrt --pid $$ >../started' DURING_TEST='{WAIT_FOR_START} && grep SCHED_IDLE ../started'");
+    let checks = format!(
+        "DURING_SIMULATION='chrt --pid $$ >../started' DURING_TEST='{WAIT_FOR_START} && grep \
+         SCHED_IDLE ../started'"
+    );
     Checkout::new().assert_run(&format!("{checks} scripts/release-check"), 0, &ALL_CALLS);
 }
 
 #[test]
 fn uncommitted_code_gets_no_result() {
-    for (variable, check, call) in [("DURING_TEST", "test", "test"), ("DURING_SIMULATION", "simulate", SIMULATION_CALL)] {
+    for (variable, check, call) in
+        [("DURING_TEST", "test", "test"), ("DURING_SIMULATION", "simulate", SIMULATION_CALL)]
+    {
         let checkout = Checkout::new();
-        checkout.assert_run(&format!("{variable}='touch new.rs' scripts/release-check {check}"), 2, &[call]);
+        checkout.assert_run(
+            &format!("{variable}='touch new.rs' scripts/release-check {check}"),
+            2,
+            &[call],
+        );
         assert!(checkout.assert_run("scripts/release-check", 2, &[]).contains("new.rs"));
         checkout.assert_run("rm new.rs && scripts/release-check", 0, &ALL_CALLS);
     }
@@ -123,14 +160,27 @@ fn checks_that_pass_too_slowly_fail_the_release_check() {
 
     let slow_down = "echo passed 8000 | tee ~/.local/state/mfsctl/release-check/*/dist.attempts";
     let wait_longer = "printf '1000\\n1\\n' | tee ~/.local/state/mfsctl/release-check/*/waits";
-    let table = checkout.assert_run(&format!("{slow_down} && {wait_longer} && scripts/release-check --table"), 1, &[]);
+    let table = checkout.assert_run(
+        &format!("{slow_down} && {wait_longer} && scripts/release-check --table"),
+        1,
+        &[],
+    );
     assert!(table.contains("9 of 9") && table.contains("151 of at most 150 minutes"), "{table}");
 }
 
 #[test]
 fn unknown_checks_and_concurrent_runs_are_refused() {
     let checkout = Checkout::new();
-    assert!(checkout.assert_run("scripts/release-check lint main-fault", 2, &[]).contains("unknown check main-fault"));
-    let line = "DURING_SIMULATION='scripts/release-check lint 2>../refusal' scripts/release-check simulate; cat ../refusal";
-    assert!(checkout.assert_run(line, 0, &[SIMULATION_CALL]).contains("another release check is running"));
+    assert!(
+        checkout
+            .assert_run("scripts/release-check lint main-fault", 2, &[])
+            .contains("unknown check main-fault")
+    );
+    let line = "DURING_SIMULATION='scripts/release-check lint 2>../refusal' scripts/release-check \
+                simulate; cat ../refusal";
+    assert!(
+        checkout
+            .assert_run(line, 0, &[SIMULATION_CALL])
+            .contains("another release check is running")
+    );
 }

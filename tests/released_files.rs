@@ -1,11 +1,13 @@
-//! Tests that the current version reads the inventories, backups and history files of every released version completely.
+//! Tests that the current version reads the inventories, backups and history files of every
+//! released version completely.
 //!
-//! Each directory of `tests/fixtures/released/stored` has the files of one release, and is never regenerated:
+//! Each directory of `tests/fixtures/released/stored` has the files of one release, and is never
+//! regenerated:
 //!
-//! - `init.yaml` is from its `inventory init`, and `reference.yaml` is its example. The secrets are placeholders. Each `NAME.json` is the
-//!   output of its `inventory show --format json`.
-//! - `backups` and `history.jsonl` were written by it in its lab group (`tests/lab/versions/released.rs`). The operator and local
-//!   paths are placeholders.
+//! - `init.yaml` is from its `inventory init`, and `reference.yaml` is its example. The secrets are
+//!   placeholders. Each `NAME.json` is the output of its `inventory show --format json`.
+//! - `backups` and `history.jsonl` were written by it in its lab group
+//!   (`tests/lab/versions/released.rs`). The operator and local paths are placeholders.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +16,8 @@ use mfsctl::engine::history;
 use serde_json::{Value, json};
 
 fn release_dirs() -> [PathBuf; 3] {
-    ["4ddd1b8", "83ec65d4", "04b1f27b"].map(|commit| Path::new("tests/fixtures/released/stored").join(commit))
+    ["4ddd1b8", "83ec65d4", "04b1f27b"]
+        .map(|commit| Path::new("tests/fixtures/released/stored").join(commit))
 }
 
 fn read_json(path: &Path) -> Value {
@@ -27,7 +30,11 @@ fn assert_preserved(location: &str, stored: &Value, current: &Value) {
         (Value::Object(stored), Value::Object(current)) => {
             for (key, value) in stored {
                 let location = format!("{location}.{key}");
-                assert_preserved(&location, value, current.get(key).unwrap_or_else(|| panic!("{location} is missing")));
+                assert_preserved(
+                    &location,
+                    value,
+                    current.get(key).unwrap_or_else(|| panic!("{location} is missing")),
+                );
             }
         }
         (Value::Array(stored), Value::Array(current)) if stored.len() == current.len() => {
@@ -45,9 +52,16 @@ fn inventories_resolve_to_the_same_values() {
         for name in ["init.yaml", "reference.yaml"] {
             let mut mfsctl = assert_cmd::Command::new(env!("CARGO_BIN_EXE_mfsctl"));
             mfsctl.current_dir(&dir).env_clear().env("HOME", "/nonexistent");
-            let run = mfsctl.args(["-i", name, "inventory", "show", "--format", "json"]).assert().success();
+            let run = mfsctl
+                .args(["-i", name, "inventory", "show", "--format", "json"])
+                .assert()
+                .success();
             let stored = dir.join(name).with_extension("json");
-            assert_preserved(stored.to_str().unwrap(), &read_json(&stored), &serde_json::from_slice(&run.get_output().stdout).unwrap());
+            assert_preserved(
+                stored.to_str().unwrap(),
+                &read_json(&stored),
+                &serde_json::from_slice(&run.get_output().stdout).unwrap(),
+            );
         }
     }
 }
@@ -58,12 +72,19 @@ fn every_field_of_every_history_entry_is_read() {
         let (runs, unreadable) = history::read_runs(&path).unwrap();
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!((2 * runs.len(), unreadable), (text.lines().count(), 0));
-        assert!(runs.iter().any(|run| run.end.as_ref().unwrap().timings.is_some()), "{path:?} has no switchover");
+        assert!(
+            runs.iter().any(|run| run.end.as_ref().unwrap().timings.is_some()),
+            "{path:?} has no switchover"
+        );
         for (run, lines) in runs.iter().zip(text.lines().collect::<Vec<_>>().chunks(2)) {
             for line in lines {
                 let mut entry: Value = serde_json::from_str(line).unwrap();
                 let event = entry.as_object_mut().unwrap().remove("event").unwrap();
-                assert_preserved(path.to_str().unwrap(), &entry, &json!(run)[event.as_str().unwrap()]);
+                assert_preserved(
+                    path.to_str().unwrap(),
+                    &entry,
+                    &json!(run)[event.as_str().unwrap()],
+                );
             }
         }
     }
@@ -73,10 +94,21 @@ fn every_field_of_every_history_entry_is_read() {
 fn backups_are_intact_and_reach_their_version() {
     for dir in release_dirs() {
         let backups = backup::list_backups(&dir.join("backups"), "small").unwrap();
-        let [stored] = backups.as_slice() else { panic!("{dir:?} has {} readable backups", backups.len()) };
+        let [stored] = backups.as_slice() else {
+            panic!("{dir:?} has {} readable backups", backups.len())
+        };
         backup::verify_checksums(&stored.path).unwrap();
-        assert_preserved(dir.to_str().unwrap(), &read_json(&stored.path.join(backup::MANIFEST_FILE)), &json!(stored.manifest));
-        let restore = backup::read_metadata_directory(&stored.path).unwrap().best_candidate().unwrap();
-        assert_eq!((&restore.base, restore.next_version), (&stored.manifest.base, stored.manifest.version), "{dir:?}");
+        assert_preserved(
+            dir.to_str().unwrap(),
+            &read_json(&stored.path.join(backup::MANIFEST_FILE)),
+            &json!(stored.manifest),
+        );
+        let restore =
+            backup::read_metadata_directory(&stored.path).unwrap().best_candidate().unwrap();
+        assert_eq!(
+            (&restore.base, restore.next_version),
+            (&stored.manifest.base, stored.manifest.version),
+            "{dir:?}"
+        );
     }
 }

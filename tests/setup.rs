@@ -1,5 +1,5 @@
-//! Tests `scripts/setup`, the first step of `make install`, on a computer without Rust. The installers are stubs that only record their
-//! calls.
+//! Tests `scripts/setup`, the first step of `make install`, on a computer without Rust. The
+//! installers are stubs that only record their calls.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -25,7 +25,12 @@ fn rust_is_installed_whatever_the_language() {
         fs::set_permissions(&path, Permissions::from_mode(0o755)).unwrap();
     }
     let path = format!("{}:/usr/bin:/bin", dir.path().display());
-    let output = Command::new("sh").args(["scripts/setup", "build"]).env("PATH", path).env("LC_ALL", "de_DE.UTF-8").output().unwrap();
+    let output = Command::new("sh")
+        .args(["scripts/setup", "build"])
+        .env("PATH", path)
+        .env("LC_ALL", "de_DE.UTF-8")
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let done = fs::read_to_string(dir.path().join("done")).unwrap();
     assert_eq!(done, "apt-get -q -y install rustup\nrustup default stable\n");

@@ -1,5 +1,5 @@
-//! Tests the node program that is embedded in this mfsctl, and the scripts around it. It uses the [`sandbox`] of `crates/node`, which has
-//! the tests of the program itself.
+//! Tests the node program that is embedded in this mfsctl, and the scripts around it. It uses the
+//! [`sandbox`] of `crates/node`, which has the tests of the program itself.
 
 mod answers;
 mod embedded_shell;

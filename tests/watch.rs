@@ -1,7 +1,8 @@
-//! Tests `status --watch` on a real terminal: it draws although no node responds, and restores the terminal however it ends. The fixture is
-//! [`WatchSession`].
+//! Tests `status --watch` on a real terminal: it draws although no node responds, and restores the
+//! terminal however it ends. The fixture is [`WatchSession`].
 //!
-//! The terminal comes from `script` (in Debian's `bsdutils`, which is always installed). All nodes point to a closed port on loopback.
+//! The terminal comes from `script` (in Debian's `bsdutils`, which is always installed). All nodes
+//! point to a closed port on loopback.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -50,7 +51,11 @@ fn create_home() -> tempfile::TempDir {
 fn terminal_command(home: &Path, term: &str, line: &str) -> Command {
     let mut command = Command::new("script");
     command.args(["-q", "-e", "-c", line, "/dev/null"]).current_dir(home).env_clear();
-    command.env("HOME", home).env("TERM", term).env("PATH", std::env::var_os("PATH").unwrap()).env("SHELL", "/bin/sh");
+    command
+        .env("HOME", home)
+        .env("TERM", term)
+        .env("PATH", std::env::var_os("PATH").unwrap())
+        .env("SHELL", "/bin/sh");
     command
 }
 
@@ -60,13 +65,22 @@ impl WatchSession {
         Self::start_wrapped("exec", "")
     }
 
-    /// Starts the dashboard with `prefix` and `suffix` around its shell command, and waits for its first frame.
+    /// Starts the dashboard with `prefix` and `suffix` around its shell command, and waits for its
+    /// first frame.
     fn start_wrapped(prefix: &str, suffix: &str) -> Self {
         let home = create_home();
         let binary = env!("CARGO_BIN_EXE_mfsctl");
-        let line = format!("stty rows 24 cols 80; echo pid $$; {prefix} {binary} -i i.yaml status --watch 1{suffix}");
+        let line = format!(
+            "stty rows 24 cols 80; echo pid $$; {prefix} {binary} -i i.yaml status --watch \
+             1{suffix}"
+        );
         let mut command = terminal_command(home.path(), "xterm", &line);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
         let stdin = child.stdin.take().unwrap();
         let mut stdout = child.stdout.take().unwrap();
         let output = Arc::new(Mutex::new(String::new()));
@@ -106,7 +120,8 @@ impl WatchSession {
         self.stdin.flush().unwrap();
     }
 
-    /// Waits up to 30 seconds for the session to end, and returns its exit status and all its output.
+    /// Waits up to 30 seconds for the session to end, and returns its exit status and all its
+    /// output.
     fn wait_for_exit(mut self) -> (Option<i32>, String) {
         let end = Instant::now() + Duration::from_secs(30);
         loop {
@@ -156,7 +171,10 @@ fn the_debug_log_does_not_draw_over_the_dashboard() {
     let (_, text) = session.wait_for_exit();
     let (before, rest) = text.split_once("\u{1b}[?1049h").unwrap();
     let (on_screen, after) = rest.rsplit_once(RESTORE_SEQUENCES[0]).unwrap();
-    assert!(before.contains("DEBUG ssh: connection failed") && !on_screen.contains("DEBUG"), "{text}");
+    assert!(
+        before.contains("DEBUG ssh: connection failed") && !on_screen.contains("DEBUG"),
+        "{text}"
+    );
     assert!(after.contains("lines of the debug log were dropped"), "{after}");
 }
 
@@ -165,7 +183,9 @@ fn signals_and_ctrl_c_restore_the_terminal() {
     for signal in ["TERM", "HUP", "INT"] {
         let session = WatchSession::start();
         let pid = session.pid();
-        assert!(Command::new("kill").args([&format!("-{signal}"), &pid]).status().unwrap().success());
+        assert!(
+            Command::new("kill").args([&format!("-{signal}"), &pid]).status().unwrap().success()
+        );
         let (code, text) = session.wait_for_exit();
         assert_eq!(code, Some(130), "{signal}: {text}");
         assert_restored(&text);
@@ -181,7 +201,10 @@ fn signals_and_ctrl_c_restore_the_terminal() {
 /// When a connection is lost, the shell gets the SIGHUP and may not forward it.
 #[test]
 fn watch_exits_when_its_terminal_closes() {
-    let mut session = WatchSession::start_wrapped("trap '' HUP; timeout --foreground -s KILL 60", "; echo $? >ended");
+    let mut session = WatchSession::start_wrapped(
+        "trap '' HUP; timeout --foreground -s KILL 60",
+        "; echo $? >ended",
+    );
     session.child.kill().unwrap();
     session.child.wait().unwrap();
     let ended = session.home.path().join("ended");
@@ -202,8 +225,17 @@ fn watch_without_a_terminal_is_refused_with_a_hint() {
     let run = |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mfsctl"));
         command.env_clear().env("HOME", home.path()).current_dir(Path::new(home.path()));
-        let output = command.args(["-i", "i.yaml", "status", "--watch"]).args(args).stdin(Stdio::null()).output().unwrap();
-        (output.status.code(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+        let output = command
+            .args(["-i", "i.yaml", "status", "--watch"])
+            .args(args)
+            .stdin(Stdio::null())
+            .output()
+            .unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stdout).unwrap(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
     };
     let (code, out, err) = run(&[]);
     assert_eq!((code, out.as_str()), (Some(2), ""));
@@ -218,7 +250,8 @@ fn watch_without_a_terminal_is_refused_with_a_hint() {
 fn a_dumb_terminal_gets_no_control_sequences() {
     let home = create_home();
     let line = format!("{} -i i.yaml status --watch", env!("CARGO_BIN_EXE_mfsctl"));
-    let output = terminal_command(home.path(), "dumb", &line).stdin(Stdio::null()).output().unwrap();
+    let output =
+        terminal_command(home.path(), "dumb", &line).stdin(Stdio::null()).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.code() == Some(2) && text.contains("TERM=dumb"), "{text}");
     assert!(!text.contains('\u{1b}'), "{text:?}");

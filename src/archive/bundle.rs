@@ -1,10 +1,12 @@
-//! Writes a support bundle: a compressed tar archive of many small text files, with a manifest of their checksums and of what could not be
-//! collected. The entry point is [`SupportBundle`].
+//! Writes a support bundle: a compressed tar archive of many small text files, with a manifest of
+//! their checksums and of what could not be collected. The entry point is [`SupportBundle`].
 
 use std::io;
 use std::path::{Path, PathBuf};
 
-use backup::files::{ArchiveError, damaged_error, io_error_at, parent_directory, sync_directory, to_pretty_json};
+use backup::files::{
+    ArchiveError, damaged_error, io_error_at, parent_directory, sync_directory, to_pretty_json,
+};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use jiff::Timestamp;
@@ -52,8 +54,8 @@ pub struct MissingBundleItem {
     pub reason: String,
 }
 
-/// A support bundle that is being written. It appears at its path only in [`SupportBundle::finish`]; dropping it earlier leaves nothing
-/// behind.
+/// A support bundle that is being written. It appears at its path only in
+/// [`SupportBundle::finish`]; dropping it earlier leaves nothing behind.
 pub struct SupportBundle {
     path: PathBuf,
     root: String,
@@ -64,43 +66,71 @@ pub struct SupportBundle {
 }
 
 impl SupportBundle {
-    /// Starts a bundle that will be stored at `path`, readable only by its owner, with `root` as its only top-level directory. Fails if
-    /// `path` exists.
-    pub fn create(path: &Path, root: &str, cluster: &str, now: Timestamp) -> Result<Self, ArchiveError> {
+    /// Starts a bundle that will be stored at `path`, readable only by its owner, with `root` as
+    /// its only top-level directory. Fails if `path` exists.
+    pub fn create(
+        path: &Path,
+        root: &str,
+        cluster: &str,
+        now: Timestamp,
+    ) -> Result<Self, ArchiveError> {
         if path.symlink_metadata().is_ok() {
             return Err(damaged_error(path, "the file already exists"));
         }
         let parent = parent_directory(path);
         // The temporary file is created with mode 0600.
-        let temp_file = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent).map_err(io_error_at(parent))?;
+        let temp_file = tempfile::Builder::new()
+            .prefix(".mfsctl-")
+            .tempfile_in(parent)
+            .map_err(io_error_at(parent))?;
         let tar = tar::Builder::new(GzEncoder::new(temp_file, Compression::default()));
         let cluster = cluster.to_owned();
         let mfsctl = env!("CARGO_PKG_VERSION").to_owned();
-        let contents = BundleManifest { format: 1, cluster, time: now.to_string(), mfsctl, files: Vec::new(), missing: Vec::new() };
+        let contents = BundleManifest {
+            format: 1,
+            cluster,
+            time: now.to_string(),
+            mfsctl,
+            files: Vec::new(),
+            missing: Vec::new(),
+        };
         let mtime = u64::try_from(now.as_second()).unwrap_or(0);
         Ok(Self { path: path.to_owned(), root: root.to_owned(), tar, manifest: contents, mtime })
     }
 
-    /// Adds a text file to the bundle. A path with an empty, `.` or `..` component is rejected, because paths come from the output of
-    /// nodes.
+    /// Adds a text file to the bundle. A path with an empty, `.` or `..` component is rejected,
+    /// because paths come from the output of nodes.
     pub fn add_file(&mut self, path: &str, text: &str) -> Result<(), ArchiveError> {
         let path = path.trim_start_matches('/');
         if path.split('/').any(|part| part.is_empty() || part == "." || part == "..") {
-            return Err(damaged_error(&self.path, format!("{path:?} is not a valid path inside the archive")));
+            return Err(damaged_error(
+                &self.path,
+                format!("{path:?} is not a valid path inside the archive"),
+            ));
         }
         self.append_to_tar(path, text.as_bytes()).map_err(io_error_at(&self.path))?;
-        self.manifest.files.push(BundleEntry { path: path.to_owned(), size: text.len() as u64, sha256: sha256_hex(text.as_bytes()) });
+        self.manifest.files.push(BundleEntry {
+            path: path.to_owned(),
+            size: text.len() as u64,
+            sha256: sha256_hex(text.as_bytes()),
+        });
         Ok(())
     }
 
     /// Records in the manifest that `item` could not be collected from `node`.
     pub fn record_missing(&mut self, node: &str, item: &str, reason: &str) {
-        self.manifest.missing.push(MissingBundleItem { node: node.to_owned(), item: item.to_owned(), reason: reason.to_owned() });
+        self.manifest.missing.push(MissingBundleItem {
+            node: node.to_owned(),
+            item: item.to_owned(),
+            reason: reason.to_owned(),
+        });
     }
 
-    /// Appends the manifest, syncs the archive and moves it to its final path atomically. Returns the manifest.
+    /// Appends the manifest, syncs the archive and moves it to its final path atomically. Returns
+    /// the manifest.
     pub fn finish(mut self) -> Result<BundleManifest, ArchiveError> {
-        self.append_to_tar(BUNDLE_MANIFEST_FILE, to_pretty_json(&self.manifest).as_bytes()).map_err(io_error_at(&self.path))?;
+        self.append_to_tar(BUNDLE_MANIFEST_FILE, to_pretty_json(&self.manifest).as_bytes())
+            .map_err(io_error_at(&self.path))?;
         let Self { path, tar, manifest: contents, .. } = self;
         let temp_file = tar.into_inner().and_then(GzEncoder::finish).map_err(io_error_at(&path))?;
         temp_file.as_file().sync_all().map_err(io_error_at(&path))?;
@@ -109,7 +139,8 @@ impl SupportBundle {
         Ok(contents)
     }
 
-    /// Appends a file with mode 0600 below the top-level directory, without listing it in the manifest.
+    /// Appends a file with mode 0600 below the top-level directory, without listing it in the
+    /// manifest.
     fn append_to_tar(&mut self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);
@@ -146,7 +177,10 @@ mod tests {
         assert!(files.contains_key(&format!("root/{long}")));
         let manifest: BundleManifest = serde_json::from_str(&files["root/MANIFEST.json"]).unwrap();
         assert_eq!((manifest.files.len(), manifest.missing[0].node.as_str()), (2, "n2"));
-        assert_eq!(manifest.files[0].sha256, "5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03");
+        assert_eq!(
+            manifest.files[0].sha256,
+            "5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03"
+        );
         assert_eq!(manifest, written);
         let taken = SupportBundle::create(&path, "root", "c", Timestamp::UNIX_EPOCH).err().unwrap();
         assert!(taken.to_string().contains("already"), "{taken}");
@@ -155,10 +189,14 @@ mod tests {
     #[test]
     fn dropped_bundle_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
-        let mut bundle = SupportBundle::create(&dir.path().join("b"), "r", "c", Timestamp::UNIX_EPOCH).unwrap();
+        let mut bundle =
+            SupportBundle::create(&dir.path().join("b"), "r", "c", Timestamp::UNIX_EPOCH).unwrap();
         bundle.add_file("a", "x").unwrap();
         drop(bundle);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(SupportBundle::create(Path::new("/no/such/dir/b"), "r", "c", Timestamp::UNIX_EPOCH).is_err());
+        assert!(
+            SupportBundle::create(Path::new("/no/such/dir/b"), "r", "c", Timestamp::UNIX_EPOCH)
+                .is_err()
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Records of a cluster's last backup and last restore rehearsal, kept in the local state directory for `mfsctl status`. Start with
-//! [`record_last_backup`] and [`read_last_backup`].
+//! Records of a cluster's last backup and last restore rehearsal, kept in the local state directory
+//! for `mfsctl status`. Start with [`record_last_backup`] and [`read_last_backup`].
 
 use std::path::{Path, PathBuf};
 
@@ -46,24 +46,35 @@ fn record_path(state_dir: &Path, kind: &str, cluster: &str) -> PathBuf {
 }
 
 /// Saves the record of a cluster's last backup in the state directory.
-pub fn record_last_backup(state_dir: &Path, cluster: &str, last: &LastBackup) -> Result<(), ArchiveError> {
+pub fn record_last_backup(
+    state_dir: &Path,
+    cluster: &str,
+    last: &LastBackup,
+) -> Result<(), ArchiveError> {
     write_json_atomically(&record_path(state_dir, "backups", cluster), last)
 }
 
-/// Reads the record of a cluster's last backup, or returns `None` if there is no readable record. A backup whose directory is inaccessible
-/// now is marked as degraded.
+/// Reads the record of a cluster's last backup, or returns `None` if there is no readable record. A
+/// backup whose directory is inaccessible now is marked as degraded.
 pub fn read_last_backup(state_dir: &Path, cluster: &str) -> Option<LastBackup> {
-    let mut last: LastBackup = serde_json::from_slice(&backup::read_record(&record_path(state_dir, "backups", cluster)).ok()?).ok()?;
+    let mut last: LastBackup = serde_json::from_slice(
+        &backup::read_record(&record_path(state_dir, "backups", cluster)).ok()?,
+    )
+    .ok()?;
     last.degraded.extend(inaccessibility_reason(&last.path).map(str::to_owned));
     Some(last)
 }
 
 /// Returns why the backup at `path` cannot be accessed now, or `None` if no problem was detected.
 ///
-/// The check runs in a child process that can be abandoned. A network share hangs when its server is gone, and so does a mount of this very
-/// MooseFS while it has no master, which is exactly when an operator runs `status`.
+/// The check runs in a child process that can be abandoned. A network share hangs when its server
+/// is gone, and so does a mount of this very MooseFS while it has no master, which is exactly when
+/// an operator runs `status`.
 fn inaccessibility_reason(path: &Path) -> Option<&'static str> {
-    let script = format!("{BOUNDED_FUNCTION}bounded 2 ls -d -- {}", shell::shell_quote(&path.display().to_string()));
+    let script = format!(
+        "{BOUNDED_FUNCTION}bounded 2 ls -d -- {}",
+        shell::shell_quote(&path.display().to_string())
+    );
     match LocalTransport::new("this machine").run(&CommandRequest::script(&script)).ok()?.exit {
         CommandExit::Code(2) => Some("the backup is missing now"),
         // `timeout` ended the command (124), or was killed together with it (137).
@@ -73,13 +84,21 @@ fn inaccessibility_reason(path: &Path) -> Option<&'static str> {
 }
 
 /// Saves the record of a cluster's last rehearsal in the state directory.
-pub fn record_last_rehearsal(state_dir: &Path, cluster: &str, last: &LastRehearsal) -> Result<(), ArchiveError> {
+pub fn record_last_rehearsal(
+    state_dir: &Path,
+    cluster: &str,
+    last: &LastRehearsal,
+) -> Result<(), ArchiveError> {
     write_json_atomically(&record_path(state_dir, "rehearsals", cluster), last)
 }
 
-/// Reads the record of a cluster's last rehearsal, or returns `None` if there is no readable record.
+/// Reads the record of a cluster's last rehearsal, or returns `None` if there is no readable
+/// record.
 pub fn read_last_rehearsal(state_dir: &Path, cluster: &str) -> Option<LastRehearsal> {
-    serde_json::from_slice(&backup::read_record(&record_path(state_dir, "rehearsals", cluster)).ok()?).ok()
+    serde_json::from_slice(
+        &backup::read_record(&record_path(state_dir, "rehearsals", cluster)).ok()?,
+    )
+    .ok()
 }
 
 #[cfg(test)]
@@ -92,7 +111,10 @@ mod tests {
     fn records_are_read_back() {
         let dir = tempfile::tempdir().unwrap();
         let state_dir = dir.path();
-        assert_eq!((read_last_rehearsal(state_dir, "c"), read_last_backup(state_dir, "c")), (None, None));
+        assert_eq!(
+            (read_last_rehearsal(state_dir, "c"), read_last_backup(state_dir, "c")),
+            (None, None)
+        );
         let rehearsal = LastRehearsal {
             time: "2026-11-22T10:00:00Z".into(),
             node: "node2".into(),
@@ -106,11 +128,19 @@ mod tests {
 
         let path = state_dir.join("it's b1");
         fs::create_dir(&path).unwrap();
-        let backup =
-            LastBackup { path: path.clone(), time: "2026-11-22T09:00:00Z".into(), node: "node1".into(), version: 5, degraded: vec![] };
+        let backup = LastBackup {
+            path: path.clone(),
+            time: "2026-11-22T09:00:00Z".into(),
+            node: "node1".into(),
+            version: 5,
+            degraded: vec![],
+        };
         record_last_backup(state_dir, "c", &backup).unwrap();
         assert_eq!(read_last_backup(state_dir, "c"), Some(backup));
         fs::remove_dir_all(&path).unwrap();
-        assert_eq!(read_last_backup(state_dir, "c").unwrap().degraded, ["the backup is missing now"]);
+        assert_eq!(
+            read_last_backup(state_dir, "c").unwrap().degraded,
+            ["the backup is missing now"]
+        );
     }
 }

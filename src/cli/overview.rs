@@ -1,5 +1,5 @@
-//! The layout of the help, which groups the commands by task, and suggestions for unknown command names. The entry points are
-//! [`apply_help_layout`] and [`add_command_suggestions`].
+//! The layout of the help, which groups the commands by task, and suggestions for unknown command
+//! names. The entry points are [`apply_help_layout`] and [`add_command_suggestions`].
 
 use clap::Command;
 use clap::builder::StyledStr;
@@ -7,16 +7,23 @@ use clap::error::{ContextKind, ContextValue};
 
 use crate::report::format::wrap_paragraph;
 
-/// The title and the commands of each help group, in the order of the manual's pages. A command that is not listed here does not appear in
-/// the help.
+/// The title and the commands of each help group, in the order of the manual's pages. A command
+/// that is not listed here does not appear in the help.
 const COMMAND_GROUPS: &[(&str, &str)] = &[
-    ("Something is broken", "status doctor logs failover restore-meta split-brain trash file support-bundle docs"),
+    (
+        "Something is broken",
+        "status doctor logs failover restore-meta split-brain trash file support-bundle docs",
+    ),
     ("A new cluster", "inventory provision adopt lab"),
     (
         "Planned work",
-        "ok-to-stop stop start restart reboot maintenance ha switchover failback drill upgrade node disk grow backup-meta jobs rotate-secrets remove-cluster exec ssh",
+        "ok-to-stop stop start restart reboot maintenance ha switchover failback drill upgrade \
+         node disk grow backup-meta jobs rotate-secrets remove-cluster exec ssh",
     ),
-    ("Clients and files", "client tenant goal class quota trashtime snapshot dir eattr append-chunks sustained"),
+    (
+        "Clients and files",
+        "client tenant goal class quota trashtime snapshot dir eattr append-chunks sustained",
+    ),
     ("Monitoring", "top exporter notify history"),
     ("More", "playbook completions version"),
 ];
@@ -73,19 +80,29 @@ const COMMAND_SYNONYMS: &[(&str, &str)] = &[
 
 /// Returns the commands for which `word` is a known synonym.
 pub fn commands_for_synonym(word: &str) -> impl Iterator<Item = &'static str> {
-    COMMAND_SYNONYMS.iter().filter(move |(_, words)| words.split(' ').any(|known| known == word)).map(|(command, _)| *command)
+    COMMAND_SYNONYMS
+        .iter()
+        .filter(move |(_, words)| words.split(' ').any(|known| known == word))
+        .map(|(command, _)| *command)
 }
 
-/// Replaces clap's spelling suggestions for an unknown subcommand with the commands for which the typed word is a synonym. Leaves the error
-/// unchanged if there are none.
+/// Replaces clap's spelling suggestions for an unknown subcommand with the commands for which the
+/// typed word is a synonym. Leaves the error unchanged if there are none.
 pub fn add_command_suggestions(usage_error: &mut clap::Error, root: &Command) {
-    let Some(ContextValue::String(word)) = usage_error.get(ContextKind::InvalidSubcommand) else { return };
+    let Some(ContextValue::String(word)) = usage_error.get(ContextKind::InvalidSubcommand) else {
+        return;
+    };
     let about = |command: &str| {
         let mut names = command.split(' ').take_while(|word| !word.starts_with('-'));
         // A word that is not a subcommand is an argument of the command before it.
-        names.try_fold(root, |at, name| at.find_subcommand(name).or(Some(at)))?.get_about().map(ToString::to_string)
+        names
+            .try_fold(root, |at, name| at.find_subcommand(name).or(Some(at)))?
+            .get_about()
+            .map(ToString::to_string)
     };
-    let tip = |command| StyledStr::from(format!("`mfsctl {command}`: {}", about(command).unwrap_or_default()));
+    let tip = |command| {
+        StyledStr::from(format!("`mfsctl {command}`: {}", about(command).unwrap_or_default()))
+    };
     let tips: Vec<StyledStr> = commands_for_synonym(&word.to_lowercase()).map(tip).collect();
     if !tips.is_empty() {
         usage_error.remove(ContextKind::SuggestedSubcommand);
@@ -96,8 +113,9 @@ pub fn add_command_suggestions(usage_error: &mut clap::Error, root: &Command) {
 /// The width of the help in columns, which fits every terminal.
 const HELP_WIDTH: usize = 80;
 
-/// Configures the help of `root` and its subcommands: `-h` shows the essentials and `--help` shows everything. The top-level help lists the
-/// commands in groups, which clap does not support by itself.
+/// Configures the help of `root` and its subcommands: `-h` shows the essentials and `--help` shows
+/// everything. The top-level help lists the commands in groups, which clap does not support by
+/// itself.
 pub fn apply_help_layout(root: Command) -> Command {
     let header = *root.get_styles().get_header();
     let name_style = *root.get_styles().get_literal();
@@ -105,8 +123,11 @@ pub fn apply_help_layout(root: Command) -> Command {
     let mut names_only = String::new();
     for (title, names) in COMMAND_GROUPS {
         let first = format!("  {:<22}", format!("{title}:"));
-        names_only +=
-            &wrap_paragraph(&first, &names.replace(' ', ", "), HELP_WIDTH).replacen(title, &format!("{header}{title}{header:#}"), 1);
+        names_only += &wrap_paragraph(&first, &names.replace(' ', ", "), HELP_WIDTH).replacen(
+            title,
+            &format!("{header}{title}{header:#}"),
+            1,
+        );
         list += &format!("{header}{title}:{header:#}\n");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
             let name = command.get_name();
@@ -120,26 +141,36 @@ pub fn apply_help_layout(root: Command) -> Command {
         list.push('\n');
     }
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}{{after-help}}\n\n{header}Options:{header:#}\n{{options}}\n\n\
+        "{{about-with-newline}}\n\
+         {{usage-heading}} {{usage}}{{after-help}}\n\n\
+         {header}Options:{header:#}\n\
+         {{options}}\n\n\
          Every command has examples: `mfsctl status -h`.\n\
          Something is broken? `mfsctl status`, then `mfsctl docs emergency`."
     );
-    let names_only = format!("{}\n\n`mfsctl --help` says what each command does.", names_only.trim_end());
+    let names_only =
+        format!("{}\n\n`mfsctl --help` says what each command does.", names_only.trim_end());
     let root = root.mut_subcommands(|command| add_help_footers(command, None));
     root.after_help(names_only).after_long_help(list.trim_end().to_owned()).help_template(template)
 }
 
-/// Adds the help footers to a command and its subcommands: the examples for `-h`, and a pointer to the manual for `--help`. `page` is the
-/// manual page, by default the name of the command.
+/// Adds the help footers to a command and its subcommands: the examples for `-h`, and a pointer to
+/// the manual for `--help`. `page` is the manual page, by default the name of the command.
 fn add_help_footers(command: Command, page: Option<&str>) -> Command {
     let page = page.unwrap_or(command.get_name()).to_owned();
     let header = *command.get_styles().get_header();
     let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
     let examples = about.split_once("Examples:\n").map_or("", |(_, examples)| examples).trim_end();
-    let examples = if examples.is_empty() { String::new() } else { format!("{header}Examples:{header:#}\n{examples}\n\n") };
+    let examples = if examples.is_empty() {
+        String::new()
+    } else {
+        format!("{header}Examples:{header:#}\n{examples}\n\n")
+    };
     let common = "Options of every command, such as -i FILE and --json: `--help`.";
     let command = command.mut_subcommands(|below| add_help_footers(below, Some(&page)));
-    command.after_help(format!("{examples}{common}")).after_long_help(format!("The manual has more: `mfsctl docs {page}`."))
+    command
+        .after_help(format!("{examples}{common}"))
+        .after_long_help(format!("The manual has more: `mfsctl docs {page}`."))
 }
 
 #[cfg(test)]
@@ -153,9 +184,11 @@ mod tests {
     #[test]
     fn every_command_is_in_exactly_one_group() {
         let root = crate::command::Cli::command();
-        let shown: Vec<&str> = COMMAND_GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let shown: Vec<&str> =
+            COMMAND_GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
         let unique: BTreeSet<&str> = shown.iter().copied().collect();
-        let all: BTreeSet<&str> = root.get_subcommands().filter(|c| !c.is_hide_set()).map(Command::get_name).collect();
+        let all: BTreeSet<&str> =
+            root.get_subcommands().filter(|c| !c.is_hide_set()).map(Command::get_name).collect();
         assert_eq!((shown.len(), unique), (all.len(), all));
     }
 
@@ -166,7 +199,8 @@ mod tests {
             let error = crate::command::parse_command_line(line.map(Into::into)).unwrap_err();
             assert_eq!(error.kind(), clap::error::ErrorKind::DisplayHelp, "{command}: {error}");
             let root = crate::command::Cli::command();
-            let taken: Vec<&str> = words.split(' ').filter(|word| root.find_subcommand(word).is_some()).collect();
+            let taken: Vec<&str> =
+                words.split(' ').filter(|word| root.find_subcommand(word).is_some()).collect();
             assert!(taken.is_empty(), "{taken:?} are commands themselves");
         }
     }

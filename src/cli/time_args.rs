@@ -1,5 +1,5 @@
-//! Parses times and durations on the command line: `10m`, `2h ago`, `yesterday`, `19:30`, `2026-11-24 19:30` or RFC 3339. The entry point
-//! is [`parse_timestamp`].
+//! Parses times and durations on the command line: `10m`, `2h ago`, `yesterday`, `19:30`,
+//! `2026-11-24 19:30` or RFC 3339. The entry point is [`parse_timestamp`].
 
 use std::time::Duration;
 
@@ -10,14 +10,18 @@ use crate::error::{Error, Result};
 use crate::inventory::unit;
 use crate::report;
 
-/// Parses a point in time in the time zone of `now`. A span such as `2h` is counted back from `now`. `flag` names the option in the error.
+/// Parses a point in time in the time zone of `now`. A span such as `2h` is counted back from
+/// `now`. `flag` names the option in the error.
 pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp> {
     let invalid = || {
-        let hint = "10m, 2h, 1d (back from now), today, yesterday, now, 19:30, 2026-11-24, \"2026-11-24 19:30\", or RFC 3339";
+        let hint = "10m, 2h, 1d (back from now), today, yesterday, now, 19:30, 2026-11-24, \
+                    \"2026-11-24 19:30\", or RFC 3339";
         Error::input(format!("{flag} {text}: not a time")).hint(hint)
     };
     let trimmed = text.trim();
-    let of_day = |date: Date, time: Time| date.to_datetime(time).to_zoned(now.time_zone().clone()).ok().map(|z| z.timestamp());
+    let of_day = |date: Date, time: Time| {
+        date.to_datetime(time).to_zoned(now.time_zone().clone()).ok().map(|z| z.timestamp())
+    };
     let midnight = Time::midnight();
     let timestamp = match trimmed {
         "now" => Some(now.timestamp()),
@@ -26,15 +30,23 @@ pub fn parse_timestamp(flag: &str, text: &str, now: &Zoned) -> Result<Timestamp>
         other => other
             .parse::<Timestamp>()
             .ok()
-            // The time of day is tried last, because that parser would also accept a date with a time.
+            // The time of day is tried last, because that parser would also accept a date with a
+            // time.
             .or_else(|| other.parse::<DateTime>().ok().and_then(|at| of_day(at.date(), at.time())))
-            .or_else(|| other.parse::<Time>().ok().filter(|_| other.contains(':')).and_then(|time| of_day(now.date(), time)))
+            .or_else(|| {
+                other
+                    .parse::<Time>()
+                    .ok()
+                    .filter(|_| other.contains(':'))
+                    .and_then(|time| of_day(now.date(), time))
+            })
             .or_else(|| parse_time_ago(other, now)),
     };
     timestamp.ok_or_else(invalid)
 }
 
-/// Returns a message with both readings if `text` is a time of day without a date that is still to come today.
+/// Returns a message with both readings if `text` is a time of day without a date that is still to
+/// come today.
 pub fn describe_future_clock_time(flag: &str, text: &str, now: &Zoned) -> Option<String> {
     let text = text.trim();
     let has_date = text.parse::<DateTime>().is_ok() || text.parse::<Timestamp>().is_ok();
@@ -43,8 +55,12 @@ pub fn describe_future_clock_time(flag: &str, text: &str, now: &Zoned) -> Option
 
     let today = now.date();
     let yesterday = today.yesterday().ok()?;
-    (is_clock_time && is_future)
-        .then(|| format!("{flag} {text} is in the future: write \"{yesterday} {text}\" for yesterday, or \"{today} {text}\" for today"))
+    (is_clock_time && is_future).then(|| {
+        format!(
+            "{flag} {text} is in the future: write \"{yesterday} {text}\" for yesterday, or \
+             \"{today} {text}\" for today"
+        )
+    })
 }
 
 /// Works like [`parse_timestamp`], and warns about a time of day that is still to come.
@@ -61,13 +77,23 @@ fn parse_time_ago(text: &str, now: &Zoned) -> Option<Timestamp> {
     now.checked_sub(span.abs()).ok().map(|z| z.timestamp())
 }
 
-/// Parses a duration such as `90s` and checks that it lies between `shortest` and `longest`, both inclusive.
-pub fn parse_bounded_duration(text: &str, shortest: Duration, longest: Duration) -> std::result::Result<Duration, String> {
-    let time = unit::parse_duration(text).ok_or("write a whole number with its unit: 90s, 30m, 2h")?;
+/// Parses a duration such as `90s` and checks that it lies between `shortest` and `longest`, both
+/// inclusive.
+pub fn parse_bounded_duration(
+    text: &str,
+    shortest: Duration,
+    longest: Duration,
+) -> std::result::Result<Duration, String> {
+    let time =
+        unit::parse_duration(text).ok_or("write a whole number with its unit: 90s, 30m, 2h")?;
     if (shortest..=longest).contains(&time) {
         return Ok(time);
     }
-    Err(format!("from {} to {}", unit::format_compact_duration(shortest), unit::format_compact_duration(longest)))
+    Err(format!(
+        "from {} to {}",
+        unit::format_compact_duration(shortest),
+        unit::format_compact_duration(longest)
+    ))
 }
 
 /// Parses a duration of at least one minute and at most one day.
@@ -96,7 +122,11 @@ mod tests {
             ("2026-11-20 08:15", "2026-11-20T07:15:00Z"),
             ("2026-11-20T08:15:00Z", "2026-11-20T08:15:00Z"),
         ] {
-            assert_eq!(parse_timestamp("--since", text, &now).unwrap().to_string(), expected, "{text}");
+            assert_eq!(
+                parse_timestamp("--since", text, &now).unwrap().to_string(),
+                expected,
+                "{text}"
+            );
         }
         for text in ["", "soon", "25:99", "10"] {
             let error = parse_timestamp("--since", text, &now).unwrap_err();
@@ -108,7 +138,10 @@ mod tests {
     fn only_a_future_time_without_a_date_has_two_readings() {
         let now: Zoned = "2026-11-24T01:43:00+01:00[Europe/Berlin]".parse().unwrap();
         let message = describe_future_clock_time("--until", "23:30", &now).unwrap();
-        assert!(message.contains("2026-11-23 23:30") && message.contains("2026-11-24 23:30"), "{message}");
+        assert!(
+            message.contains("2026-11-23 23:30") && message.contains("2026-11-24 23:30"),
+            "{message}"
+        );
 
         for text in ["01:43", "2026-11-24 23:30", "2026-11-24T23:30:00Z", "2h", "25:00"] {
             assert_eq!(describe_future_clock_time("--until", text, &now), None, "{text}");

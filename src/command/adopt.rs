@@ -1,4 +1,5 @@
-//! `mfsctl adopt`: brings an unmanaged (hand-built) cluster under the control of mfsctl. The entry point is [`run_adopt`].
+//! `mfsctl adopt`: brings an unmanaged (hand-built) cluster under the control of mfsctl. The entry
+//! point is [`run_adopt`].
 
 mod discover;
 mod finish;
@@ -68,10 +69,13 @@ fn adoption_run_options() -> RunOptions {
     RunOptions { adopting: true, ..RunOptions::default() }
 }
 
-/// Runs `mfsctl adopt`. With `--output` it only writes an inventory for the given hosts; otherwise it adopts the cluster of the inventory.
+/// Runs `mfsctl adopt`. With `--output` it only writes an inventory for the given hosts; otherwise
+/// it adopts the cluster of the inventory.
 pub fn run_adopt(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     match &args.output {
-        Some(output) => discover::write_discovered_inventory(context, &args.hosts, &args.name, output),
+        Some(output) => {
+            discover::write_discovered_inventory(context, &args.hosts, &args.name, output)
+        }
         None => migrate::adopt_cluster(context, args),
     }
 }

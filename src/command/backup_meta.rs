@@ -1,5 +1,5 @@
-//! `mfsctl backup-meta`: copies the metadata and changelogs to this machine, or verifies that a backup can be restored. The entry point is
-//! [`run_backup_meta`].
+//! `mfsctl backup-meta`: copies the metadata and changelogs to this machine, or verifies that a
+//! backup can be restored. The entry point is [`run_backup_meta`].
 
 pub mod verify;
 
@@ -42,7 +42,8 @@ pub struct BackupMetaArgs {
     /// Back up from this metalogger; `metalogger` selects the one with the newest changes
     #[arg(long, value_name = "NODE", conflicts_with = "verify")]
     pub from: Option<String>,
-    /// Keep only this cluster's newest N backups (the newest good one and the newest verified one are always kept)
+    /// Keep only this cluster's newest N backups (the newest good one and the newest verified one
+    /// are always kept)
     #[arg(long, value_name = "N", conflicts_with = "verify", value_parser = clap::value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
     /// Verify this backup with a test restore in a scratch directory
@@ -59,7 +60,8 @@ pub struct BackupMetaArgs {
     pub quiet: bool,
 }
 
-/// Runs `mfsctl backup-meta`: creates a metadata backup, or verifies an existing one with `--verify`.
+/// Runs `mfsctl backup-meta`: creates a metadata backup, or verifies an existing one with
+/// `--verify`.
 pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     if let Some(backup) = &args.verify {
@@ -72,7 +74,10 @@ pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Resul
         &backup::BackupRequest { to, from: args.from.clone(), keep: args.keep, quiet: args.quiet },
     )?;
     if context.is_json() {
-        report::print_data(&serde_json::to_string_pretty(&backup.summary()).map_err(|e| Error::failed(e.to_string()))?);
+        report::print_data(
+            &serde_json::to_string_pretty(&backup.summary())
+                .map_err(|e| Error::failed(e.to_string()))?,
+        );
     } else if !args.quiet {
         report::print_data(&render_backup_summary(&backup.summary()));
     }

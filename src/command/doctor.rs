@@ -1,5 +1,5 @@
-//! `mfsctl doctor`: checks the cluster for every known fault, and reports each with its id, the measurement and the fix. The entry point is
-//! [`run_doctor`].
+//! `mfsctl doctor`: checks the cluster for every known fault, and reports each with its id, the
+//! measurement and the fix. The entry point is [`run_doctor`].
 
 mod examine;
 mod explain;
@@ -76,7 +76,8 @@ pub enum DoctorTopic {
     Slow,
 }
 
-/// Runs `mfsctl doctor`: diagnoses the cluster, or dispatches to `--explain`, `--list`, `--fix` or `slow`.
+/// Runs `mfsctl doctor`: diagnoses the cluster, or dispatches to `--explain`, `--list`, `--fix` or
+/// `slow`.
 pub fn run_doctor(context: &CommandContext, args: &DoctorArgs) -> Result<()> {
     if let Some(id) = &args.explain {
         return explain::explain_name(context, id);
@@ -98,7 +99,12 @@ pub fn run_doctor(context: &CommandContext, args: &DoctorArgs) -> Result<()> {
 /// Examines the cluster and prints the findings. Returns an error if the cluster is not healthy.
 ///
 /// `fixed` lists the repairs made beforehand, as pairs of node and action, for the JSON document.
-fn diagnose_and_print(context: &CommandContext, cluster: &Cluster, fleet: &mut Fleet, fixed: &[(String, String)]) -> Result<()> {
+fn diagnose_and_print(
+    context: &CommandContext,
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    fixed: &[(String, String)],
+) -> Result<()> {
     let (findings, attempts) = examine::examine_cluster(cluster, fleet)?;
     let name = &cluster.name;
     let text = if context.is_json() {
@@ -106,7 +112,14 @@ fn diagnose_and_print(context: &CommandContext, cluster: &Cluster, fleet: &mut F
     } else {
         let width = table::terminal_width().unwrap_or(80);
         let verbose = context.global.verbose > 0;
-        report::doctor::render_diagnosis(name, &findings, &attempts, verbose, context.color, Some(width))
+        report::doctor::render_diagnosis(
+            name,
+            &findings,
+            &attempts,
+            verbose,
+            context.color,
+            Some(width),
+        )
     };
     report::print_data(&SecretMasker::new(cluster).mask(&text));
     if is_healthy(&findings) {
@@ -120,6 +133,9 @@ fn print_finding_catalogue(context: &CommandContext) {
     if context.is_json() {
         report::print_json(&json!(catalogue::all_definitions().collect::<Vec<_>>()));
     } else {
-        report::print_data(&report::doctor::render_finding_catalogue(context.color, table::terminal_width()));
+        report::print_data(&report::doctor::render_finding_catalogue(
+            context.color,
+            table::terminal_width(),
+        ));
     }
 }

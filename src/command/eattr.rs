@@ -1,4 +1,5 @@
-//! `mfsctl eattr`: shows and changes MooseFS's extra attributes of files and directories. The entry point is [`run_eattr`].
+//! `mfsctl eattr`: shows and changes MooseFS's extra attributes of files and directories. The entry
+//! point is [`run_eattr`].
 
 use moosefs::protocol::files::{EATTR_NAMES, PROTECTION_EATTRS, SetMode};
 
@@ -84,14 +85,16 @@ pub fn run_eattr(context: &CommandContext, args: &EattrArgs) -> Result<()> {
     }
 }
 
-/// Returns the names of the extra attributes in `bits`, as a JSON array and as text for the terminal.
+/// Returns the names of the extra attributes in `bits`, as a JSON array and as text for the
+/// terminal.
 fn format_eattrs(bits: &u8) -> (serde_json::Value, String) {
-    let names: Vec<&str> = (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTR_NAMES[bit]).collect();
+    let names: Vec<&str> =
+        (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTR_NAMES[bit]).collect();
     (names.clone().into(), if names.is_empty() { "-".to_owned() } else { names.join(", ") })
 }
 
-/// Sets or clears, depending on `mode`, the extra attributes named in `args` on its paths. Attributes that protect a file require an export
-/// with the `admin` option.
+/// Sets or clears, depending on `mode`, the extra attributes named in `args` on its paths.
+/// Attributes that protect a file require an export with the `admin` option.
 fn change_eattrs(context: &CommandContext, args: &EattrChangeArgs, mode: SetMode) -> Result<()> {
     let mut bits = 0;
     for name in args.attributes.split(',').map(str::trim) {
@@ -102,6 +105,9 @@ fn change_eattrs(context: &CommandContext, args: &EattrChangeArgs, mode: SetMode
         };
         bits |= 1 << bit.ok_or_else(unknown)?;
     }
-    let access = if bits & PROTECTION_EATTRS == 0 { RequiredAccess::Write } else { RequiredAccess::Admin };
-    file_settings::change_settings(context, &args.targets, access, |files, inode, recursive| files.set_eattrs(inode, bits, mode, recursive))
+    let access =
+        if bits & PROTECTION_EATTRS == 0 { RequiredAccess::Write } else { RequiredAccess::Admin };
+    file_settings::change_settings(context, &args.targets, access, |files, inode, recursive| {
+        files.set_eattrs(inode, bits, mode, recursive)
+    })
 }

@@ -52,7 +52,9 @@ pub struct ExecArgs {
 
 /// Parses the value of `--timeout`, which must be a non-zero duration such as `30s` or `5m`.
 fn parse_timeout(text: &str) -> std::result::Result<Duration, String> {
-    unit::parse_duration(text).filter(|time| !time.is_zero()).ok_or_else(|| "write 30s, 5m or 1h".to_owned())
+    unit::parse_duration(text)
+        .filter(|time| !time.is_zero())
+        .ok_or_else(|| "write 30s, 5m or 1h".to_owned())
 }
 
 /// The output of the command on one node, or the reason why it did not run to completion.
@@ -65,18 +67,26 @@ const EXIT_TIMEOUT: u8 = 124;
 /// The offset that a shell adds to a signal number to form an exit status.
 const EXIT_SIGNAL_BASE: u8 = 128;
 /// The few signals that have the same number on every system.
-const SIGNAL_NUMBERS: [(&str, u8); 6] = [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("TERM", 15)];
+const SIGNAL_NUMBERS: [(&str, u8); 6] =
+    [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("TERM", 15)];
 
-/// Runs `mfsctl exec`: executes the command on the selected nodes in parallel, and prints each node's output.
+/// Runs `mfsctl exec`: executes the command on the selected nodes in parallel, and prints each
+/// node's output.
 ///
 /// # Errors
-/// Fails for an invalid node selector. Otherwise the error carries the first non-zero exit status, in inventory order.
+/// Fails for an invalid node selector. Otherwise the error carries the first non-zero exit status,
+/// in inventory order.
 pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let names = nodes::select_nodes(&cluster, args.nodes.as_deref().unwrap_or("all"))?;
-    let mut request = CommandRequest::new(args.command.clone()).with_timeout(args.timeout).with_log_detail(LogDetail::SizesOnly);
+    let mut request = CommandRequest::new(args.command.clone())
+        .with_timeout(args.timeout)
+        .with_log_detail(LogDetail::SizesOnly);
     if args.stdin {
-        std::io::stdin().lock().read_to_end(&mut request.stdin).map_err(|e| Error::failed(format!("cannot read standard input: {e}")))?;
+        std::io::stdin()
+            .lock()
+            .read_to_end(&mut request.stdin)
+            .map_err(|e| Error::failed(format!("cannot read standard input: {e}")))?;
     }
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
@@ -94,9 +104,14 @@ pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
         }
         result
     });
-    let results: Vec<(&str, &ExecResult)> = cluster.nodes.iter().filter_map(|n| Some((n.name.as_str(), results.get(&n.name)?))).collect();
+    let results: Vec<(&str, &ExecResult)> = cluster
+        .nodes
+        .iter()
+        .filter_map(|n| Some((n.name.as_str(), results.get(&n.name)?)))
+        .collect();
     if context.is_json() {
-        let documents: Vec<_> = results.iter().map(|(node, result)| result_to_json(node, result)).collect();
+        let documents: Vec<_> =
+            results.iter().map(|(node, result)| result_to_json(node, result)).collect();
         report::print_json(&json!({ "nodes": documents }));
     }
     match results.iter().map(|(_, result)| exit_status_of(result)).find(|status| *status != 0) {
@@ -105,13 +120,19 @@ pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
     }
 }
 
-/// Maps a node's result to a shell-style exit status: the command's own, 128 plus the signal number, 124 for a timeout, or 255 for a
-/// connection error.
+/// Maps a node's result to a shell-style exit status: the command's own, 128 plus the signal
+/// number, 124 for a timeout, or 255 for a connection error.
 fn exit_status_of(result: &ExecResult) -> u8 {
     match result {
-        Ok(CommandOutput { exit: CommandExit::Code(code), .. }) => u8::try_from(*code).unwrap_or(u8::MAX),
+        Ok(CommandOutput { exit: CommandExit::Code(code), .. }) => {
+            u8::try_from(*code).unwrap_or(u8::MAX)
+        }
         Ok(CommandOutput { exit: CommandExit::Signal(name), .. }) => {
-            EXIT_SIGNAL_BASE + SIGNAL_NUMBERS.iter().find(|(known, _)| known == name).map_or(0, |(_, number)| *number)
+            EXIT_SIGNAL_BASE
+                + SIGNAL_NUMBERS
+                    .iter()
+                    .find(|(known, _)| known == name)
+                    .map_or(0, |(_, number)| *number)
         }
         Err(RemoteError::Timeout { .. }) => EXIT_TIMEOUT,
         Err(_) => EXIT_UNREACHABLE,
@@ -120,42 +141,55 @@ fn exit_status_of(result: &ExecResult) -> u8 {
 
 /// Converts a remote error into a command error with a hint.
 ///
-/// After a lost connection, the hint does not recommend a retry: mfsctl's own actions can be repeated safely, but only the operator knows
-/// whether this command can.
+/// After a lost connection, the hint does not recommend a retry: mfsctl's own actions can be
+/// repeated safely, but only the operator knows whether this command can.
 fn error_with_hint(error: &RemoteError) -> Error {
     match error {
-        RemoteError::Lost { node, .. } => Error::failed(error.to_string())
-            .with_node(node)
-            .hint("the command may have run partly, or may still be running: check the node before you run it again"),
+        RemoteError::Lost { node, .. } => Error::failed(error.to_string()).with_node(node).hint(
+            "the command may have run partly, or may still be running: check the node before you \
+             run it again",
+        ),
         _ => error.clone().into(),
     }
 }
 
-/// Prints one node's output or error. If `name_width` is given, each line is prefixed with the node's name, padded to that width; otherwise
-/// the output is passed through unchanged.
+/// Prints one node's output or error. If `name_width` is given, each line is prefixed with the
+/// node's name, padded to that width; otherwise the output is passed through unchanged.
 fn print_node_output(node: &str, name_width: Option<usize>, result: &ExecResult) {
     let output = match result {
         Ok(output) => output,
-        Err(error) => return report::print_message(&sanitize_lines(&format!("error: {}", error_with_hint(error)))),
+        Err(error) => {
+            return report::print_message(&sanitize_lines(&format!(
+                "error: {}",
+                error_with_hint(error)
+            )));
+        }
     };
     let Some(name_width) = name_width else {
-        // A closed pipe can be ignored: the command has already finished, so there is nothing to stop.
+        // A closed pipe can be ignored: the command has already finished, so there is nothing to
+        // stop.
         let _ = report::stream_bytes(&output.stdout);
         report::print_raw_stderr(&output.stderr);
         return;
     };
-    let prefix_lines =
-        |text: String| -> String { text.lines().map(|line| format!("{node:name_width$}  {}\n", sanitize_lines(line))).collect() };
+    let prefix_lines = |text: String| -> String {
+        text.lines().map(|line| format!("{node:name_width$}  {}\n", sanitize_lines(line))).collect()
+    };
     let _ = report::stream_text(&prefix_lines(output.stdout_text()));
     report::print_raw_stderr(prefix_lines(output.stderr_text()).as_bytes());
     match &output.exit {
         CommandExit::Code(0) => {}
-        CommandExit::Code(code) => report::print_message(&format!("{node:name_width$}  exit status {code}")),
-        CommandExit::Signal(name) => report::print_message(&format!("{node:name_width$}  ended by SIG{name}")),
+        CommandExit::Code(code) => {
+            report::print_message(&format!("{node:name_width$}  exit status {code}"))
+        }
+        CommandExit::Signal(name) => {
+            report::print_message(&format!("{node:name_width$}  ended by SIG{name}"))
+        }
     }
 }
 
-/// Returns one node's result as a JSON object, which has the same keys whether or not the command ran.
+/// Returns one node's result as a JSON object, which has the same keys whether or not the command
+/// ran.
 fn result_to_json(node: &str, result: &ExecResult) -> serde_json::Value {
     match result {
         Ok(output) => {
@@ -164,13 +198,26 @@ fn result_to_json(node: &str, result: &ExecResult) -> serde_json::Value {
                 CommandExit::Signal(name) => (None, Some(name)),
             };
             json!({
-                "node": node, "exit": code, "signal": signal, "stdout": output.stdout_text(), "stderr": output.stderr_text(),
-                "seconds": output.elapsed.as_secs_f64(), "error": null,
+                "node": node,
+                "exit": code,
+                "signal": signal,
+                "stdout": output.stdout_text(),
+                "stderr": output.stderr_text(),
+                "seconds": output.elapsed.as_secs_f64(),
+                "error": null,
             })
         }
         Err(error) => {
             let error = error_with_hint(error).to_json();
-            json!({ "node": node, "exit": null, "signal": null, "stdout": "", "stderr": "", "seconds": null, "error": error })
+            json!({
+                "node": node,
+                "exit": null,
+                "signal": null,
+                "stdout": "",
+                "stderr": "",
+                "seconds": null,
+                "error": error,
+            })
         }
     }
 }
@@ -180,7 +227,12 @@ mod tests {
     use super::*;
 
     fn result_with_exit(exit: CommandExit) -> ExecResult {
-        Ok(CommandOutput { exit, stdout: b"a\n".to_vec(), stderr: Vec::new(), elapsed: Duration::from_millis(1500) })
+        Ok(CommandOutput {
+            exit,
+            stdout: b"a\n".to_vec(),
+            stderr: Vec::new(),
+            elapsed: Duration::from_millis(1500),
+        })
     }
 
     #[test]
@@ -190,23 +242,49 @@ mod tests {
         let node = "a".to_owned();
         let command = "x".to_owned();
         let timeout = Duration::from_secs(1);
-        let late = RemoteError::Timeout { node, command, timeout, partial_stdout: remote::PartialStdout::default() };
+        let late = RemoteError::Timeout {
+            node,
+            command,
+            timeout,
+            partial_stdout: remote::PartialStdout::default(),
+        };
         assert_eq!(exit_status_of(&Err(late)), 124);
-        assert_eq!(exit_status_of(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);
+        assert_eq!(
+            exit_status_of(&Err(RemoteError::Lost {
+                node: "a".to_owned(),
+                reason: "x".to_owned()
+            })),
+            255
+        );
     }
 
     #[test]
     fn json_has_the_same_keys_for_output_and_errors() {
         let json = result_to_json("a", &result_with_exit(CommandExit::Code(0)));
-        assert_eq!((&json["exit"], &json["stdout"], &json["error"]), (&json!(0), &json!("a\n"), &json!(null)));
-        let json = result_to_json("a", &Err(RemoteError::Refused { node: "a".to_owned(), address: "a:22".to_owned() }));
-        assert_eq!((&json["exit"], &json["error"]["kind"], &json["error"]["node"]), (&json!(null), &json!("failed"), &json!("a")));
+        assert_eq!(
+            (&json["exit"], &json["stdout"], &json["error"]),
+            (&json!(0), &json!("a\n"), &json!(null))
+        );
+        let json = result_to_json(
+            "a",
+            &Err(RemoteError::Refused { node: "a".to_owned(), address: "a:22".to_owned() }),
+        );
+        assert_eq!(
+            (&json["exit"], &json["error"]["kind"], &json["error"]["node"]),
+            (&json!(null), &json!("failed"), &json!("a"))
+        );
     }
 
     #[test]
     fn lost_connection_does_not_advise_a_blind_retry() {
-        let error = error_with_hint(&RemoteError::Lost { node: "a".to_owned(), reason: "no answer for 20 s".to_owned() });
+        let error = error_with_hint(&RemoteError::Lost {
+            node: "a".to_owned(),
+            reason: "no answer for 20 s".to_owned(),
+        });
         assert_eq!(error.node.as_deref(), Some("a"));
-        assert!(error.hints.iter().all(|hint| hint.contains("check the node before you run it again")) && !error.hints.is_empty());
+        assert!(
+            error.hints.iter().all(|hint| hint.contains("check the node before you run it again"))
+                && !error.hints.is_empty()
+        );
     }
 }

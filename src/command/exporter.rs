@@ -1,4 +1,5 @@
-//! `mfsctl exporter`: serves the cluster's metrics over HTTP for Prometheus. The entry point is [`run_exporter`].
+//! `mfsctl exporter`: serves the cluster's metrics over HTTP for Prometheus. The entry point is
+//! [`run_exporter`].
 
 mod collector;
 mod server;
@@ -40,7 +41,8 @@ pub struct ExporterArgs {
     pub interval: u32,
 }
 
-/// Runs `mfsctl exporter`: collects metrics in the background and serves them over HTTP until a signal arrives.
+/// Runs `mfsctl exporter`: collects metrics in the background and serves them over HTTP until a
+/// signal arrives.
 pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let listener = TcpListener::bind(args.listen).map_err(|e| {
@@ -50,17 +52,31 @@ pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()>
     let address = listener.local_addr().unwrap_or(args.listen);
     let interrupt = InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
     let interval = Duration::from_secs(u64::from(args.interval));
-    let collector =
-        MetricsCollector::start(cluster, Arc::clone(&context.connector), usize::from(context.global.jobs), interval, interrupt.clone());
-    report::print_message(&format!("metrics of {} on http://{address}/metrics, collected every {} s", collector.cluster, args.interval));
+    let collector = MetricsCollector::start(
+        cluster,
+        Arc::clone(&context.connector),
+        usize::from(context.global.jobs),
+        interval,
+        interrupt.clone(),
+    );
+    report::print_message(&format!(
+        "metrics of {} on http://{address}/metrics, collected every {} s",
+        collector.cluster, args.interval
+    ));
     if !address.ip().is_loopback() {
-        report::print_message("warning: everybody who can reach this address can read names, addresses and state of the cluster");
+        report::print_message(
+            "warning: everybody who can reach this address can read names, addresses and state of \
+             the cluster",
+        );
     }
-    server::serve_http(&listener, &|path| collector.handle_get(path), &|| interrupt.is_requested() || collector.has_stopped())
-        .map_err(|e| Error::failed(format!("{address}: {e}")))?;
+    server::serve_http(&listener, &|path| collector.handle_get(path), &|| {
+        interrupt.is_requested() || collector.has_stopped()
+    })
+    .map_err(|e| Error::failed(format!("{address}: {e}")))?;
     if interrupt.is_requested() {
         Ok(())
     } else {
-        Err(Error::failed("the background collection stopped unexpectedly").hint("this is a bug in mfsctl: please report it"))
+        Err(Error::failed("the background collection stopped unexpectedly")
+            .hint("this is a bug in mfsctl: please report it"))
     }
 }

@@ -1,5 +1,6 @@
-//! `mfsctl switchover`, `mfsctl failback` and `mfsctl failover`: a planned switchover to the other master, or a forced failover with
-//! `--force`. The entry points are [`run_switchover_command`], [`run_failback`] and [`run_failover`].
+//! `mfsctl switchover`, `mfsctl failback` and `mfsctl failover`: a planned switchover to the other
+//! master, or a forced failover with `--force`. The entry points are [`run_switchover_command`],
+//! [`run_failback`] and [`run_failover`].
 
 mod force;
 
@@ -41,8 +42,9 @@ pub struct SwitchoverArgs {
     change: ChangeOptions,
 }
 
-const ACCEPT_HELP: &str = "Continue if this preflight check fails: chunkservers-connected, metaloggers-current, configuration-tried, \
-                           same-versions (may be repeated)";
+const ACCEPT_HELP: &str = "Continue if this preflight check fails: chunkservers-connected, \
+                           metaloggers-current, configuration-tried, same-versions (may be \
+                           repeated)";
 
 /// Promote the standby; with --force, even if the active master is dead
 ///
@@ -106,14 +108,20 @@ pub struct FailbackArgs {
     change: ChangeOptions,
 }
 
-/// Runs `mfsctl failover`: a planned switchover to the other master or, with `--force`, a failover without the active master.
+/// Runs `mfsctl failover`: a planned switchover to the other master or, with `--force`, a failover
+/// without the active master.
 pub fn run_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()> {
     if args.force {
         return force::run_forced_failover(context, args);
     }
     run_switchover_command(
         context,
-        &SwitchoverArgs { to: args.to.clone(), accept: args.accept.clone(), warm_wait: args.warm_wait, change: args.change },
+        &SwitchoverArgs {
+            to: args.to.clone(),
+            accept: args.accept.clone(),
+            warm_wait: args.warm_wait,
+            change: args.change,
+        },
     )
 }
 

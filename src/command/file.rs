@@ -1,5 +1,5 @@
-//! `mfsctl file` and `mfsctl dir`: show what the master knows about files and directories, find missing chunks, and repair files. The entry
-//! points are [`run_file`] and [`run_dir`].
+//! `mfsctl file` and `mfsctl dir`: show what the master knows about files and directories, find
+//! missing chunks, and repair files. The entry points are [`run_file`] and [`run_dir`].
 
 mod check;
 mod disk_errors;
@@ -94,14 +94,18 @@ pub fn run_file(context: &CommandContext, args: &FileArgs) -> Result<()> {
     }
 }
 
-/// Runs `mfsctl dir info`: prints the numbers of files, directories, chunks and bytes below each path.
+/// Runs `mfsctl dir info`: prints the numbers of files, directories, chunks and bytes below each
+/// path.
 pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
     let DirCommand::Info { paths } = &args.command;
     let paths = files::parse_paths(paths)?;
     let cluster = context.load_cluster()?;
     let totals = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
         let entries = files::lookup_paths(files, &paths)?;
-        let stats = paths.iter().zip(&entries).map(|(path, e)| files.query_stats(e.inode).map_err(|e| error_with_path(path, e)));
+        let stats = paths
+            .iter()
+            .zip(&entries)
+            .map(|(path, e)| files.query_stats(e.inode).map_err(|e| error_with_path(path, e)));
         stats.collect::<Result<Vec<_>>>()
     })?;
     if context.is_json() {
@@ -111,41 +115,71 @@ pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
             paths.iter().zip(&totals).map(|(path, stats)| (path, json!({ "sums": stats }))),
         );
     } else {
-        report::print_data(&report::files::render_directory_stats(&paths, &totals, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_directory_stats(
+            &paths,
+            &totals,
+            context.color,
+            table::terminal_width(),
+        ));
     }
     Ok(())
 }
 
-/// Runs `mfsctl file info`: prints each file's attributes, goal and chunks, and the chunkservers that hold them.
+/// Runs `mfsctl file info`: prints each file's attributes, goal and chunks, and the chunkservers
+/// that hold them.
 fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
     let file_infos = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
         let entries = files::lookup_paths(files, &paths)?;
         if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
-            return Err(
-                Error::input(format!("{}: not a file", path::display_path(path))).hint("for directories use `mfsctl dir info PATH`")
-            );
+            return Err(Error::input(format!("{}: not a file", path::display_path(path)))
+                .hint("for directories use `mfsctl dir info PATH`"));
         }
         let mut file_infos = Vec::new();
         for (path, entry) in paths.iter().zip(entries) {
-            let chunks = files.list_chunks(entry.inode, entry.attr.length).map_err(|e| error_with_path(path, e))?;
-            let policy = files.query_policies(entry.inode, false).map_err(|e| error_with_path(path, e))?;
-            file_infos.push((path.clone(), entry, policy.into_iter().next().map(|p| p.value), chunks));
+            let chunks = files
+                .list_chunks(entry.inode, entry.attr.length)
+                .map_err(|e| error_with_path(path, e))?;
+            let policy =
+                files.query_policies(entry.inode, false).map_err(|e| error_with_path(path, e))?;
+            file_infos.push((
+                path.clone(),
+                entry,
+                policy.into_iter().next().map(|p| p.value),
+                chunks,
+            ));
         }
         Ok(file_infos)
     })?;
     if context.is_json() {
         let list = file_infos.iter().map(|(path, entry, policy, chunks)| {
-            (path, json!({ "inode": entry.inode, "attributes": entry.attr, "goal": policy, "chunks": chunks }))
+            (
+                path,
+                json!({
+                    "inode": entry.inode,
+                    "attributes": entry.attr,
+                    "goal": policy,
+                    "chunks": chunks,
+                }),
+            )
         });
         files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
     let now = jiff::Zoned::now();
     for (path, entry, policy, chunks) in &file_infos {
-        let node_name = |address| cluster.nodes.iter().find(|n| n.address == address).map(|n| n.name.clone());
-        report::print_data(&report::files::render_file_chunks(path, entry, policy.as_ref(), chunks, &node_name, &now, context.color));
+        let node_name =
+            |address| cluster.nodes.iter().find(|n| n.address == address).map(|n| n.name.clone());
+        report::print_data(&report::files::render_file_chunks(
+            path,
+            entry,
+            policy.as_ref(),
+            chunks,
+            &node_name,
+            &now,
+            context.color,
+        ));
     }
     Ok(())
 }

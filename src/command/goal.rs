@@ -1,12 +1,15 @@
-//! `mfsctl goal` and `mfsctl class`: how many copies of a file are kept, and where. The entry points are [`run_goal`] and [`run_class`].
+//! `mfsctl goal` and `mfsctl class`: how many copies of a file are kept, and where. The entry
+//! points are [`run_goal`] and [`run_class`].
 //!
-//! The same command works with every MooseFS version: a number is a goal if the version has goals, and otherwise the storage class with
-//! that many copies.
+//! The same command works with every MooseFS version: a number is a goal if the version has goals,
+//! and otherwise the storage class with that many copies.
 
 mod create;
 mod wait;
 
-use moosefs::protocol::files::{DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy};
+use moosefs::protocol::files::{
+    DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy,
+};
 use moosefs::protocol::{ReleaseVersion, StorageClass};
 use serde_json::json;
 
@@ -156,8 +159,8 @@ struct GoalRequest {
     class_to_create: Option<NewStorageClass>,
 }
 
-/// Returns the fewest copies that a chunk of this class has once replication is complete. Archived chunks may have fewer copies than
-/// others.
+/// Returns the fewest copies that a chunk of this class has once replication is complete. Archived
+/// chunks may have fewer copies than others.
 fn min_copies(class: &StorageClass) -> u8 {
     class.archive.as_ref().map_or(class.copies, |a| a.placement.copies().min(class.copies))
 }
@@ -167,16 +170,27 @@ fn class_with_copies(copies: u8) -> Result<NewStorageClass> {
     NewStorageClass::with_copies(copies).map_err(|error| Error::input(error.to_string()))
 }
 
-/// Resolves a number of copies or a class name to the policy to set on a master of this version, given its existing `classes`. Fails for an
-/// unknown class name.
-fn resolve_goal(goal_arg: &str, version: ReleaseVersion, classes: &[StorageClass]) -> Result<GoalRequest> {
+/// Resolves a number of copies or a class name to the policy to set on a master of this version,
+/// given its existing `classes`. Fails for an unknown class name.
+fn resolve_goal(
+    goal_arg: &str,
+    version: ReleaseVersion,
+    classes: &[StorageClass],
+) -> Result<GoalRequest> {
     let number = goal_arg.parse::<u8>().ok().filter(|n| (1..=9).contains(n));
     if let Some(goal) = number.filter(|_| version.major < 4) {
-        return Ok(GoalRequest { policy: StoragePolicy::Goal(goal), class: class_with_copies(goal)?.into(), class_to_create: None });
+        return Ok(GoalRequest {
+            policy: StoragePolicy::Goal(goal),
+            class: class_with_copies(goal)?.into(),
+            class_to_create: None,
+        });
     }
-    // MooseFS 4 names its built-in classes 2CP and 3CP, and those of an upgraded file system 1 to 9.
+    // MooseFS 4 names its built-in classes 2CP and 3CP, and those of an upgraded file system 1
+    // to 9.
     let find_class = |name: &str| classes.iter().find(|c| c.name == name);
-    if let Some(class) = find_class(goal_arg).or_else(|| number.and_then(|n| find_class(&format!("{n}CP")))) {
+    if let Some(class) =
+        find_class(goal_arg).or_else(|| number.and_then(|n| find_class(&format!("{n}CP"))))
+    {
         return Ok(GoalRequest {
             policy: StoragePolicy::Class(class.name.clone()),
             class: StorageClass { files: 0, ..class.clone() },
@@ -185,113 +199,186 @@ fn resolve_goal(goal_arg: &str, version: ReleaseVersion, classes: &[StorageClass
     }
     if let Some(copies) = number {
         let new = class_with_copies(copies)?;
-        return Ok(GoalRequest { policy: StoragePolicy::Class(new.name.clone()), class: new.clone().into(), class_to_create: Some(new) });
+        return Ok(GoalRequest {
+            policy: StoragePolicy::Class(new.name.clone()),
+            class: new.clone().into(),
+            class_to_create: Some(new),
+        });
     }
     let names: Vec<&str> = classes.iter().map(|c| c.name.as_str()).collect();
-    Err(Error::input(format!("{}: there is no storage class of that name", quote_if_needed(goal_arg)))
-        .hint(format!("available classes: {}", names.join(", "))))
+    Err(Error::input(format!(
+        "{}: there is no storage class of that name",
+        quote_if_needed(goal_arg)
+    ))
+    .hint(format!("available classes: {}", names.join(", "))))
 }
 
-/// Converts the current policies of files into storage classes, each with the number of files that use it.
-fn classes_in_use(settings: Vec<SettingCount<StoragePolicy>>, classes: &[StorageClass]) -> Vec<StorageClass> {
+/// Converts the current policies of files into storage classes, each with the number of files that
+/// use it.
+fn classes_in_use(
+    settings: Vec<SettingCount<StoragePolicy>>,
+    classes: &[StorageClass],
+) -> Vec<StorageClass> {
     let class = |policy: StoragePolicy| match policy {
         StoragePolicy::Class(name) => classes.iter().find(|c| c.name == name).cloned(),
-        StoragePolicy::Goal(goal) => {
-            class_with_copies(goal).ok().map(|class| StorageClass { name: format!("goal {goal}"), ..class.into() })
-        }
+        StoragePolicy::Goal(goal) => class_with_copies(goal)
+            .ok()
+            .map(|class| StorageClass { name: format!("goal {goal}"), ..class.into() }),
     };
-    settings.into_iter().filter_map(|setting| Some(StorageClass { files: setting.files, ..class(setting.value)? })).collect()
+    settings
+        .into_iter()
+        .filter_map(|setting| Some(StorageClass { files: setting.files, ..class(setting.value)? }))
+        .collect()
 }
 
-/// Runs `mfsctl goal set` and `class set`: checks the number of chunkservers and the free space, and sets the goal or class on the paths,
-/// creating the class if necessary. With `--wait`, waits for the copies.
+/// Runs `mfsctl goal set` and `class set`: checks the number of chunkservers and the free space,
+/// and sets the goal or class on the paths, creating the class if necessary. With `--wait`, waits
+/// for the copies.
 fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
     let paths = files::parse_paths(&args.targets.paths)?;
     let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (request, master_report, sums, before) = files::with_operation_session(&mut operation, RequiredAccess::Write, |files| {
-        let entries = files::lookup_paths(files, &paths)?;
-        let directory = paths.iter().zip(&entries).find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_directory());
-        if let Some((directory, _)) = directory {
-            return Err(Error::input(format!("{}: only new files get the goal of a directory", path::display_path(directory)))
+    let (request, master_report, sums, before) =
+        files::with_operation_session(&mut operation, RequiredAccess::Write, |files| {
+            let entries = files::lookup_paths(files, &paths)?;
+            let directory = paths
+                .iter()
+                .zip(&entries)
+                .find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_directory());
+            if let Some((directory, _)) = directory {
+                return Err(Error::input(format!(
+                    "{}: only new files get the goal of a directory",
+                    path::display_path(directory)
+                ))
                 .nothing_changed()
-                .hint("add --recursive to change its files and wait for them, or leave out --wait"));
-        }
-        let master_report = files.query_master_report()?;
-        let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
-        let request = resolve_goal(&args.goal, master_report.version, classes)?;
-        let mut sums = DirStats::default();
-        let mut before = Vec::new();
-        for (path, entry) in paths.iter().zip(&entries).filter(|(_, e)| args.targets.recursive || !e.attr.is_directory()) {
-            let stats = files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
-            sums.size = sums.size.saturating_add(stats.size);
-            sums.real_size = sums.real_size.saturating_add(stats.real_size);
-            let settings = files.query_policies(entry.inode, args.targets.recursive).map_err(|e| error_with_entry(path, entry, e))?;
-            before.extend(classes_in_use(settings, classes));
-        }
-        Ok((request, master_report, sums, before))
-    })?;
+                .hint(
+                    "add --recursive to change its files and wait for them, or leave out --wait",
+                ));
+            }
+            let master_report = files.query_master_report()?;
+            let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
+            let request = resolve_goal(&args.goal, master_report.version, classes)?;
+            let mut sums = DirStats::default();
+            let mut before = Vec::new();
+            for (path, entry) in paths
+                .iter()
+                .zip(&entries)
+                .filter(|(_, e)| args.targets.recursive || !e.attr.is_directory())
+            {
+                let stats =
+                    files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
+                sums.size = sums.size.saturating_add(stats.size);
+                sums.real_size = sums.real_size.saturating_add(stats.real_size);
+                let settings = files
+                    .query_policies(entry.inode, args.targets.recursive)
+                    .map_err(|e| error_with_entry(path, entry, e))?;
+                before.extend(classes_in_use(settings, classes));
+            }
+            Ok((request, master_report, sums, before))
+        })?;
     let servers = &master_report.chunkservers;
     // An operator who gives a number wants exactly that many copies, even if files have more now.
     let is_number = args.goal.parse::<u8>().is_ok();
-    let mut losses = if is_number { Vec::new() } else { copy_loss::losses_from_class_change(&before, &request.class, servers) };
-    losses.extend(copy_loss::loss_from_class_labels(&request.class, servers).filter(|_| losses.is_empty()));
+    let mut losses = if is_number {
+        Vec::new()
+    } else {
+        copy_loss::losses_from_class_change(&before, &request.class, servers)
+    };
+    losses.extend(
+        copy_loss::loss_from_class_labels(&request.class, servers).filter(|_| losses.is_empty()),
+    );
     ensure_passed_or_accepted(&classes::check_no_copy_loss(&losses), &accepted)?;
     let fit = request.class.keep_on.fit(request.class.modes[0], servers);
     let copies = fit.required;
     if fit.placed < copies {
-        let message = format!("{copies} replicas are requested, but only {} can be created", fit.placed);
+        let message =
+            format!("{copies} replicas are requested, but only {} can be created", fit.placed);
         if args.wait {
-            return Err(Error::new(ErrorKind::Refused, format!("{message}: there is nothing to wait for"))
-                .nothing_changed()
-                .hint("without --wait the goal is set now, and the replicas are created when there are more chunkservers"));
+            return Err(Error::new(
+                ErrorKind::Refused,
+                format!("{message}: there is nothing to wait for"),
+            )
+            .nothing_changed()
+            .hint(
+                "without --wait the goal is set now, and the replicas are created when there are \
+                 more chunkservers",
+            ));
         }
-        report::print_message(&format!("warning: {message}: each chunk gets {} until there are more chunkservers", fit.placed));
+        report::print_message(&format!(
+            "warning: {message}: each chunk gets {} until there are more chunkservers",
+            fit.placed
+        ));
     }
     if copies == 1 {
         report::print_message(
-            "warning: with one replica, these files are lost if a disk fails, and cannot be read while their chunkserver is offline",
+            "warning: with one replica, these files are lost if a disk fails, and cannot be read \
+             while their chunkserver is offline",
         );
     }
     let extra_bytes = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
     if extra_bytes > 0 {
-        report::print_message(&format_space_forecast(extra_bytes, master_report.info.total_space, master_report.info.available_space));
+        report::print_message(&format_space_forecast(
+            extra_bytes,
+            master_report.info.total_space,
+            master_report.info.available_space,
+        ));
     }
-    let access = if request.class_to_create.is_some() { RequiredAccess::Admin } else { RequiredAccess::Write };
+    let access = if request.class_to_create.is_some() {
+        RequiredAccess::Admin
+    } else {
+        RequiredAccess::Write
+    };
     let recursive = args.targets.recursive;
     file_settings::apply_to_paths(&mut operation, access, &paths, |files, entry| {
         let result = files.set_policy(entry.inode, &request.policy, recursive);
-        let Some(class) = request.class_to_create.as_ref().filter(|_| matches!(result, Err(FilesError::Status(MasterStatus::NOSUCHCLASS))))
+        let Some(class) = request
+            .class_to_create
+            .as_ref()
+            .filter(|_| matches!(result, Err(FilesError::Status(MasterStatus::NOSUCHCLASS))))
         else {
             return result;
         };
         files.create_class(class)?;
-        report::print_message(&format!("created the storage class {} with {copies} replicas", class.name));
+        report::print_message(&format!(
+            "created the storage class {} with {copies} replicas",
+            class.name
+        ));
         files.set_policy(entry.inode, &request.policy, recursive)
     })?;
-    if args.wait { wait::wait_for_copies(&mut operation, &paths, min_copies(&request.class)) } else { Ok(()) }
+    if args.wait {
+        wait::wait_for_copies(&mut operation, &paths, min_copies(&request.class))
+    } else {
+        Ok(())
+    }
 }
 
 /// Describes how much more space the copies need, as a warning if that exceeds `free`.
 ///
-/// The master sums up the space once a second, so a `total` of zero means that it has just started, not that everything is full.
+/// The master sums up the space once a second, so a `total` of zero means that it has just started,
+/// not that everything is full.
 fn format_space_forecast(extra_bytes: u64, total: u64, free: u64) -> String {
     let needed = format::format_bytes(extra_bytes);
     let available = format::format_bytes(free);
     if total == 0 {
         format!("the replicas need {needed} more; the master does not know yet how much is free")
     } else if extra_bytes > free {
-        format!("warning: the replicas need {needed} more, but only {available} are free: not all of them can be created")
+        format!(
+            "warning: the replicas need {needed} more, but only {available} are free: not all of \
+             them can be created"
+        )
     } else {
         format!("the replicas need {needed} more; {available} are free")
     }
 }
 
-/// Runs `mfsctl class list`: prints the master's storage classes, their usage, and whether there are enough chunkservers for each.
+/// Runs `mfsctl class list`: prints the master's storage classes, their usage, and whether there
+/// are enough chunkservers for each.
 fn run_class_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let master_report = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| Ok(files.query_master_report()?))?;
+    let master_report = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+        Ok(files.query_master_report()?)
+    })?;
     let classes = master_report.optional_stats.classes.unwrap_or_default();
     if context.is_json() {
         report::print_json(&json!({ "cluster": cluster.name, "classes": classes }));
@@ -300,16 +387,36 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
     let mut rows = Vec::new();
     for c in &classes {
         let count = |n: u32| format::format_number(u64::from(n));
-        let labels = c.create_on.as_ref().map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
-        let archive = c
-            .archive
+        let labels = c
+            .create_on
             .as_ref()
-            .map(|a| format!("{} after {}", a.placement, report::files::format_short_duration(u64::from(a.after_hours) * 3600)));
+            .map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
+        let archive = c.archive.as_ref().map(|a| {
+            format!(
+                "{} after {}",
+                a.placement,
+                report::files::format_short_duration(u64::from(a.after_hours) * 3600)
+            )
+        });
         let archive = archive.unwrap_or_else(|| "-".to_owned());
-        let texts = [format::sanitize_line(&c.name), c.copies.to_string(), labels, archive, count(c.files), count(c.directories)];
-        rows.push(texts.map(table::plain_cell).into_iter().chain([report::files::class_fulfillment_cell(c.keep_fulfillment)]).collect());
+        let texts = [
+            format::sanitize_line(&c.name),
+            c.copies.to_string(),
+            labels,
+            archive,
+            count(c.files),
+            count(c.directories),
+        ];
+        rows.push(
+            texts
+                .map(table::plain_cell)
+                .into_iter()
+                .chain([report::files::class_fulfillment_cell(c.keep_fulfillment)])
+                .collect(),
+        );
     }
-    let headers = ["class", "replicas", "labels", "archive", "files", "directories", "chunkservers"];
+    let headers =
+        ["class", "replicas", "labels", "archive", "files", "directories", "chunkservers"];
     report::print_data(&table::render_table("Storage classes", &headers, &rows, context.color));
     Ok(())
 }
@@ -327,31 +434,51 @@ mod tests {
     #[test]
     fn space_warning_requires_a_known_total() {
         assert!(format_space_forecast(2048, 0, 0).ends_with("does not know yet how much is free"));
-        assert!(format_space_forecast(2048, 4096, 1024).starts_with("warning: the replicas need 2 KiB more, but only 1 KiB are free"));
-        assert_eq!(format_space_forecast(2048, 4096, 4096), "the replicas need 2 KiB more; 4 KiB are free");
+        assert!(
+            format_space_forecast(2048, 4096, 1024)
+                .starts_with("warning: the replicas need 2 KiB more, but only 1 KiB are free")
+        );
+        assert_eq!(
+            format_space_forecast(2048, 4096, 4096),
+            "the replicas need 2 KiB more; 4 KiB are free"
+        );
     }
 
     #[test]
     fn a_number_means_copies_in_every_version() {
         let old = ReleaseVersion::new(3, 0, 97);
         let new = ReleaseVersion::new(4, 59, 2);
-        let mut classes = [storage_class("2CP", "2"), storage_class("3CP", "3"), storage_class("rooms", "A,B,C")];
+        let mut classes =
+            [storage_class("2CP", "2"), storage_class("3CP", "3"), storage_class("rooms", "A,B,C")];
         let meant = |typed: &str, version, classes: &[StorageClass]| {
-            resolve_goal(typed, version, classes).map(|w| (w.policy, w.class.copies, min_copies(&w.class)))
+            resolve_goal(typed, version, classes)
+                .map(|w| (w.policy, w.class.copies, min_copies(&w.class)))
         };
         let upgraded = [storage_class("1", "1"), storage_class("2", "2")];
         assert_eq!(meant("2", old, &[]).unwrap(), (StoragePolicy::Goal(2), 2, 2));
         assert_eq!(meant("2", new, &classes).unwrap(), (StoragePolicy::Class("2CP".into()), 2, 2));
         assert_eq!(meant("2", new, &upgraded).unwrap(), (StoragePolicy::Class("2".into()), 2, 2));
-        classes[2].archive = Some(ArchiveRule { placement: ChunkPlacement::parse("EC4+1").unwrap(), after_hours: 24 });
-        assert_eq!(meant("rooms", old, &classes).unwrap(), (StoragePolicy::Class("rooms".into()), 3, 2));
+        classes[2].archive = Some(ArchiveRule {
+            placement: ChunkPlacement::parse("EC4+1").unwrap(),
+            after_hours: 24,
+        });
+        assert_eq!(
+            meant("rooms", old, &classes).unwrap(),
+            (StoragePolicy::Class("rooms".into()), 3, 2)
+        );
         let made = resolve_goal("4", new, &classes).unwrap();
         assert_eq!(
             (made.policy, made.class_to_create),
             (StoragePolicy::Class("4CP".into()), Some(NewStorageClass::with_copies(4).unwrap()))
         );
         for wrong in ["0", "10", "", "none"] {
-            assert!(resolve_goal(wrong, new, &classes).unwrap_err().to_string().contains("no storage class"), "{wrong}");
+            assert!(
+                resolve_goal(wrong, new, &classes)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("no storage class"),
+                "{wrong}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! `mfsctl ha`: shows the state of the HA agents, and suspends automatic failover during work on the masters. The entry point is
-//! [`run_ha`].
+//! `mfsctl ha`: shows the state of the HA agents, and suspends automatic failover during work on
+//! the masters. The entry point is [`run_ha`].
 
 mod hold;
 
@@ -53,7 +53,8 @@ pub fn run_ha(context: &CommandContext, args: &HaArgs) -> Result<()> {
     }
 }
 
-/// Runs `mfsctl ha status`: prints the HA state of both masters side by side, with the findings. Fails if it is not healthy.
+/// Runs `mfsctl ha status`: prints the HA state of both masters side by side, with the findings.
+/// Fails if it is not healthy.
 fn run_ha_status(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
@@ -63,10 +64,20 @@ fn run_ha_status(context: &CommandContext) -> Result<()> {
         report::print_json(&report::ha::ha_status_json(&cluster, &agent_reports, &findings));
     } else {
         let width = table::terminal_width().unwrap_or(100);
-        report::print_data(&report::ha::render_ha_status(&cluster, &agent_reports, &findings, context.color, Some(width)));
+        report::print_data(&report::ha::render_ha_status(
+            &cluster,
+            &agent_reports,
+            &findings,
+            context.color,
+            Some(width),
+        ));
     }
     if is_healthy(&findings) {
         return Ok(());
     }
-    Err(Error::failed(format!("{}: automatic failover is {}", cluster.name, health_headline(&findings))))
+    Err(Error::failed(format!(
+        "{}: automatic failover is {}",
+        cluster.name,
+        health_headline(&findings)
+    )))
 }

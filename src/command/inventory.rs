@@ -20,9 +20,10 @@ use crate::report;
 use crate::report::format::format_count;
 use crate::report::mask::SecretMasker;
 
-/// The note of `inventory init` when it makes the masters chunkservers, because only one other machine would store chunks.
-const MASTERS_STORE_CHUNKS_NOTE: &str =
-    "guessed: the masters are chunkservers too, so that every file has a second replica; see --chunkservers";
+/// The note of `inventory init` when it makes the masters chunkservers, because only one other
+/// machine would store chunks.
+const MASTERS_STORE_CHUNKS_NOTE: &str = "guessed: the masters are chunkservers too, so that every \
+                                         file has a second replica; see --chunkservers";
 
 /// Check, show or write inventories
 ///
@@ -120,7 +121,8 @@ pub fn run_inventory(context: &CommandContext, args: &InventoryArgs) -> Result<(
     }
 }
 
-/// Runs `mfsctl inventory check`: loads the inventory, and prints a summary or its errors and warnings.
+/// Runs `mfsctl inventory check`: loads the inventory, and prints a summary or its errors and
+/// warnings.
 fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Result<()> {
     if !context.is_json() {
         let loaded = context.load_inventory(args.without_secrets)?;
@@ -130,41 +132,68 @@ fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Re
     let (path, overlays) = context.resolve_inventory()?;
     let age_identities = context.global.age_identity.clone();
     let without_secrets = args.without_secrets;
-    let options = LoadOptions { overlays, age_identities, without_secrets, ..LoadOptions::default() };
+    let options =
+        LoadOptions { overlays, age_identities, without_secrets, ..LoadOptions::default() };
     let result = inventory::load_inventory(&path, &options);
     let (nodes, diagnostics) = match &result {
         Ok(loaded) => (loaded.cluster.nodes.len(), &loaded.warnings),
         Err(errors) => (0, errors),
     };
-    let to_json = |d: &Diagnostic| json!({ "file": d.file, "line": d.line, "column": d.column, "message": d.message, "hint": d.hint });
-    let list = |warning: bool| diagnostics.iter().filter(|d| d.warning == warning).map(to_json).collect::<Vec<_>>();
-    report::print_json(&json!({ "ok": result.is_ok(), "nodes": nodes, "errors": list(false), "warnings": list(true) }));
+    let to_json = |d: &Diagnostic| {
+        json!({
+            "file": d.file,
+            "line": d.line,
+            "column": d.column,
+            "message": d.message,
+            "hint": d.hint,
+        })
+    };
+    let list = |warning: bool| {
+        diagnostics.iter().filter(|d| d.warning == warning).map(to_json).collect::<Vec<_>>()
+    };
+    report::print_json(&json!({
+        "ok": result.is_ok(),
+        "nodes": nodes,
+        "errors": list(false),
+        "warnings": list(true),
+    }));
     result.map(drop).map_err(|errors| Error::input(format_error_count(&errors)))
 }
 
-/// Runs `mfsctl inventory show`: prints the resolved inventory, or one of its nodes, with secrets masked.
+/// Runs `mfsctl inventory show`: prints the resolved inventory, or one of its nodes, with secrets
+/// masked.
 fn run_inventory_show(context: &CommandContext, args: &InventoryShowArgs) -> Result<()> {
     let cluster = context.load_inventory(args.reading.without_secrets)?.cluster;
     let Some(name) = &args.node else { return print_masked(context, &cluster, &cluster) };
     let nodes: Vec<&str> = cluster.nodes.iter().map(|n| n.name.as_str()).collect();
-    let unknown = || Error::input(format!("no node {name:?} in the inventory")).hint(format!("nodes: {}", format_word_list(&nodes)));
+    let unknown = || {
+        Error::input(format!("no node {name:?} in the inventory"))
+            .hint(format!("nodes: {}", format_word_list(&nodes)))
+    };
     print_masked(context, &cluster, cluster.node(name).ok_or_else(unknown)?)
 }
 
-/// Prints `value` as YAML or JSON. Secrets mask themselves when they are serialised, except for the credentials in mirror URLs, which are
-/// masked here.
-fn print_masked(context: &CommandContext, cluster: &Cluster, value: &impl serde::Serialize) -> Result<()> {
+/// Prints `value` as YAML or JSON. Secrets mask themselves when they are serialised, except for the
+/// credentials in mirror URLs, which are masked here.
+fn print_masked(
+    context: &CommandContext,
+    cluster: &Cluster,
+    value: &impl serde::Serialize,
+) -> Result<()> {
     let text = if context.is_json() {
         format!("{:#}", json!(value))
     } else {
-        serde_yaml::to_string(value).map_err(|e| Error::failed(format!("cannot write YAML: {e}")))?
+        serde_yaml::to_string(value)
+            .map_err(|e| Error::failed(format!("cannot write YAML: {e}")))?
     };
     report::print_data(&SecretMasker::from_secrets(cluster.repositories.secrets()).mask(&text));
     Ok(())
 }
 
-/// Summarises the cluster's nodes by role, as in `8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)`.
+/// Summarises the cluster's nodes by role, as in `8 nodes (2 masters, 2 metaloggers, 3
+/// chunkservers, 3 clients)`.
 fn format_node_summary(cluster: &Cluster) -> String {
-    let parts = ROLE_SELECTORS.map(|(_, role)| format_count(cluster.nodes_with_role(role).count(), role.as_str()));
+    let parts = ROLE_SELECTORS
+        .map(|(_, role)| format_count(cluster.nodes_with_role(role).count(), role.as_str()));
     format!("{} ({})", format_count(cluster.nodes.len(), "node"), parts.join(", "))
 }

@@ -1,4 +1,5 @@
-//! `mfsctl jobs`: lists and runs the scheduled jobs, and pauses their expiry. The entry point is [`run_jobs`].
+//! `mfsctl jobs`: lists and runs the scheduled jobs, and pauses their expiry. The entry point is
+//! [`run_jobs`].
 
 mod pause;
 mod run;
@@ -49,11 +50,13 @@ enum JobsCommand {
     Resume(pause::JobsResumeArgs),
 }
 
-/// Dispatches the subcommands of `mfsctl jobs`. None takes the operator lock: jobs give way to it, and a pause must never wait for it.
+/// Dispatches the subcommands of `mfsctl jobs`. None takes the operator lock: jobs give way to it,
+/// and a pause must never wait for it.
 pub fn run_jobs(context: &CommandContext, args: &JobsArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     if cluster.scheduled_jobs().is_empty() {
-        return Err(Error::input("the inventory schedules no jobs").hint("add `jobs: {backup: hourly}`, and run `mfsctl provision`"));
+        return Err(Error::input("the inventory schedules no jobs")
+            .hint("add `jobs: {backup: hourly}`, and run `mfsctl provision`"));
     }
 
     let mut operation = Operation::new(context, &cluster)?;
@@ -72,18 +75,29 @@ pub fn run_jobs(context: &CommandContext, args: &JobsArgs) -> Result<()> {
 
 fn print_jobs(operation: &Operation, mut state: ClusterJobs) -> Result<()> {
     let jobs = operation.cluster.scheduled_jobs().into_iter();
-    let statuses: Vec<JobStatus> = jobs.map(|job| JobStatus { record: state.merged.records.remove(&job.key()), job }).collect();
+    let statuses: Vec<JobStatus> = jobs
+        .map(|job| JobStatus { record: state.merged.records.remove(&job.key()), job })
+        .collect();
     let is_known = !state.answered.is_empty();
 
     if operation.context.is_json() {
         let is_paused = is_known.then(|| state.merged.pause.is_paused());
-        report::print_json(
-            &json!({ "cluster": operation.cluster.name, "jobs": statuses, "expiry_paused": is_paused, "failed": state.failures }),
-        );
+        report::print_json(&json!({
+            "cluster": operation.cluster.name,
+            "jobs": statuses,
+            "expiry_paused": is_paused,
+            "failed": state.failures,
+        }));
     } else {
         let headers = ["name", "task", "node", "schedule", "last success", "last error"];
         let rows: Vec<_> = statuses.iter().map(job_row).collect();
-        report::print_data(&table::render_table_within("jobs", &headers, &rows, operation.context.color, table::terminal_width()));
+        report::print_data(&table::render_table_within(
+            "jobs",
+            &headers,
+            &rows,
+            operation.context.color,
+            table::terminal_width(),
+        ));
         if let Some(problem) = jobs::problems::check_pause(&state.merged.pause) {
             report::print_data(&format::sanitize_line(&problem.message));
         }
@@ -104,7 +118,14 @@ fn job_row(status: &JobStatus) -> Vec<table::TableCell> {
         None => "unknown".to_owned(),
     };
 
-    let cells: [&str; 6] = [&job.name, &job.description(), node, &job.schedule.to_string(), &last_success, status.error().unwrap_or("-")];
+    let cells: [&str; 6] = [
+        &job.name,
+        &job.description(),
+        node,
+        &job.schedule.to_string(),
+        &last_success,
+        status.error().unwrap_or("-"),
+    ];
     cells.map(|text| table::plain_cell(format::sanitize_line(text))).to_vec()
 }
 
@@ -112,8 +133,12 @@ fn job_row(status: &JobStatus) -> Vec<table::TableCell> {
 fn describe_failure(output: &CommandOutput) -> String {
     match output.exit {
         // The command is unknown, or the program cannot be run.
-        CommandExit::Code(64 | 126 | 127) => "mfs-jobs is missing or too old: run `mfsctl provision`".to_owned(),
-        _ => format::sanitize_line(output.stderr_text().lines().last().unwrap_or("mfs-jobs has failed without a message")),
+        CommandExit::Code(64 | 126 | 127) => {
+            "mfs-jobs is missing or too old: run `mfsctl provision`".to_owned()
+        }
+        _ => format::sanitize_line(
+            output.stderr_text().lines().last().unwrap_or("mfs-jobs has failed without a message"),
+        ),
     }
 }
 
@@ -122,6 +147,7 @@ fn ensure_no_failures(consequence: &str, failures: &BTreeMap<String, String>) ->
     if failures.is_empty() {
         return Ok(());
     }
-    let lines: Vec<String> = failures.iter().map(|(node, reason)| format!("  {node}: {reason}")).collect();
+    let lines: Vec<String> =
+        failures.iter().map(|(node, reason)| format!("  {node}: {reason}")).collect();
     Err(Error::new(ErrorKind::Incomplete, format!("{consequence}:\n{}", lines.join("\n"))))
 }

@@ -1,4 +1,5 @@
-//! `mfsctl lab`: runs a cluster of virtual machines on this computer. The entry point is [`run_lab`].
+//! `mfsctl lab`: runs a cluster of virtual machines on this computer. The entry point is
+//! [`run_lab`].
 
 mod from_inventory;
 mod progress;
@@ -56,13 +57,15 @@ struct LabUpArgs {
     #[arg(long, value_name = "MIB", default_value_t = MASTER_MEMORY_MIB)]
     #[arg(value_parser = clap::value_parser!(u32).range(i64::from(MASTER_MEMORY_MIB)..=65_536))]
     master_memory: u32,
-    /// Debian release of the nodes, with its MooseFS, keepalived, systemd and OpenSSH [default: bookworm, or the existing lab's]
+    /// Debian release of the nodes, with its MooseFS, keepalived, systemd and OpenSSH [default:
+    /// bookworm, or the existing lab's]
     #[arg(long)]
     suite: Option<DebianSuite>,
     /// Also offer the .deb files of this directory, in component `extra` of the lab's repository
     #[arg(long, value_name = "DIR")]
     packages: Option<PathBuf>,
-    /// Boot this kernel for User-Mode Linux, and give the nodes its modules: DIR/linux.uml and DIR/modules/VERSION
+    /// Boot this kernel for User-Mode Linux, and give the nodes its modules: DIR/linux.uml and
+    /// DIR/modules/VERSION
     #[arg(long, env = "MFSCTL_LAB_KERNEL", value_name = "DIR")]
     kernel: Option<PathBuf>,
     /// Simulate previously used machines: login messages, other shells, a German
@@ -83,9 +86,13 @@ struct LabUpArgs {
 
 /// Accepts the name of a Debian package.
 fn parse_package_name(name: &str) -> std::result::Result<String, &'static str> {
-    let is_valid =
-        name.starts_with(|c: char| c.is_ascii_alphanumeric()) && name.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
-    if is_valid { Ok(name.to_owned()) } else { Err("write the name of a Debian package, such as network-manager") }
+    let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
+    if is_valid {
+        Ok(name.to_owned())
+    } else {
+        Err("write the name of a Debian package, such as network-manager")
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -222,36 +229,63 @@ impl From<LabError> for Error {
 pub fn run_lab(context: &CommandContext, args: LabArgs) -> Result<()> {
     let default_dirs = LabDirs::from_env();
     // The paths must be absolute, because child processes run in other working directories.
-    let absolute = |dir: PathBuf| std::path::absolute(&dir).map_err(|e| Error::input(format!("{}: {e}", dir.display())));
-    let dirs =
-        LabDirs { cache: absolute(args.cache.unwrap_or(default_dirs.cache))?, state: absolute(args.state.unwrap_or(default_dirs.state))? };
+    let absolute = |dir: PathBuf| {
+        std::path::absolute(&dir).map_err(|e| Error::input(format!("{}: {e}", dir.display())))
+    };
+    let dirs = LabDirs {
+        cache: absolute(args.cache.unwrap_or(default_dirs.cache))?,
+        state: absolute(args.state.unwrap_or(default_dirs.state))?,
+    };
     let name = &args.name;
     let open = || Lab::open(&dirs, name).map_err(Error::from);
     match args.action {
         LabCommand::Up(up_args) => run_lab_up(context, &dirs, name, up_args),
         LabCommand::Down { keep_disks } => run_lab_down(&dirs, name, keep_disks),
         LabCommand::List => run_lab_list(context, &dirs),
-        LabCommand::Ssh { node, user } => forward_exit_code(open()?.ssh_interactive(&user, &node, &[], None)?),
+        LabCommand::Ssh { node, user } => {
+            forward_exit_code(open()?.ssh_interactive(&user, &node, &[], None)?)
+        }
         LabCommand::Exec { node, user, timeout, command } => {
             let argv: Vec<&str> = command.iter().map(String::as_str).collect();
-            forward_exit_code(open()?.ssh_interactive(&user, &node, &argv, Some(Duration::from_secs(timeout)))?)
+            forward_exit_code(open()?.ssh_interactive(
+                &user,
+                &node,
+                &argv,
+                Some(Duration::from_secs(timeout)),
+            )?)
         }
         LabCommand::Crash { nodes } => {
-            apply_to_nodes(&open()?, &nodes, "power cut", |lab, node| lab.cut_power(node).map(|ended| ended > 0))
+            apply_to_nodes(&open()?, &nodes, "power cut", |lab, node| {
+                lab.cut_power(node).map(|ended| ended > 0)
+            })
         }
-        LabCommand::Boot { nodes } => apply_to_nodes(&open()?, &nodes, "booted", |lab, node| lab.boot(node)),
-        LabCommand::Reboot { nodes } => apply_to_nodes(&open()?, &nodes, "rebooted", |lab, node| lab.reboot(node).map(|()| true)),
+        LabCommand::Boot { nodes } => {
+            apply_to_nodes(&open()?, &nodes, "booted", |lab, node| lab.boot(node))
+        }
+        LabCommand::Reboot { nodes } => {
+            apply_to_nodes(&open()?, &nodes, "rebooted", |lab, node| {
+                lab.reboot(node).map(|()| true)
+            })
+        }
         LabCommand::Cut { nodes, from } => run_lab_cut(&open()?, &nodes, &from),
         LabCommand::Heal { node } => open()?.reconnect(node.as_deref()).map_err(Error::from),
         LabCommand::Console { node, follow } => run_lab_console(&open()?, &node, follow),
-        LabCommand::Fill { node, path, undo } => open()?.fill_file_system(&node, &path, undo).map_err(Error::from),
+        LabCommand::Fill { node, path, undo } => {
+            open()?.fill_file_system(&node, &path, undo).map_err(Error::from)
+        }
         LabCommand::Clock { node, shift } => open()?.shift_clock(&node, shift).map_err(Error::from),
         LabCommand::RpmRepository { directory } => {
             let key = lab::build_rpm_repository(&directory)?;
-            report::print_message(&format!("repository: {}, key: {}", directory.display(), key.display()));
+            report::print_message(&format!(
+                "repository: {}, key: {}",
+                directory.display(),
+                key.display()
+            ));
             Ok(())
         }
-        LabCommand::Serve { address, root, .. } => lab::serve_packages(address, &root).map_err(Error::from),
+        LabCommand::Serve { address, root, .. } => {
+            lab::serve_packages(address, &root).map_err(Error::from)
+        }
     }
 }
 
@@ -260,53 +294,100 @@ fn run_lab_up(context: &CommandContext, dirs: &LabDirs, name: &str, args: LabUpA
     let started_at = Instant::now();
     let (mut spec, inventory) = from_inventory::load_lab_spec(&context.inventory_argument(), name)?;
     from_inventory::add_spare_disks(&mut spec, &args.spare)?;
-    spec.nodes.iter_mut().filter(|node| node.is_master()).for_each(|master| master.memory_mb = args.master_memory);
-    let program = std::env::current_exe().map_err(|e| Error::failed(format!("cannot find the mfsctl executable: {e}")))?;
+    spec.nodes
+        .iter_mut()
+        .filter(|node| node.is_master())
+        .for_each(|master| master.memory_mb = args.master_memory);
+    let program = std::env::current_exe()
+        .map_err(|e| Error::failed(format!("cannot find the mfsctl executable: {e}")))?;
     let display = progress::LabProgressDisplay::new(context.interactive);
     let on_event = |event: lab::LabEvent<'_>| display.show_event(&event);
-    let LabUpArgs { suite, packages, lived_in, kernel, install, selinux, selinux_policy, .. } = args;
-    let given_policy =
-        selinux_policy.as_deref().map(lab::SelinuxPolicy::from_archive).transpose().map_err(|e| Error::input(e.to_string()))?;
-    let variant =
-        lab::ImageVariant { lived_in, preinstalled: install, selinux: given_policy.or(selinux.then_some(lab::SelinuxPolicy::Debian)) };
-    let kernel =
-        kernel.filter(|dir| !dir.as_os_str().is_empty()).map(std::path::absolute).transpose().map_err(|e| Error::input(e.to_string()))?;
-    let started =
-        lab::bring_up_lab(dirs, lab::LabUpOptions { spec, suite, packages, kernel, variant, inventory, program, progress: &on_event })?;
+    let LabUpArgs { suite, packages, lived_in, kernel, install, selinux, selinux_policy, .. } =
+        args;
+    let given_policy = selinux_policy
+        .as_deref()
+        .map(lab::SelinuxPolicy::from_archive)
+        .transpose()
+        .map_err(|e| Error::input(e.to_string()))?;
+    let variant = lab::ImageVariant {
+        lived_in,
+        preinstalled: install,
+        selinux: given_policy.or(selinux.then_some(lab::SelinuxPolicy::Debian)),
+    };
+    let kernel = kernel
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .map(std::path::absolute)
+        .transpose()
+        .map_err(|e| Error::input(e.to_string()))?;
+    let started = lab::bring_up_lab(
+        dirs,
+        lab::LabUpOptions {
+            spec,
+            suite,
+            packages,
+            kernel,
+            variant,
+            inventory,
+            program,
+            progress: &on_event,
+        },
+    )?;
     let nodes = started.lab.spec().nodes.len();
     let seconds = started_at.elapsed().as_secs_f64();
     report::print_message(&match started.booted.len() {
         0 => format!("lab {name}: all {nodes} nodes are already running ({seconds:.1} s)"),
-        booted => format!("lab {name}: {booted} of {nodes} nodes booted, all answer ssh ({seconds:.1} s)"),
+        booted => {
+            format!("lab {name}: {booted} of {nodes} nodes booted, all answer ssh ({seconds:.1} s)")
+        }
     });
     report::print_message(&format_lab_usage(name, &started.lab.inventory_file()));
     Ok(())
 }
 
-/// Explains how to direct commands at the lab. A twin uses the inventory of real machines, so a command that is given only that file would
-/// change the real ones.
+/// Explains how to direct commands at the lab. A twin uses the inventory of real machines, so a
+/// command that is given only that file would change the real ones.
 fn format_lab_usage(name: &str, inventory: &Path) -> String {
     let option = lab::inventory_option(name);
     format!(
-        "inventory: {}\n`mfsctl {option} provision` works on the lab; with the file alone, mfsctl works on real machines",
+        "inventory: {}\n\
+         `mfsctl {option} provision` works on the lab; with the file alone, mfsctl works on real \
+         machines",
         inventory.display()
     )
 }
 
-/// Runs `mfsctl lab down`: stops the lab and removes it, except for its disks if `keep_disks` is set.
+/// Runs `mfsctl lab down`: stops the lab and removes it, except for its disks if `keep_disks` is
+/// set.
 fn run_lab_down(dirs: &LabDirs, name: &str, keep_disks: bool) -> Result<()> {
-    let existed = lab::tear_down_lab(dirs, name, keep_disks, &|event| progress::LabProgressDisplay::new(false).show_event(&event))?;
-    report::print_message(&format!("lab {name}: {}", if existed { "stopped, nothing is left running" } else { "does not exist" }));
+    let existed = lab::tear_down_lab(dirs, name, keep_disks, &|event| {
+        progress::LabProgressDisplay::new(false).show_event(&event)
+    })?;
+    report::print_message(&format!(
+        "lab {name}: {}",
+        if existed { "stopped, nothing is left running" } else { "does not exist" }
+    ));
     Ok(())
 }
 
 /// Runs `mfsctl lab list`: prints every lab with the state of its nodes.
 fn run_lab_list(context: &CommandContext, dirs: &LabDirs) -> Result<()> {
-    let labs = dirs.list_labs()?.iter().map(|name| Lab::open(dirs, name)).collect::<lab::Result<Vec<_>>>()?;
+    let labs = dirs
+        .list_labs()?
+        .iter()
+        .map(|name| Lab::open(dirs, name))
+        .collect::<lab::Result<Vec<_>>>()?;
     if context.is_json() {
         let value: Vec<_> = labs
             .iter()
-            .map(|l| serde_json::json!({ "name": l.spec().name, "suite": l.suite(), "directory": l.dir(), "inventory": l.inventory_file(), "nodes": l.node_statuses() }))
+            .map(|l| {
+                serde_json::json!({
+                    "name": l.spec().name,
+                    "suite": l.suite(),
+                    "directory": l.dir(),
+                    "inventory": l.inventory_file(),
+                    "nodes": l.node_statuses(),
+                })
+            })
             .collect();
         report::print_json(&value.into());
         return Ok(());
@@ -326,22 +407,42 @@ fn run_lab_list(context: &CommandContext, dirs: &LabDirs) -> Result<()> {
                 peers => (format!("cut from {}", peers.join(", ")), table::CellTone::Warn),
             };
             let memory = format!("{} MiB", n.memory_mb);
-            vec![table::plain_cell(&n.name), table::plain_cell(n.address.to_string()), state, network, table::plain_cell(memory)]
+            vec![
+                table::plain_cell(&n.name),
+                table::plain_cell(n.address.to_string()),
+                state,
+                network,
+                table::plain_cell(memory),
+            ]
         };
         let rows: Vec<_> = lab.node_statuses().iter().map(row).collect();
         let headers = ["node", "address", "state", "network", "memory"];
-        report::print_data(&table::render_table(&format!("lab {}", lab.spec().name), &headers, &rows, context.color));
+        report::print_data(&table::render_table(
+            &format!("lab {}", lab.spec().name),
+            &headers,
+            &rows,
+            context.color,
+        ));
     }
     Ok(())
 }
 
-/// Runs `action` for all `nodes` in parallel, and prints `done_message` for each node on which it returns true. All failures are combined
-/// into one error.
-fn apply_to_nodes(lab: &Lab, nodes: &[String], done_message: &str, action: impl Fn(&Lab, &str) -> lab::Result<bool> + Sync) -> Result<()> {
+/// Runs `action` for all `nodes` in parallel, and prints `done_message` for each node on which it
+/// returns true. All failures are combined into one error.
+fn apply_to_nodes(
+    lab: &Lab,
+    nodes: &[String],
+    done_message: &str,
+    action: impl Fn(&Lab, &str) -> lab::Result<bool> + Sync,
+) -> Result<()> {
     let action = &action;
     let results: Vec<_> = std::thread::scope(|scope| {
-        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || action(lab, node))).collect();
-        threads.into_iter().map(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        let threads: Vec<_> =
+            nodes.iter().map(|node| scope.spawn(move || action(lab, node))).collect();
+        threads
+            .into_iter()
+            .map(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     });
     let mut failed: Option<Error> = None;
     for (node, result) in nodes.iter().zip(results) {
@@ -359,8 +460,8 @@ fn apply_to_nodes(lab: &Lab, nodes: &[String], done_message: &str, action: impl 
     failed.map_or(Ok(()), Err)
 }
 
-/// Runs `mfsctl lab cut`: cuts the network between `nodes` and `from`. If `from` is empty, a single node is isolated completely, and
-/// several nodes are cut off from each other.
+/// Runs `mfsctl lab cut`: cuts the network between `nodes` and `from`. If `from` is empty, a single
+/// node is isolated completely, and several nodes are cut off from each other.
 fn run_lab_cut(lab: &Lab, nodes: &[String], from: &[String]) -> Result<()> {
     // Several nodes are cut off from each other. The pair of a node with itself is ignored.
     let from = if from.is_empty() && nodes.len() > 1 { nodes } else { from };
@@ -368,7 +469,8 @@ fn run_lab_cut(lab: &Lab, nodes: &[String], from: &[String]) -> Result<()> {
     nodes.iter().try_for_each(|node| lab.disconnect(node, &from)).map_err(Error::from)
 }
 
-/// Runs `mfsctl lab console`: prints a node's console log and, with `follow`, keeps printing new output.
+/// Runs `mfsctl lab console`: prints a node's console log and, with `follow`, keeps printing new
+/// output.
 fn run_lab_console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
     let path = lab.console_log_path(node)?;
     let io_error = |e: std::io::Error| Error::failed(format!("{}: {e}", path.display()));
@@ -392,9 +494,14 @@ fn run_lab_console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
     }
 }
 
-/// Converts the exit code of a command on a node into a result that makes mfsctl exit with the same code, without a message.
+/// Converts the exit code of a command on a node into a result that makes mfsctl exit with the same
+/// code, without a message.
 fn forward_exit_code(code: i32) -> Result<()> {
-    if code == 0 { Ok(()) } else { Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(255)), "")) }
+    if code == 0 {
+        Ok(())
+    } else {
+        Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(255)), ""))
+    }
 }
 
 #[cfg(test)]
@@ -404,7 +511,15 @@ mod tests {
     #[test]
     fn usage_hint_names_the_option_that_selects_the_lab() {
         let usage = |name| format_lab_usage(name, Path::new("/etc/prod.yaml"));
-        assert!(usage("lab").contains("/etc/prod.yaml\n`mfsctl -i lab provision` works on the lab;"), "{}", usage("lab"));
-        assert!(usage("twin").contains("`mfsctl -i lab:twin provision` works on the lab;"), "{}", usage("twin"));
+        assert!(
+            usage("lab").contains("/etc/prod.yaml\n`mfsctl -i lab provision` works on the lab;"),
+            "{}",
+            usage("lab")
+        );
+        assert!(
+            usage("twin").contains("`mfsctl -i lab:twin provision` works on the lab;"),
+            "{}",
+            usage("twin")
+        );
     }
 }

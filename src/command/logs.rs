@@ -1,4 +1,5 @@
-//! `mfsctl logs`: prints the journals of all nodes, merged in chronological order. The entry point is [`run_logs`].
+//! `mfsctl logs`: prints the journals of all nodes, merged in chronological order. The entry point
+//! is [`run_logs`].
 
 mod fetch;
 mod follow;
@@ -62,15 +63,18 @@ pub struct LogsArgs {
     /// Only lines that match this regular expression; case-insensitive if it is all lower case
     #[arg(short, long, value_name = "PATTERN")]
     pub grep: Option<String>,
-    /// Only these: keepalived, drbd, master, metalogger, chunkserver, client, monitor, ha, alert, jobs, or a unit's full name
+    /// Only these: keepalived, drbd, master, metalogger, chunkserver, client, monitor, ha, alert,
+    /// jobs, or a unit's full name
     #[arg(short, long, value_name = "UNIT")]
     pub unit: Vec<String>,
-    /// The last N lines of each node [default: 200; 10000 with --since or --until; 10 with --follow]
+    /// The last N lines of each node [default: 200; 10000 with --since or --until; 10 with
+    /// --follow]
     #[arg(short = 'n', long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub lines: Option<u32>,
 }
 
-/// The validated selection of log lines: which nodes, units, pattern and time range, and how many lines.
+/// The validated selection of log lines: which nodes, units, pattern and time range, and how many
+/// lines.
 struct LogSelection {
     /// The names of the selected nodes, in inventory order.
     nodes: Vec<String>,
@@ -84,16 +88,26 @@ struct LogSelection {
 impl LogSelection {
     /// Validates the arguments of `mfsctl logs` and applies the defaults.
     fn new(cluster: &Cluster, args: &LogsArgs) -> Result<Self> {
-        let chosen = if args.nodes.is_empty() { None } else { Some(nodes::select_nodes(cluster, &args.nodes.join(","))?) };
+        let chosen = if args.nodes.is_empty() {
+            None
+        } else {
+            Some(nodes::select_nodes(cluster, &args.nodes.join(","))?)
+        };
         let names = cluster.nodes.iter().map(|n| n.name.clone());
         let nodes = names.filter(|n| chosen.as_ref().is_none_or(|c| c.contains(n))).collect();
-        if let Some(unknown_unit) = args.unit.iter().find(|u| !LOG_SOURCE_NAMES.contains(&u.as_str()) && !u.contains('.')) {
-            return Err(Error::input(format!("--unit {unknown_unit}: unknown unit"))
-                .hint(format!("use {}, or a unit's full name (x.service)", LOG_SOURCE_NAMES.join(", "))));
+        if let Some(unknown_unit) =
+            args.unit.iter().find(|u| !LOG_SOURCE_NAMES.contains(&u.as_str()) && !u.contains('.'))
+        {
+            return Err(Error::input(format!("--unit {unknown_unit}: unknown unit")).hint(
+                format!("use {}, or a unit's full name (x.service)", LOG_SOURCE_NAMES.join(", ")),
+            ));
         }
         let now = jiff::Zoned::now();
-        let time =
-            |flag, text: &Option<String>| text.as_deref().map(|t| time_args::parse_timestamp_with_warning(flag, t, &now)).transpose();
+        let time = |flag, text: &Option<String>| {
+            text.as_deref()
+                .map(|t| time_args::parse_timestamp_with_warning(flag, t, &now))
+                .transpose()
+        };
         let since = time("--since", &args.since)?;
         let until = time("--until", &args.until)?;
         if let (Some(since), Some(until)) = (since, until)
@@ -116,14 +130,20 @@ impl LogSelection {
         })
     }
 
-    /// Returns the log sources to read on `node`: those of its roles, narrowed or extended by `--unit`.
+    /// Returns the log sources to read on `node`: those of its roles, narrowed or extended by
+    /// `--unit`.
     fn sources_for_node(&self, cluster: &Cluster, node: &Node) -> Vec<LogSource> {
         let all = log_sources(cluster, node);
         if self.units.is_empty() {
             return all;
         }
         let by_name = self.units.iter().filter(|u| u.contains('.'));
-        let named = by_name.map(|u| LogSource { name: u.clone(), units: vec![u.clone()], identifiers: Vec::new(), kernel: None });
+        let named = by_name.map(|u| LogSource {
+            name: u.clone(),
+            units: vec![u.clone()],
+            identifiers: Vec::new(),
+            kernel: None,
+        });
         all.into_iter().filter(|s| self.units.contains(&s.name)).chain(named).collect()
     }
 
@@ -133,17 +153,24 @@ impl LogSelection {
     }
 }
 
-/// Compiles the regular expression of `--grep`. It is case-insensitive unless it contains an upper-case letter.
+/// Compiles the regular expression of `--grep`. It is case-insensitive unless it contains an
+/// upper-case letter.
 fn compile_grep_pattern(text: &str) -> Result<Regex> {
     let insensitive = !text.chars().any(char::is_uppercase);
     RegexBuilder::new(text).case_insensitive(insensitive).size_limit(1 << 20).build().map_err(|e| {
-        Error::input(format!("--grep {text}: {}", e.to_string().lines().last().unwrap_or("not a regular expression")))
-            .hint("see https://docs.rs/regex/latest/regex/#syntax; put \\ before a special character that you search for")
+        Error::input(format!(
+            "--grep {text}: {}",
+            e.to_string().lines().last().unwrap_or("not a regular expression")
+        ))
+        .hint(
+            "see https://docs.rs/regex/latest/regex/#syntax; put \\ before a special character \
+             that you search for",
+        )
     })
 }
 
-/// Runs `mfsctl logs`: fetches the logs of the selected nodes and prints them in chronological order. With `--follow` it keeps printing new
-/// lines.
+/// Runs `mfsctl logs`: fetches the logs of the selected nodes and prints them in chronological
+/// order. With `--follow` it keeps printing new lines.
 pub fn run_logs(context: &CommandContext, args: &LogsArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let selection = LogSelection::new(&cluster, args)?;
@@ -157,40 +184,69 @@ pub fn run_logs(context: &CommandContext, args: &LogsArgs) -> Result<()> {
         redact::masker_with_escaped_forms(&cluster),
     );
     let node_logs = fetch_logs(&cluster, &selection, &mut fleet);
-    let unreachable: Vec<&str> = node_logs.iter().filter(|a| a.log.is_err()).map(|a| a.node.as_str()).collect();
+    let unreachable: Vec<&str> =
+        node_logs.iter().filter(|a| a.log.is_err()).map(|a| a.node.as_str()).collect();
     let (lines, notes) = merge_logs(&selection, &node_logs);
     notes.iter().for_each(|note| report::print_message(note));
     // Stop printing once the reader has closed the pipe.
-    let is_output_open = lines.into_iter().all(|(node, line)| report::stream_text(&style.format_line(&node_logs[node].node, line)));
+    let is_output_open = lines
+        .into_iter()
+        .all(|(node, line)| report::stream_text(&style.format_line(&node_logs[node].node, line)));
     if args.follow && is_output_open {
         return follow::follow_logs(&cluster, &selection, &node_logs, &mut fleet, &style);
     }
-    if unreachable.is_empty() { Ok(()) } else { Err(Error::new(ErrorKind::Incomplete, format!("not reached: {}", unreachable.join(", ")))) }
+    if unreachable.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::new(ErrorKind::Incomplete, format!("not reached: {}", unreachable.join(", "))))
+    }
 }
 
-/// Merges the last matching lines of each node in chronological order. Lines with the same timestamp keep their order.
+/// Merges the last matching lines of each node in chronological order. Lines with the same
+/// timestamp keep their order.
 ///
-/// Returns each line with the index of its node in `node_logs`, and notes for the operator about unreachable nodes, omitted lines and clock
-/// skew.
-fn merge_logs<'a>(selection: &LogSelection, node_logs: &'a [FetchedLog]) -> (Vec<(usize, &'a NodeLogLine)>, Vec<String>) {
+/// Returns each line with the index of its node in `node_logs`, and notes for the operator about
+/// unreachable nodes, omitted lines and clock skew.
+fn merge_logs<'a>(
+    selection: &LogSelection,
+    node_logs: &'a [FetchedLog],
+) -> (Vec<(usize, &'a NodeLogLine)>, Vec<String>) {
     let mut lines = Vec::new();
     let mut notes = Vec::new();
     for (index, node_log) in node_logs.iter().enumerate() {
         let mut note = |message: &str| notes.push(format!("{}: {message}", node_log.node));
-        let Ok(log) = node_log.log.as_ref().inspect_err(|reason| note(&format!("not reached: {reason}"))) else { continue };
-        let matching: Vec<&NodeLogLine> = log.lines.iter().filter(|line| selection.matches_pattern(line)).collect();
-        lines.extend(matching[matching.len().saturating_sub(selection.lines)..].iter().map(|line| (index, *line)));
+        let Ok(log) =
+            node_log.log.as_ref().inspect_err(|reason| note(&format!("not reached: {reason}")))
+        else {
+            continue;
+        };
+        let matching: Vec<&NodeLogLine> =
+            log.lines.iter().filter(|line| selection.matches_pattern(line)).collect();
+        lines.extend(
+            matching[matching.len().saturating_sub(selection.lines)..]
+                .iter()
+                .map(|line| (index, *line)),
+        );
         if matching.len() > selection.lines {
-            note(&format!("only the last {} lines are shown; use --lines for more, or --until for earlier ones", selection.lines));
+            note(&format!(
+                "only the last {} lines are shown; use --lines for more, or --until for earlier \
+                 ones",
+                selection.lines
+            ));
         } else if log.truncated {
             let what = if selection.grep.is_some() { "searched" } else { "shown" };
-            note(&format!("older lines are not {what}; use --lines for more, or --until for earlier ones"));
+            note(&format!(
+                "older lines are not {what}; use --lines for more, or --until for earlier ones"
+            ));
         }
         if log.unparsed_lines > 0 {
             note(&format!("{} lines are damaged and were skipped", log.unparsed_lines));
         }
         if log.from_files {
-            note("lines are from /var/log, not from a journal: most timestamps have a resolution of one second");
+            note(
+                "lines are from /var/log, not from a journal: most timestamps have a resolution of \
+                 one second",
+            );
         }
     }
     lines.sort_by_key(|(_, line)| line.time);
@@ -198,16 +254,22 @@ fn merge_logs<'a>(selection: &LogSelection, node_logs: &'a [FetchedLog]) -> (Vec
     let clocks: Vec<_> = node_logs.iter().map(|a| a.clock).collect();
     let count = count_misordered_lines(&shown, &clocks);
     if count > 0 {
-        let skewed = node_logs.iter().filter(|a| a.clock.ahead.abs() > a.clock.uncertainty.max(0.01));
-        let skewed: Vec<String> = skewed.map(|a| format!("{} {:+.2} s", a.node, a.clock.ahead)).collect();
-        notes.push(format!("clocks differ ({} from the control node's): {count} lines are out of order", skewed.join(", ")));
+        let skewed =
+            node_logs.iter().filter(|a| a.clock.ahead.abs() > a.clock.uncertainty.max(0.01));
+        let skewed: Vec<String> =
+            skewed.map(|a| format!("{} {:+.2} s", a.node, a.clock.ahead)).collect();
+        notes.push(format!(
+            "clocks differ ({} from the control node's): {count} lines are out of order",
+            skewed.join(", ")
+        ));
     }
     (lines, notes)
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests `mfsctl logs` against fake nodes: merging, filtering, clock skew, and following with reconnects.
+    //! Tests `mfsctl logs` against fake nodes: merging, filtering, clock skew, and following with
+    //! reconnects.
 
     use std::time::{Duration, Instant};
 
@@ -220,16 +282,20 @@ mod tests {
     use crate::step::testing::reference_cluster;
 
     fn parse_logs_args(argv: &[&str]) -> LogsArgs {
-        let command = <LogsArgs as clap::Args>::augment_args(clap::Command::new("logs").no_binary_name(true));
+        let command =
+            <LogsArgs as clap::Args>::augment_args(clap::Command::new("logs").no_binary_name(true));
         clap::FromArgMatches::from_arg_matches(&command.get_matches_from(argv)).unwrap()
     }
 
     /// Returns one journal entry in journalctl's JSON format. `time` is in microseconds.
     fn journal_line(time: i64, message: &str) -> String {
-        format!(r#"{{"__REALTIME_TIMESTAMP":"{time}","__CURSOR":"c{time}","SYSLOG_IDENTIFIER":"mfs-ha","MESSAGE":"{message}"}}"#)
+        format!(
+            r#"{{"__REALTIME_TIMESTAMP":"{time}","__CURSOR":"c{time}","SYSLOG_IDENTIFIER":"mfs-ha","MESSAGE":"{message}"}}"#
+        )
     }
 
-    /// Returns the reply of a node whose journal contains `lines` and whose clock is `ahead` seconds ahead.
+    /// Returns the reply of a node whose journal contains `lines` and whose clock is `ahead`
+    /// seconds ahead.
     fn journal_reply(lines: &[String], ahead: f64) -> FakeReply {
         let lines = lines.join("\n");
         FakeReply::from_fn(move |request| {
@@ -237,14 +303,24 @@ mod tests {
             let nonce = script.split("'@").nth(1).unwrap().split(' ').next().unwrap().to_owned();
             let now = jiff::Timestamp::now().as_microsecond() as f64 / 1e6 + ahead;
             let text = format!(
-                "@{nonce} begin logs\nclock {now:.6} +0000 2026\njournal\n{lines}\n\n@kernel\n\n@end {now:.6}\n\n@{nonce} end logs 0\n"
+                "@{nonce} begin logs\n\
+                 clock {now:.6} +0000 2026\n\
+                 journal\n\
+                 {lines}\n\n\
+                 @kernel\n\n\
+                 @end {now:.6}\n\n\
+                 @{nonce} end logs 0\n"
             );
             fake_output(CommandExit::Code(0), text.into_bytes(), Vec::new())
         })
     }
 
     /// Fetches and merges the logs for the given arguments, and returns the messages and the notes.
-    fn fetch_and_merge(cluster: &Cluster, fake: &FakeConnector, argv: &[&str]) -> (Vec<String>, Vec<String>) {
+    fn fetch_and_merge(
+        cluster: &Cluster,
+        fake: &FakeConnector,
+        argv: &[&str],
+    ) -> (Vec<String>, Vec<String>) {
         let selection = LogSelection::new(cluster, &parse_logs_args(argv)).unwrap();
         let node_logs = fetch_logs(cluster, &selection, &mut Fleet::new(cluster, fake, 32));
         let (lines, notes) = merge_logs(&selection, &node_logs);
@@ -258,21 +334,41 @@ mod tests {
     }
 
     /// Follows the logs of `nodes` until `on_line` returns false.
-    fn follow_nodes(cluster: &Cluster, fake: &FakeConnector, nodes: &str, on_line: &mut (dyn FnMut((String, NodeLogLine)) -> bool + Send)) {
+    fn follow_nodes(
+        cluster: &Cluster,
+        fake: &FakeConnector,
+        nodes: &str,
+        on_line: &mut (dyn FnMut((String, NodeLogLine)) -> bool + Send),
+    ) {
         let selection = LogSelection::new(cluster, &parse_logs_args(&[nodes, "--follow"])).unwrap();
         let mut fleet = Fleet::new(cluster, fake, 1);
         let node_logs = fetch_logs(cluster, &selection, &mut fleet);
-        follow::stream_logs(cluster, &selection, &node_logs, &mut fleet, &InterruptFlag::default(), on_line);
+        follow::stream_logs(
+            cluster,
+            &selection,
+            &node_logs,
+            &mut fleet,
+            &InterruptFlag::default(),
+            on_line,
+        );
     }
 
     #[test]
     fn journals_are_merged_by_time_in_one_round_trip_and_unreachable_nodes_noted() {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        fake.host("node1")
-            .set_default_reply(journal_reply(&[journal_line(10, "one"), journal_line(30, "three"), journal_line(40, "four")], 0.0));
-        fake.host("node2").set_default_reply(journal_reply(&[journal_line(20, "two"), journal_line(30, "three too")], 0.0));
-        fake.host("node3").set_down(Some(RemoteError::Unreachable { node: "node3".into(), reason: "no route to host".into() }));
+        fake.host("node1").set_default_reply(journal_reply(
+            &[journal_line(10, "one"), journal_line(30, "three"), journal_line(40, "four")],
+            0.0,
+        ));
+        fake.host("node2").set_default_reply(journal_reply(
+            &[journal_line(20, "two"), journal_line(30, "three too")],
+            0.0,
+        ));
+        fake.host("node3").set_down(Some(RemoteError::Unreachable {
+            node: "node3".into(),
+            reason: "no route to host".into(),
+        }));
         let (lines, notes) = fetch_and_merge(&cluster, &fake, &["masters", "node3"]);
         assert_eq!(lines, ["one", "two", "three", "three too", "four"]);
         assert_eq!(notes, ["node3: not reached: unreachable: no route to host"]);
@@ -284,15 +380,24 @@ mod tests {
     fn truncation_is_noted_and_grep_searches_more_lines() {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        fake.host("node1")
-            .set_default_reply(journal_reply(&[journal_line(10, "Fault here"), journal_line(20, "b"), journal_line(30, "c")], 0.0));
+        fake.host("node1").set_default_reply(journal_reply(
+            &[journal_line(10, "Fault here"), journal_line(20, "b"), journal_line(30, "c")],
+            0.0,
+        ));
         let (lines, notes) = fetch_and_merge(&cluster, &fake, &["node1", "-n", "2"]);
         assert_eq!(lines.len(), 2);
         assert!(notes[0].contains("only the last 2 lines"), "{notes:?}");
-        let (lines, notes) = fetch_and_merge(&cluster, &fake, &["node1", "-n", "2", "--grep", "fault"]);
+        let (lines, notes) =
+            fetch_and_merge(&cluster, &fake, &["node1", "-n", "2", "--grep", "fault"]);
         assert_eq!((lines[0].as_str(), notes.len()), ("Fault here", 0));
-        assert!(String::from_utf8_lossy(&fake.host("node1").requests()[1].stdin).contains("-n 50000"));
-        assert_eq!(fetch_and_merge(&cluster, &fake, &["node1", "--grep", "FAULT"]).0.len(), 0, "capitals are meant");
+        assert!(
+            String::from_utf8_lossy(&fake.host("node1").requests()[1].stdin).contains("-n 50000")
+        );
+        assert_eq!(
+            fetch_and_merge(&cluster, &fake, &["node1", "--grep", "FAULT"]).0.len(),
+            0,
+            "capitals are meant"
+        );
     }
 
     #[test]
@@ -300,13 +405,18 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         let close = |ahead: f64| {
-            fake.host("node1").set_default_reply(journal_reply(&[journal_line(10_000_000, "a")], 0.0));
-            fake.host("node2").set_default_reply(journal_reply(&[journal_line(12_000_000, "b")], ahead));
+            fake.host("node1")
+                .set_default_reply(journal_reply(&[journal_line(10_000_000, "a")], 0.0));
+            fake.host("node2")
+                .set_default_reply(journal_reply(&[journal_line(12_000_000, "b")], ahead));
             fetch_and_merge(&cluster, &fake, &["masters"]).1
         };
         assert_eq!(close(0.0).len(), 0);
         let notes = close(90.0);
-        assert!(notes.len() == 1 && notes[0].contains("node2 +90.0") && notes[0].contains("1 lines"), "{notes:?}");
+        assert!(
+            notes.len() == 1 && notes[0].contains("node2 +90.0") && notes[0].contains("1 lines"),
+            "{notes:?}"
+        );
     }
 
     #[test]
@@ -320,12 +430,27 @@ mod tests {
             (&["--grep", "("], "--grep"),
         ] {
             let error = LogSelection::new(&cluster, &parse_logs_args(argv)).err().unwrap();
-            assert!(error.exit_code() == 2 && error.to_string().contains(part), "{argv:?}: {error}");
+            assert!(
+                error.exit_code() == 2 && error.to_string().contains(part),
+                "{argv:?}: {error}"
+            );
         }
-        let selection = LogSelection::new(&cluster, &parse_logs_args(&["--unit", "drbd", "--unit", "ssh.service"])).unwrap();
-        let argv =
-            |name: &str| selection.sources_for_node(&cluster, cluster.node(name).unwrap()).into_iter().map(|s| s.name).collect::<Vec<_>>();
-        assert_eq!((argv("node1"), argv("node7")), (vec!["drbd".to_owned(), "ssh.service".to_owned()], vec!["ssh.service".to_owned()]));
+        let selection = LogSelection::new(
+            &cluster,
+            &parse_logs_args(&["--unit", "drbd", "--unit", "ssh.service"]),
+        )
+        .unwrap();
+        let argv = |name: &str| {
+            selection
+                .sources_for_node(&cluster, cluster.node(name).unwrap())
+                .into_iter()
+                .map(|s| s.name)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            (argv("node1"), argv("node7")),
+            (vec!["drbd".to_owned(), "ssh.service".to_owned()], vec!["ssh.service".to_owned()])
+        );
     }
 
     #[test]
@@ -333,15 +458,26 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         let ms = Duration::from_millis;
-        let flow = |pieces: &[(u64, String)]| FakeReply::endless_stream(pieces.iter().map(|(pause, text)| (ms(*pause), text.clone())));
+        let flow = |pieces: &[(u64, String)]| {
+            FakeReply::endless_stream(pieces.iter().map(|(pause, text)| (ms(*pause), text.clone())))
+        };
         for node in ["node1", "node2"] {
             fake.host(node).set_default_reply(journal_reply(&[journal_line(10, "known")], 0.0));
         }
         fake.host("node1").on(
             is_stream,
-            flow(&[(0, format!("{STREAM_HEADER}{}\n", journal_line(10, "known"))), (300, format!("{}\n", journal_line(40, "second")))]),
+            flow(&[
+                (0, format!("{STREAM_HEADER}{}\n", journal_line(10, "known"))),
+                (300, format!("{}\n", journal_line(40, "second"))),
+            ]),
         );
-        fake.host("node2").on(is_stream, flow(&[(0, STREAM_HEADER.to_owned()), (500, format!("{}\n", journal_line(30, "first")))]));
+        fake.host("node2").on(
+            is_stream,
+            flow(&[
+                (0, STREAM_HEADER.to_owned()),
+                (500, format!("{}\n", journal_line(30, "first"))),
+            ]),
+        );
         let begin = Instant::now();
         let mut shown = Vec::new();
         follow_nodes(&cluster, &fake, "masters", &mut |(node, line)| {
@@ -350,8 +486,17 @@ mod tests {
         });
         assert_eq!(shown, ["node2: first", "node1: second"]);
         assert!(begin.elapsed() < Duration::from_secs(8), "{:?}", begin.elapsed());
-        let streams = |node: &str| fake.host(node).history().iter().filter(|c| matches!(c, RecordedCall::Stream(_))).count();
-        assert_eq!((streams("node1"), streams("node2"), fake.host("node1").connection_count()), (1, 1, 1));
+        let streams = |node: &str| {
+            fake.host(node)
+                .history()
+                .iter()
+                .filter(|c| matches!(c, RecordedCall::Stream(_)))
+                .count()
+        };
+        assert_eq!(
+            (streams("node1"), streams("node2"), fake.host("node1").connection_count()),
+            (1, 1, 1)
+        );
     }
 
     #[test]
@@ -360,7 +505,8 @@ mod tests {
         let fake = FakeConnector::new();
         fake.host("node1").set_default_reply(journal_reply(&[], 0.0));
         let of = |text: &str, time| format!("{STREAM_HEADER}{}\n", journal_line(time, text));
-        fake.host("node1").on(is_stream, FakeReply::endless_stream([(Duration::ZERO, of("after", 60))]));
+        fake.host("node1")
+            .on(is_stream, FakeReply::endless_stream([(Duration::ZERO, of("after", 60))]));
         fake.host("node1").on_times(1, is_stream, FakeReply::ok(of("before", 50)));
         let mut shown = Vec::new();
         follow_nodes(&cluster, &fake, "node1", &mut |(_, line)| {
@@ -385,7 +531,13 @@ mod tests {
         fake.host("node1").set_default_reply(journal_reply(&[], 0.0));
         let first = format!("{STREAM_HEADER}{}\n", journal_line(1, "x"));
         let many: String = (2..=6000).map(|time| journal_line(time, "x") + "\n").collect();
-        fake.host("node1").on(is_stream, FakeReply::endless_stream([(Duration::ZERO, first), (Duration::from_millis(1700), many)]));
+        fake.host("node1").on(
+            is_stream,
+            FakeReply::endless_stream([
+                (Duration::ZERO, first),
+                (Duration::from_millis(1700), many),
+            ]),
+        );
         let mut shown = 0;
         follow_nodes(&cluster, &fake, "node1", &mut |_| {
             // Meanwhile more lines arrive than the queue can hold.

@@ -1,5 +1,5 @@
-//! `mfsctl maintenance`: lets a chunkserver be offline for a limited time without its chunks being replicated to others. The entry point is
-//! [`run_maintenance`].
+//! `mfsctl maintenance`: lets a chunkserver be offline for a limited time without its chunks being
+//! replicated to others. The entry point is [`run_maintenance`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,9 @@ use crate::report::table::{self, plain_cell};
 use crate::workflow::maintenance;
 use crate::workflow::master;
 use crate::workflow::nodes;
-use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot, require_master_report, take_snapshot};
+use crate::workflow::observe::{
+    ClusterSnapshot, lock_and_take_snapshot, require_master_report, take_snapshot,
+};
 use crate::workflow::operation::{self, Operation};
 
 /// Let a chunkserver go offline for a while without re-replicating its chunks
@@ -83,7 +85,8 @@ pub struct MaintenanceOnArgs {
     /// Reason, shown in the status
     #[arg(long, default_value = "maintenance", value_name = "TEXT", value_parser = crate::cli::ReasonParser)]
     reason: String,
-    /// Even if another chunkserver is offline or in maintenance: chunks with two replicas may be unreadable
+    /// Even if another chunkserver is offline or in maintenance: chunks with two replicas may be
+    /// unreadable
     #[arg(long)]
     more_than_one: bool,
 }
@@ -121,7 +124,8 @@ pub fn run_maintenance(context: &CommandContext, args: &MaintenanceArgs) -> Resu
     }
 }
 
-/// Runs `mfsctl maintenance on`: puts chunkservers into maintenance mode for a limited time, and warns if it is not safe to stop them.
+/// Runs `mfsctl maintenance on`: puts chunkservers into maintenance mode for a limited time, and
+/// warns if it is not safe to stop them.
 fn run_maintenance_on(operation: &mut Operation, args: &MaintenanceOnArgs) -> Result<()> {
     let cluster = operation.cluster;
     let nodes = select_chunkservers(cluster, &args.nodes)?;
@@ -130,7 +134,12 @@ fn run_maintenance_on(operation: &mut Operation, args: &MaintenanceOnArgs) -> Re
     if !args.more_than_one {
         check_only_one_in_maintenance(&snapshot.report, &targets)?;
     }
-    check_maintenance_not_shortened(&snapshot.report, &targets, &operation::operator_identity(), args.time)?;
+    check_maintenance_not_shortened(
+        &snapshot.report,
+        &targets,
+        &operation::operator_identity(),
+        args.time,
+    )?;
     let warning = unsafe_to_stop_warning(cluster, &snapshot.report, &targets);
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
@@ -155,7 +164,8 @@ fn run_maintenance_off(operation: &mut Operation, args: &MaintenanceOffArgs) -> 
     apply_maintenance_change(operation, &targets, maintenance::end_maintenance)
 }
 
-/// Applies `change` to each chunkserver, ends the operation, and prints the resulting maintenance state. Fails if any change failed.
+/// Applies `change` to each chunkserver, ends the operation, and prints the resulting maintenance
+/// state. Fails if any change failed.
 fn apply_maintenance_change(
     operation: &mut Operation,
     targets: &[(&Node, ChunkserverInfo)],
@@ -163,7 +173,9 @@ fn apply_maintenance_change(
 ) -> Result<()> {
     let mut failed = Vec::new();
     for (node, server) in targets {
-        failed.extend(change(operation, server).err().map(|reason| format!("{}: {reason}", node.name)));
+        failed.extend(
+            change(operation, server).err().map(|reason| format!("{}: {reason}", node.name)),
+        );
     }
     let ClusterSnapshot { report, .. } = take_snapshot(operation);
     operation.journal_end_as(RunResult::from_success(failed.is_empty()), &BTreeMap::new());
@@ -172,21 +184,26 @@ fn apply_maintenance_change(
         return Ok(());
     }
     let kind = if failed.len() < targets.len() { ErrorKind::Incomplete } else { ErrorKind::Failed };
-    Err(Error::new(kind, failed.join("\n")).hint("run it again; `mfsctl maintenance show` shows the current state"))
+    Err(Error::new(kind, failed.join("\n"))
+        .hint("run it again; `mfsctl maintenance show` shows the current state"))
 }
 
-/// Returns the nodes that `selectors` match, in inventory order. Fails if one of them is not a chunkserver.
+/// Returns the nodes that `selectors` match, in inventory order. Fails if one of them is not a
+/// chunkserver.
 fn select_chunkservers<'a>(cluster: &'a Cluster, selectors: &[String]) -> Result<Vec<&'a Node>> {
     let chosen = nodes::select_nodes(cluster, &selectors.join(","))?;
     let nodes: Vec<&Node> = cluster.nodes.iter().filter(|n| chosen.contains(&n.name)).collect();
     match nodes.iter().find(|n| !n.has_role(NodeRole::Chunkserver)) {
-        Some(n) => Err(Error::input(format!("{} is not a chunkserver: only chunkservers can be in maintenance", n.name))),
+        Some(n) => Err(Error::input(format!(
+            "{} is not a chunkserver: only chunkservers can be in maintenance",
+            n.name
+        ))),
         None => Ok(nodes),
     }
 }
 
-/// Pairs each node with its entry in the master's list of chunkservers. Refuses if the master does not respond or does not know one of
-/// them.
+/// Pairs each node with its entry in the master's list of chunkservers. Refuses if the master does
+/// not respond or does not know one of them.
 fn find_registered_chunkservers<'a>(
     cluster: &Cluster,
     report: &ClusterReport,
@@ -196,36 +213,55 @@ fn find_registered_chunkservers<'a>(
     let entry = |node: &&'a Node| {
         let server = master::find_chunkserver_of_node(master_status, node, cluster).cloned();
         server.map(|s| (*node, s)).ok_or_else(|| {
-            Error::new(ErrorKind::Refused, format!("{}: the master knows no chunkserver at {}", node.name, node.address))
-                .nothing_changed()
-                .hint("see `mfsctl status`")
+            Error::new(
+                ErrorKind::Refused,
+                format!("{}: the master knows no chunkserver at {}", node.name, node.address),
+            )
+            .nothing_changed()
+            .hint("see `mfsctl status`")
         })
     };
     nodes.iter().map(entry).collect()
 }
 
-/// Refuses if there are several `targets`, or if another chunkserver is offline or in maintenance, because that one may hold the only other
-/// copy of a chunk.
-fn check_only_one_in_maintenance(report: &ClusterReport, targets: &[(&Node, ChunkserverInfo)]) -> Result<()> {
+/// Refuses if there are several `targets`, or if another chunkserver is offline or in maintenance,
+/// because that one may hold the only other copy of a chunk.
+fn check_only_one_in_maintenance(
+    report: &ClusterReport,
+    targets: &[(&Node, ChunkserverInfo)],
+) -> Result<()> {
     let master_status = require_master_report(report)?;
-    let is_target = |s: &ChunkserverInfo| targets.iter().any(|(_, w)| (w.address, w.port) == (s.address, s.port));
+    let is_target = |s: &ChunkserverInfo| {
+        targets.iter().any(|(_, w)| (w.address, w.port) == (s.address, s.port))
+    };
     let others: Vec<String> = master_status
         .chunkservers
         .iter()
         .filter(|s| !is_target(s) && (!s.connected || s.maintenance == MaintenanceMode::On))
-        .map(|s| format!("{} is {}", report.name_of(s.address), if s.connected { "in maintenance" } else { "offline" }))
+        .map(|s| {
+            format!(
+                "{} is {}",
+                report.name_of(s.address),
+                if s.connected { "in maintenance" } else { "offline" }
+            )
+        })
         .collect();
     if others.is_empty() && targets.len() < 2 {
         return Ok(());
     }
-    let reason = if others.is_empty() { "more than one chunkserver named".to_owned() } else { others.join(", ") };
-    Err(Error::new(ErrorKind::Refused, reason)
-        .nothing_changed()
-        .hint("put one at a time into maintenance; with --more-than-one, chunks whose replicas are on both cannot be read meanwhile"))
+    let reason = if others.is_empty() {
+        "more than one chunkserver named".to_owned()
+    } else {
+        others.join(", ")
+    };
+    Err(Error::new(ErrorKind::Refused, reason).nothing_changed().hint(
+        "put one at a time into maintenance; with --more-than-one, chunks whose replicas are on \
+         both cannot be read meanwhile",
+    ))
 }
 
-/// Refuses if the new maintenance would end earlier than one that another operator began, because that operator relies on its full
-/// duration.
+/// Refuses if the new maintenance would end earlier than one that another operator began, because
+/// that operator relies on its full duration.
 fn check_maintenance_not_shortened(
     report: &ClusterReport,
     targets: &[(&Node, ChunkserverInfo)],
@@ -233,31 +269,63 @@ fn check_maintenance_not_shortened(
     new_duration: Duration,
 ) -> Result<()> {
     let lasts_longer = |server: &ChunkserverInfo| {
-        let limit =
-            report.maintenance_expiry(server).filter(|l| server.maintenance == MaintenanceMode::On && l.started_by != operator_name);
-        limit.is_some_and(|l| u64::try_from(l.seconds_left).is_ok_and(|left| left > new_duration.as_secs()))
+        let limit = report
+            .maintenance_expiry(server)
+            .filter(|l| server.maintenance == MaintenanceMode::On && l.started_by != operator_name);
+        limit.is_some_and(|l| {
+            u64::try_from(l.seconds_left).is_ok_and(|left| left > new_duration.as_secs())
+        })
     };
-    let Some((node, server)) = targets.iter().find(|(_, server)| lasts_longer(server)) else { return Ok(()) };
-    let message = format!("{} is in maintenance already; yours would end earlier", report.describe_maintenance(server));
-    Err(Error::new(ErrorKind::Refused, message)
-        .nothing_changed()
-        .hint(format!("choose at least the remaining time; or ask that operator, and run `mfsctl maintenance off {}` first", node.name)))
+    let Some((node, server)) = targets.iter().find(|(_, server)| lasts_longer(server)) else {
+        return Ok(());
+    };
+    let message = format!(
+        "{} is in maintenance already; yours would end earlier",
+        report.describe_maintenance(server)
+    );
+    Err(Error::new(ErrorKind::Refused, message).nothing_changed().hint(format!(
+        "choose at least the remaining time; or ask that operator, and run `mfsctl maintenance off \
+         {}` first",
+        node.name
+    )))
 }
 
-/// Returns a warning if the `targets` that are still connected must not be stopped now, because they may hold the last copy of a chunk.
+/// Returns a warning if the `targets` that are still connected must not be stopped now, because
+/// they may hold the last copy of a chunk.
 ///
-/// While a chunkserver in maintenance is offline, no chunk at all gets a new copy (`csdb_replicate_undergoals` in `mfsmaster/csdb.c`).
-fn unsafe_to_stop_warning(cluster: &Cluster, report: &ClusterReport, targets: &[(&Node, ChunkserverInfo)]) -> Option<String> {
-    let running: BTreeSet<String> = targets.iter().filter(|(_, server)| server.connected).map(|(node, _)| node.name.clone()).collect();
-    let assessment = ok_to_stop::assess_stop(cluster, report, &StopRequest::services(&running, [NodeRole::Chunkserver]));
-    let objections: Vec<String> = assessment.failed_checks().map(|reason| format!("  {}: {}", reason.name, reason.measured)).collect();
+/// While a chunkserver in maintenance is offline, no chunk at all gets a new copy
+/// (`csdb_replicate_undergoals` in `mfsmaster/csdb.c`).
+fn unsafe_to_stop_warning(
+    cluster: &Cluster,
+    report: &ClusterReport,
+    targets: &[(&Node, ChunkserverInfo)],
+) -> Option<String> {
+    let running: BTreeSet<String> = targets
+        .iter()
+        .filter(|(_, server)| server.connected)
+        .map(|(node, _)| node.name.clone())
+        .collect();
+    let assessment = ok_to_stop::assess_stop(
+        cluster,
+        report,
+        &StopRequest::services(&running, [NodeRole::Chunkserver]),
+    );
+    let objections: Vec<String> = assessment
+        .failed_checks()
+        .map(|reason| format!("  {}: {}", reason.name, reason.measured))
+        .collect();
     let headline = report::ok_to_stop::stop_assessment_headline(&assessment);
     let names = assessment.nodes.join(" ");
-    (!objections.is_empty())
-        .then(|| format!("WARNING: {headline}\n{}\n`mfsctl ok-to-stop {names}` shows what to do", objections.join("\n")))
+    (!objections.is_empty()).then(|| {
+        format!(
+            "WARNING: {headline}\n{}\n`mfsctl ok-to-stop {names}` shows what to do",
+            objections.join("\n")
+        )
+    })
 }
 
-/// Prints the maintenance state of every chunkserver, with its end, operator and reason. Prints nothing if the master did not respond.
+/// Prints the maintenance state of every chunkserver, with its end, operator and reason. Prints
+/// nothing if the master did not respond.
 fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
     let Some(master_status) = report.master_report() else { return };
     if operation.context.is_json() {
@@ -266,23 +334,39 @@ fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
             .iter()
             .map(|s| {
                 let limit = report.maintenance_expiry(s);
-                json!({ "node": report.name_of(s.address), "address": s.address, "port": s.port, "connected": s.connected,
-                    "maintenance": s.maintenance, "limit": limit })
+                json!({
+                    "node": report.name_of(s.address),
+                    "address": s.address,
+                    "port": s.port,
+                    "connected": s.connected,
+                    "maintenance": s.maintenance,
+                    "limit": limit,
+                })
             })
             .collect();
-        return report::print_json(&json!({ "cluster": operation.cluster.name, "chunkservers": rows }));
+        return report::print_json(
+            &json!({ "cluster": operation.cluster.name, "chunkservers": rows }),
+        );
     }
     let row = |s: &ChunkserverInfo| {
         let limit = report.maintenance_expiry(s).filter(|_| s.maintenance == MaintenanceMode::On);
         let (state, ends) = match s.maintenance {
             MaintenanceMode::Off => ("off".to_owned(), String::new()),
-            MaintenanceMode::On => ("on".to_owned(), limit.map_or_else(|| "no expiry".to_owned(), |l| l.format_remaining())),
-            MaintenanceMode::Temporary(left) => {
-                ("temporary".to_owned(), left.map_or_else(|| "automatically".to_owned(), |l| format!("in {} min", l.div_ceil(60))))
-            }
+            MaintenanceMode::On => (
+                "on".to_owned(),
+                limit.map_or_else(|| "no expiry".to_owned(), |l| l.format_remaining()),
+            ),
+            MaintenanceMode::Temporary(left) => (
+                "temporary".to_owned(),
+                left.map_or_else(
+                    || "automatically".to_owned(),
+                    |l| format!("in {} min", l.div_ceil(60)),
+                ),
+            ),
         };
         let connection = if s.connected { "connected" } else { "disconnected" };
-        let (by, note) = limit.map(|l| (l.started_by.as_str(), l.note.as_str())).unwrap_or_default();
+        let (by, note) =
+            limit.map(|l| (l.started_by.as_str(), l.note.as_str())).unwrap_or_default();
         vec![
             plain_cell(report.name_of(s.address)),
             plain_cell(connection),
@@ -315,17 +399,28 @@ mod tests {
         master_status.chunkservers[0].maintenance = MaintenanceMode::On;
         let server = master_status.chunkservers[0].clone();
         let key = std::net::SocketAddrV4::new(server.registered_address, server.port);
-        let limit = MaintenanceExpiry { seconds_left: 3000, started_by: "ann@desk".to_owned(), note: "new memory".to_owned() };
+        let limit = MaintenanceExpiry {
+            seconds_left: 3000,
+            started_by: "ann@desk".to_owned(),
+            note: "new memory".to_owned(),
+        };
         report.node_mut("node1").maintenance_expiries.insert(key, limit);
         let targets = [(cluster.node("node3").unwrap(), server)];
         let minutes = |n: u64| Duration::from_secs(60 * n);
-        let error = check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(30)).unwrap_err();
+        let error = check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(30))
+            .unwrap_err();
         assert!(
-            error.kind == ErrorKind::Refused && error.message().starts_with("node3 (by ann@desk: new memory; ends in 50 min)"),
+            error.kind == ErrorKind::Refused
+                && error.message().starts_with("node3 (by ann@desk: new memory; ends in 50 min)"),
             "{error}"
         );
-        assert!(check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(60)).is_ok());
-        assert!(check_maintenance_not_shortened(&report, &targets, "ann@desk", minutes(30)).is_ok(), "one's own may end earlier");
+        assert!(
+            check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(60)).is_ok()
+        );
+        assert!(
+            check_maintenance_not_shortened(&report, &targets, "ann@desk", minutes(30)).is_ok(),
+            "one's own may end earlier"
+        );
     }
 
     #[test]
@@ -339,7 +434,12 @@ mod tests {
         assert_eq!(warning(&report), None);
         report.master_report_mut().chunks.all.endangered = 4;
         let message = warning(&report).unwrap();
-        assert!(message.starts_with("WARNING: node3: NOT safe to stop now\n  chunks: 0 missing, 4 endangered"), "{message}");
+        assert!(
+            message.starts_with(
+                "WARNING: node3: NOT safe to stop now\n  chunks: 0 missing, 4 endangered"
+            ),
+            "{message}"
+        );
         report.master_report_mut().chunkservers[0].connected = false;
         assert_eq!(warning(&report), None, "its own chunks lack copies because it is away");
     }
@@ -347,7 +447,9 @@ mod tests {
     #[test]
     fn only_chunkservers_can_be_named() {
         let cluster = reference_cluster();
-        let names = |list: &[&str]| select_chunkservers(&cluster, &list.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>());
+        let names = |list: &[&str]| {
+            select_chunkservers(&cluster, &list.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>())
+        };
         assert_eq!(names(&["node3", "node3"]).unwrap().len(), 1);
         assert_eq!(names(&["node1"]).unwrap_err().kind, ErrorKind::Input);
         assert_eq!(names(&["node99"]).unwrap_err().kind, ErrorKind::Input);

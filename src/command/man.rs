@@ -7,9 +7,14 @@ use clap_mangen::roff::{Roff, bold, roman};
 
 use crate::error::{Error, Result};
 
-/// The entries of every page's FILES section: the files that any command may use, with their descriptions.
+/// The entries of every page's FILES section: the files that any command may use, with their
+/// descriptions.
 const FILES_SECTION: &[(&str, &str)] = &[
-    ("inventory.yaml", "the inventory, in the current directory, unless --inventory or MFSCTL_INVENTORY names another file"),
+    (
+        "inventory.yaml",
+        "the inventory, in the current directory, unless --inventory or MFSCTL_INVENTORY names \
+         another file",
+    ),
     ("~/.local/state/mfsctl", "history of runs, records of backups, saved metadata"),
 ];
 
@@ -24,14 +29,20 @@ pub struct ManArgs {
     pub directory: PathBuf,
 }
 
-/// Runs `mfsctl man`: writes one man page for `root` and for each of its visible subcommands into the given directory.
+/// Runs `mfsctl man`: writes one man page for `root` and for each of its visible subcommands into
+/// the given directory.
 pub fn run_man(args: &ManArgs, mut root: Command) -> Result<()> {
     root.build();
     write_man_pages(&args.directory, &root, "mfsctl", None)
 }
 
 /// Writes the man page `<name>.1` for `command`, and recursively the pages of its subcommands.
-fn write_man_pages(directory: &Path, command: &Command, name: &str, parent: Option<&str>) -> Result<()> {
+fn write_man_pages(
+    directory: &Path,
+    command: &Command,
+    name: &str,
+    parent: Option<&str>,
+) -> Result<()> {
     let path = directory.join(format!("{name}.1"));
     let text = render_man_page(command, name, parent).map_err(|e| Error::failed(e.to_string()))?;
     std::fs::write(&path, text).map_err(|e| Error::failed(format!("{}: {e}", path.display())))?;
@@ -46,9 +57,18 @@ fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|c| c.get_name() != "help" && !c.is_hide_set())
 }
 
-/// Renders the man page of `command` as roff. The help's paragraphs on exit status and examples become sections of their own.
-fn render_man_page(command: &Command, name: &str, parent: Option<&str>) -> std::io::Result<Vec<u8>> {
-    let help = command.get_long_about().or_else(|| command.get_about()).map(ToString::to_string).unwrap_or_default();
+/// Renders the man page of `command` as roff. The help's paragraphs on exit status and examples
+/// become sections of their own.
+fn render_man_page(
+    command: &Command,
+    name: &str,
+    parent: Option<&str>,
+) -> std::io::Result<Vec<u8>> {
+    let help = command
+        .get_long_about()
+        .or_else(|| command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let mut about = Vec::new();
     let mut exit = String::new();
     let mut examples = "";
@@ -62,7 +82,12 @@ fn render_man_page(command: &Command, name: &str, parent: Option<&str>) -> std::
         }
     }
     let mut text = Vec::new();
-    let man = clap_mangen::Man::new(command.clone().display_name(name.to_owned()).long_about(about.join("\n\n").trim_start().to_owned()));
+    let man = clap_mangen::Man::new(
+        command
+            .clone()
+            .display_name(name.to_owned())
+            .long_about(about.join("\n\n").trim_start().to_owned()),
+    );
     man.render_title(&mut text)?;
     man.render_name_section(&mut text)?;
     man.render_synopsis_section(&mut text)?;
@@ -85,9 +110,14 @@ fn render_man_page(command: &Command, name: &str, parent: Option<&str>) -> std::
         rest.control("TP", []).text([bold(*file)]).text([roman(*about)]);
     }
     let child_pages = visible_subcommands(command).map(|c| format!("{name}-{}(1)", c.get_name()));
-    let related: Vec<String> = parent.map(|page| format!("{page}(1)")).into_iter().chain(child_pages).collect();
-    let docs = "`mfsctl docs` lists the pages of the manual. `mfsctl docs emergency` shows what to do when something is broken.";
-    rest.control("SH", ["SEE ALSO"]).text([roman(related.join(", "))]).control("PP", []).text([roman(docs)]);
+    let related: Vec<String> =
+        parent.map(|page| format!("{page}(1)")).into_iter().chain(child_pages).collect();
+    let docs = "`mfsctl docs` lists the pages of the manual. `mfsctl docs emergency` shows what to \
+                do when something is broken.";
+    rest.control("SH", ["SEE ALSO"])
+        .text([roman(related.join(", "))])
+        .control("PP", [])
+        .text([roman(docs)]);
     text.extend(rest.to_roff().into_bytes());
     Ok(text)
 }
@@ -103,8 +133,19 @@ mod tests {
         let mut root = crate::command::Cli::command();
         root.build();
         let status = root.find_subcommand("status").unwrap();
-        let text = String::from_utf8(render_man_page(status, "mfsctl-status", Some("mfsctl")).unwrap()).unwrap();
-        for section in ["NAME", "SYNOPSIS", "DESCRIPTION", "OPTIONS", "\"EXIT STATUS\"", "EXAMPLES", "FILES", "\"SEE ALSO\""] {
+        let text =
+            String::from_utf8(render_man_page(status, "mfsctl-status", Some("mfsctl")).unwrap())
+                .unwrap();
+        for section in [
+            "NAME",
+            "SYNOPSIS",
+            "DESCRIPTION",
+            "OPTIONS",
+            "\"EXIT STATUS\"",
+            "EXAMPLES",
+            "FILES",
+            "\"SEE ALSO\"",
+        ] {
             assert!(text.contains(&format!(".SH {section}")), "no {section} in {text}");
         }
         assert_eq!(text.matches("mfsctl status \\-\\-check").count(), 1, "{text}");

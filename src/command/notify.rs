@@ -1,4 +1,5 @@
-//! `mfsctl notify test`: sends a test alert from each master to every recipient. The entry point is [`run_notify`].
+//! `mfsctl notify test`: sends a test alert from each master to every recipient. The entry point is
+//! [`run_notify`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::report::notify::{NodeAlertTests, alert_tests_json, render_alert_tests
 use crate::report::{self, table};
 use crate::workflow::nodes;
 
-/// Maximum duration of the test on one master. All channels are tested in parallel, each for at most 40 s.
+/// Maximum duration of the test on one master. All channels are tested in parallel, each for at
+/// most 40 s.
 const ALERT_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Test whether alerts reach their recipients
@@ -61,19 +63,23 @@ struct NotifyTestArgs {
     limit: Option<String>,
 }
 
-/// Runs `mfsctl notify test`: sends test alerts from the selected masters and prints the result of each channel. Fails unless every channel
-/// of the inventory works.
+/// Runs `mfsctl notify test`: sends test alerts from the selected masters and prints the result of
+/// each channel. Fails unless every channel of the inventory works.
 pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
     let NotifyCommand::Test(args) = &args.command;
     let cluster = context.load_cluster()?;
     if cluster.notify.is_empty() {
-        let hint = "add `notify:` with `smtp` and `to`, or `webhook`, and run `mfsctl provision`; see `mfsctl docs alerts`";
+        let hint = "add `notify:` with `smtp` and `to`, or `webhook`, and run `mfsctl provision`; \
+                    see `mfsctl docs alerts`";
         return Err(Error::input("the inventory has no alert recipients").hint(hint));
     }
     let masters = select_masters(&cluster, args.limit.as_deref())?;
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
-    report::print_message(&format!("sending test alerts from {} …", masters.iter().cloned().collect::<Vec<_>>().join(" and ")));
+    report::print_message(&format!(
+        "sending test alerts from {} …",
+        masters.iter().cloned().collect::<Vec<_>>().join(" and ")
+    ));
     let mut results_by_node = fleet.for_each_host(&masters, |node, slot, semaphore| {
         semaphore.with_permit(|| match slot.connect(connector, node) {
             Ok(transport) => send_test_alerts(node, transport),
@@ -84,7 +90,9 @@ pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
     let results: Vec<NodeAlertTests> = cluster
         .nodes
         .iter()
-        .filter_map(|n| results_by_node.remove(&n.name).map(|tried| mask_test_results(&masker, &n.name, tried)))
+        .filter_map(|n| {
+            results_by_node.remove(&n.name).map(|tried| mask_test_results(&masker, &n.name, tried))
+        })
         .collect();
     if context.is_json() {
         report::print_json(&alert_tests_json(&results));
@@ -94,34 +102,50 @@ pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
     check_test_results(&cluster.notify, &results)
 }
 
-/// Returns the names of the masters that `--limit` selects, or of both without it. Fails if it selects no master.
+/// Returns the names of the masters that `--limit` selects, or of both without it. Fails if it
+/// selects no master.
 fn select_masters(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
     let chosen = limit.map(|limit| nodes::select_nodes_by_limit(cluster, limit)).transpose()?;
     let mut masters = cluster.names_with_role(NodeRole::Master);
     masters.retain(|name| chosen.as_ref().is_none_or(|chosen| chosen.contains(name)));
     if masters.is_empty() {
-        return Err(Error::input("--limit matches no master").hint("alerts are sent from the masters only"));
+        return Err(
+            Error::input("--limit matches no master").hint("alerts are sent from the masters only")
+        );
     }
     Ok(masters)
 }
 
-/// Runs `mfs-alert test` on a master, and returns the result of each channel or the reason why the test could not run.
-fn send_test_alerts(node: &Node, transport: &mut dyn Transport) -> std::result::Result<Vec<alert::AlertTestResult>, String> {
+/// Runs `mfs-alert test` on a master, and returns the result of each channel or the reason why the
+/// test could not run.
+fn send_test_alerts(
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> std::result::Result<Vec<alert::AlertTestResult>, String> {
     let output = transport
         .run(&CommandRequest::new([alert_layout::SCRIPT, "test"]).with_timeout(ALERT_TEST_TIMEOUT))
         .map_err(|e| strip_node_prefix(node, &e.to_string()))?;
     match output.exit {
-        CommandExit::Code(0) => alert::parse_alert_test(&output.stdout_text()).map_err(|e| e.to_string()),
-        // env(1) and sh(1) exit with 126 or 127 if they cannot run the program. mfs-alert exits with 78 if it has no settings.
-        CommandExit::Code(78 | 126 | 127) => Err("alerts are not installed on this node: run `mfsctl provision`".to_owned()),
+        CommandExit::Code(0) => {
+            alert::parse_alert_test(&output.stdout_text()).map_err(|e| e.to_string())
+        }
+        // env(1) and sh(1) exit with 126 or 127 if they cannot run the program. mfs-alert exits
+        // with 78 if it has no settings.
+        CommandExit::Code(78 | 126 | 127) => {
+            Err("alerts are not installed on this node: run `mfsctl provision`".to_owned())
+        }
         ref exit => {
             let stderr = output.stderr_text();
-            Err(format!("mfs-alert ended with {exit:?}: {}", stderr.lines().last().unwrap_or("no message")))
+            Err(format!(
+                "mfs-alert ended with {exit:?}: {}",
+                stderr.lines().last().unwrap_or("no message")
+            ))
         }
     }
 }
 
-/// Masks secrets in the test results of one node, because a server's reply may quote the credentials that it received.
+/// Masks secrets in the test results of one node, because a server's reply may quote the
+/// credentials that it received.
 fn mask_test_results(
     masker: &SecretMasker,
     node: &str,
@@ -130,34 +154,56 @@ fn mask_test_results(
     let results = results
         .map(|all| {
             all.into_iter()
-                .map(|t| alert::AlertTestResult { response: masker.mask(&t.response), account: masker.mask(&t.account), ..t })
+                .map(|t| alert::AlertTestResult {
+                    response: masker.mask(&t.response),
+                    account: masker.mask(&t.account),
+                    ..t
+                })
                 .collect()
         })
         .map_err(|reason| masker.mask(&reason));
     NodeAlertTests { node: node.to_owned(), tests: results }
 }
 
-/// Returns the inventory's alert channels that are missing from a node's test results. Either the node has other settings, or it had no
-/// disk space to record the result.
-fn find_untested_channels(notify: &NotifyConfig, results: &[alert::AlertTestResult]) -> Vec<String> {
+/// Returns the inventory's alert channels that are missing from a node's test results. Either the
+/// node has other settings, or it had no disk space to record the result.
+fn find_untested_channels(
+    notify: &NotifyConfig,
+    results: &[alert::AlertTestResult],
+) -> Vec<String> {
     let mail = notify.smtp.iter().flat_map(|account| notify.to.iter().map(move |to| (account, to)));
     let unreported = mail.filter(|(account, to)| {
-        let host = if account.host.contains(':') { format!("[{}]", account.host) } else { account.host.clone() };
+        let host = if account.host.contains(':') {
+            format!("[{}]", account.host)
+        } else {
+            account.host.clone()
+        };
         let endpoint = format!("://{host}:{}, ", account.port);
-        !results.iter().any(|t| t.channel == "mail" && t.to == **to && (t.account.contains(&endpoint) || t.curl_status == -1))
+        !results.iter().any(|t| {
+            t.channel == "mail"
+                && t.to == **to
+                && (t.account.contains(&endpoint) || t.curl_status == -1)
+        })
     });
-    let mut unreported: Vec<String> = unreported.map(|(account, to)| format!("{to} via {}:{}", account.host, account.port)).collect();
+    let mut unreported: Vec<String> = unreported
+        .map(|(account, to)| format!("{to} via {}:{}", account.host, account.port))
+        .collect();
     if notify.webhook.is_some() && !results.iter().any(|t| t.channel == "webhook") {
         unreported.push("the webhook".to_owned());
     }
     unreported
 }
 
-/// Returns an error if a master could not run the test, a channel of the inventory was not tested, or a channel failed.
+/// Returns an error if a master could not run the test, a channel of the inventory was not tested,
+/// or a channel failed.
 fn check_test_results(notify: &NotifyConfig, results: &[NodeAlertTests]) -> Result<()> {
-    let unknown: Vec<&str> = results.iter().filter(|r| r.tests.is_err()).map(|r| r.node.as_str()).collect();
+    let unknown: Vec<&str> =
+        results.iter().filter(|r| r.tests.is_err()).map(|r| r.node.as_str()).collect();
     if !unknown.is_empty() {
-        return Err(Error::new(ErrorKind::Incomplete, format!("no test result from: {}", unknown.join(", "))));
+        return Err(Error::new(
+            ErrorKind::Incomplete,
+            format!("no test result from: {}", unknown.join(", ")),
+        ));
     }
     let missing = |r: &NodeAlertTests| {
         let unreported = find_untested_channels(notify, r.tests.as_deref().unwrap_or_default());
@@ -165,10 +211,14 @@ fn check_test_results(notify: &NotifyConfig, results: &[NodeAlertTests]) -> Resu
     };
     let missing: Vec<String> = results.iter().filter_map(missing).collect();
     if !missing.is_empty() {
-        return Err(Error::failed(format!("not tested, because missing from the node's settings: {}", missing.join("; ")))
-            .hint("run `mfsctl provision`: the node's settings differ from the inventory"));
+        return Err(Error::failed(format!(
+            "not tested, because missing from the node's settings: {}",
+            missing.join("; ")
+        ))
+        .hint("run `mfsctl provision`: the node's settings differ from the inventory"));
     }
-    let all: Vec<bool> = results.iter().flat_map(|r| r.tests.iter().flatten()).map(|t| t.ok).collect();
+    let all: Vec<bool> =
+        results.iter().flat_map(|r| r.tests.iter().flatten()).map(|t| t.ok).collect();
     match all.iter().filter(|ok| !**ok).count() {
         0 => Ok(()),
         n => Err(Error::failed(format!("{n} of {} alert routes do not work", all.len()))),
@@ -183,7 +233,9 @@ mod tests {
     #[test]
     fn untested_inventory_channel_fails_the_test() {
         let line = |way: &str, account: &str, to: &str, curl: i32| {
-            format!(r#"{{"way":"{way}","account":"{account}","to":"{to}","ok":true,"curl":{curl},"words":"250 ok","seconds":0.1}}"#)
+            format!(
+                r#"{{"way":"{way}","account":"{account}","to":"{to}","ok":true,"curl":{curl},"words":"250 ok","seconds":0.1}}"#
+            )
         };
         let worker = line("worker", "", "", 0);
         let mail = line("mail", "smtp://mail.example.com:25, none, as mfs", "ops@example.com", 0);
@@ -197,13 +249,28 @@ mod tests {
         };
         let results = |lines: &[&String]| {
             let text: Vec<&str> = lines.iter().map(|l| l.as_str()).collect();
-            [NodeAlertTests { node: "m1".to_owned(), tests: Ok(alert::parse_alert_test(&text.join("\n")).unwrap()) }]
+            [NodeAlertTests {
+                node: "m1".to_owned(),
+                tests: Ok(alert::parse_alert_test(&text.join("\n")).unwrap()),
+            }]
         };
-        let mut notify = NotifyConfig { to: vec!["ops@example.com".to_owned()], smtp: vec![account], ..NotifyConfig::default() };
+        let mut notify = NotifyConfig {
+            to: vec!["ops@example.com".to_owned()],
+            smtp: vec![account],
+            ..NotifyConfig::default()
+        };
         assert!(check_test_results(&notify, &results(&[&worker, &mail])).is_ok());
         let error = check_test_results(&notify, &results(&[&worker])).unwrap_err();
-        assert!(error.to_string().contains("m1: ops@example.com via mail.example.com:25"), "{error}");
+        assert!(
+            error.to_string().contains("m1: ops@example.com via mail.example.com:25"),
+            "{error}"
+        );
         notify.to.push("new@example.com".to_owned());
-        assert!(check_test_results(&notify, &results(&[&worker, &mail])).unwrap_err().to_string().contains("new@example.com"));
+        assert!(
+            check_test_results(&notify, &results(&[&worker, &mail]))
+                .unwrap_err()
+                .to_string()
+                .contains("new@example.com")
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! `mfsctl ok-to-stop`: reports whether a set of nodes can be stopped safely, and what would be affected. The entry point is
-//! [`run_ok_to_stop`].
+//! `mfsctl ok-to-stop`: reports whether a set of nodes can be stopped safely, and what would be
+//! affected. The entry point is [`run_ok_to_stop`].
 
 use serde_json::json;
 
@@ -38,13 +38,19 @@ pub struct OkToStopArgs {
     pub nodes: Vec<String>,
 }
 
-/// Runs `mfsctl ok-to-stop`: evaluates and prints whether the named nodes can be stopped together. Fails if that is unsafe or unknown.
+/// Runs `mfsctl ok-to-stop`: evaluates and prints whether the named nodes can be stopped together.
+/// Fails if that is unsafe or unknown.
 pub fn run_ok_to_stop(context: &CommandContext, args: &OkToStopArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let nodes = select_nodes(&cluster, &args.nodes.join(","))?;
     let mut cluster_report = observe::collect_status_report(context, &cluster);
-    mark_idle_clients(&mut Fleet::new(&cluster, context.connector(), usize::from(context.global.jobs)), &mut cluster_report, &nodes);
-    let assessment = ok_to_stop::assess_stop(&cluster, &cluster_report, &StopRequest::machines(&nodes));
+    mark_idle_clients(
+        &mut Fleet::new(&cluster, context.connector(), usize::from(context.global.jobs)),
+        &mut cluster_report,
+        &nodes,
+    );
+    let assessment =
+        ok_to_stop::assess_stop(&cluster, &cluster_report, &StopRequest::machines(&nodes));
     if context.is_json() {
         report::print_json(&json!(assessment));
     } else {

@@ -1,4 +1,5 @@
-//! `mfsctl playbook`: lists and shows the built-in playbooks, and validates a site's own. The entry point is [`run_playbook`].
+//! `mfsctl playbook`: lists and shows the built-in playbooks, and validates a site's own. The entry
+//! point is [`run_playbook`].
 
 use std::fs::File;
 use std::io::Read;
@@ -57,8 +58,16 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
             if context.is_json() {
                 report::print_json(&json!(playbooks));
             } else {
-                let rows: Vec<_> = playbooks.iter().map(|p| vec![plain_cell(&p.name), plain_cell(&p.about)]).collect();
-                report::print_data(&table::render_table("Playbooks", &["name", "about"], &rows, context.color));
+                let rows: Vec<_> = playbooks
+                    .iter()
+                    .map(|p| vec![plain_cell(&p.name), plain_cell(&p.about)])
+                    .collect();
+                report::print_data(&table::render_table(
+                    "Playbooks",
+                    &["name", "about"],
+                    &rows,
+                    context.color,
+                ));
             }
         }
         PlaybookCommand::Show { name } => {
@@ -79,19 +88,31 @@ pub fn run_playbook(context: &CommandContext, args: &PlaybookArgs) -> Result<()>
                     ]);
                 }
             }
-            report::print_data(&table::render_table(&playbook.about, &["stage", "on", "step", "about"], &rows, context.color));
+            report::print_data(&table::render_table(
+                &playbook.about,
+                &["stage", "on", "step", "about"],
+                &rows,
+                context.color,
+            ));
         }
         PlaybookCommand::Check { file } => {
             let name = file.display().to_string();
             let mut bytes = Vec::new();
-            let read = File::open(file).and_then(|file| file.take(MAX_PLAYBOOK_BYTES + 1).read_to_end(&mut bytes));
+            let read = File::open(file)
+                .and_then(|file| file.take(MAX_PLAYBOOK_BYTES + 1).read_to_end(&mut bytes));
             if read.map_err(|e| Error::input(format!("{name}: {e}")))? as u64 > MAX_PLAYBOOK_BYTES {
-                return Err(Error::input(format!("{name}: larger than 1 MiB")).hint("this is not a playbook"));
+                return Err(Error::input(format!("{name}: larger than 1 MiB"))
+                    .hint("this is not a playbook"));
             }
             let playbook = playbook::parse_playbook_file(&name, bytes)?;
-            // `upgrade --playbooks` selects the file by its name, so a file of that name must also extend the built-in playbook.
-            if playbook.name == "upgrade" || file.file_stem().is_some_and(|stem| stem == "upgrade") {
-                playbook::check_site_playbook(&playbook, &playbook::load_embedded_playbook("upgrade")?)?;
+            // `upgrade --playbooks` selects the file by its name, so a file of that name must also
+            // extend the built-in playbook.
+            if playbook.name == "upgrade" || file.file_stem().is_some_and(|stem| stem == "upgrade")
+            {
+                playbook::check_site_playbook(
+                    &playbook,
+                    &playbook::load_embedded_playbook("upgrade")?,
+                )?;
             }
             report::print_data(&format!("ok: {}, {} stages", playbook.name, playbook.stages.len()));
         }

@@ -1,4 +1,5 @@
-//! `mfsctl provision`: turns bare servers into the cluster that the inventory describes. The entry point is [`run_provision`].
+//! `mfsctl provision`: turns bare servers into the cluster that the inventory describes. The entry
+//! point is [`run_provision`].
 
 mod failover_test;
 
@@ -82,14 +83,15 @@ pub struct ProvisionArgs {
     /// Do not ask before acting: a disk that --overwrite names is ERASED at once
     #[arg(short, long)]
     pub yes: bool,
-    /// ERASE this disk even if it has data, or reuse this data directory without its file system (may be repeated)
+    /// ERASE this disk even if it has data, or reuse this data directory without its file system
+    /// (may be repeated)
     #[arg(long, value_name = "NODE:DISK")]
     pub overwrite: Vec<String>,
     /// Install this mfsctl's OLDER files, even if a newer mfsctl provisioned the cluster
     #[arg(long)]
     pub accept_older: bool,
-    /// A preflight check that may fail: storage-classes (changed labels reduce replicas), virtual-ip (for proxy ARP), or a requirement from
-    /// the preflight report (may be repeated)
+    /// A preflight check that may fail: storage-classes (changed labels reduce replicas),
+    /// virtual-ip (for proxy ARP), or a requirement from the preflight report (may be repeated)
     #[arg(long, value_name = "CHECK")]
     pub accept: Vec<String>,
     /// Use this master's metadata, even if the lost master's was newer
@@ -100,17 +102,22 @@ pub struct ProvisionArgs {
     pub no_failover_test: bool,
 }
 
-/// Runs `mfsctl provision`: observes the hosts, plans the changes, runs the safety checks, asks for confirmation, and applies the plan
-/// until the hosts match the inventory.
+/// Runs `mfsctl provision`: observes the hosts, plans the changes, runs the safety checks, asks for
+/// confirmation, and applies the plan until the hosts match the inventory.
 pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let hosts = args.limit.as_deref().map(|limit| nodes::select_nodes_by_limit(&cluster, limit)).transpose()?;
+    let hosts = args
+        .limit
+        .as_deref()
+        .map(|limit| nodes::select_nodes_by_limit(&cluster, limit))
+        .transpose()?;
     let scope = PlanScope { hosts, only: args.only.clone(), skip: args.skip.clone() };
     let accepted = change::parse_accepted_checks(
         &args.accept,
         &[[STORAGE_CLASSES_CHECK, CheckName::VirtualIp].as_slice(), &BLOCKING_CHECKS].concat(),
     )?;
-    let options = RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
+    let options =
+        RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
     validate_overwrite_args(&cluster, &options)?;
     let observed = scope.hosts_to_observe(&cluster);
     // Creating the job first rejects unknown stage names before any host is contacted.
@@ -118,8 +125,8 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     let mut operation = Operation::new(context, &cluster)?;
     operation.summarizes_plans = true;
     job.replan(operation.lock_and_observe("provision", args.dry_run, &observed)?)?;
-    let unobserved =
-        &find_unobserved_chunkservers(&cluster, &job.state, &job.plan) | &find_unobserved_witnesses(&cluster, &job.state, &job.plan);
+    let unobserved = &find_unobserved_chunkservers(&cluster, &job.state, &job.plan)
+        | &find_unobserved_witnesses(&cluster, &job.state, &job.plan);
     if !unobserved.is_empty() {
         job.replan(operation.observe_hosts(&unobserved))?;
     }
@@ -139,25 +146,39 @@ pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<(
     requirements.print(&operation);
     ensure_masters_stay_compatible(&cluster, state, plan)?;
     ensure_no_renamed_tenant_directory(&mut operation, state, plan)?;
-    let mismatch_notes =
-        [change::other_operator_warning(&cluster, state, &operator_identity()), change::foreign_cluster_warning(&cluster, state)];
-    let notes = [exports::old_passwords_notice(&cluster, state), secret_replacement_warning(&cluster, plan)];
+    let mismatch_notes = [
+        change::other_operator_warning(&cluster, state, &operator_identity()),
+        change::foreign_cluster_warning(&cluster, state),
+    ];
+    let notes = [
+        exports::old_passwords_notice(&cluster, state),
+        secret_replacement_warning(&cluster, plan),
+    ];
     let notes = notes.into_iter().chain(mismatch_notes.into_iter().filter(|_| !plan.is_empty()));
     notes.flatten().for_each(|note| operation.monitor.print_note(&note));
-    let version_check = if args.accept_older { Ok(()) } else { change::ensure_no_downgrade(&operation, state, &[plan]) };
+    let version_check = if args.accept_older {
+        Ok(())
+    } else {
+        change::ensure_no_downgrade(&operation, state, &[plan])
+    };
     let copy_loss_check = ensure_no_copy_loss(&mut operation, state, &[plan], &accepted);
     let possible_loss = resync_source::check_resync_source(&mut operation, state, plan);
     if args.dry_run {
-        let loss_check = possible_loss
-            .map(|possible_loss| possible_loss.iter().for_each(|possible_loss| operation.monitor.print_note(&possible_loss.warning)));
+        let loss_check = possible_loss.map(|possible_loss| {
+            possible_loss
+                .iter()
+                .for_each(|possible_loss| operation.monitor.print_note(&possible_loss.warning))
+        });
         change::print_preview(&operation, &[], plan, args.diff, |mut document| {
             if !requirements.unmet.is_empty() {
                 document["requirements"] = serde_json::json!(requirements.unmet);
             }
             document
         });
-        let dry_run_result = change::ensure_plan_would_run(&operation, plan).and(requirements.ensure_met());
-        // If a master refuses its plan, that refusal describes its network problem more precisely than a failed ARP probe would.
+        let dry_run_result =
+            change::ensure_plan_would_run(&operation, plan).and(requirements.ensure_met());
+        // If a master refuses its plan, that refusal describes its network problem more precisely
+        // than a failed ARP probe would.
         if change::ensure_no_blocking_refusal(&operation, plan).is_ok() {
             ensure_unassigned_vip_is_free(&mut operation, state, plan, &accepted)?;
         }
@@ -186,7 +207,13 @@ fn apply_and_verify(
     requirements: &RequirementReport,
     failover_test: Option<&FailoverTest>,
 ) -> Result<()> {
-    change::confirm_and_begin(operation, &job.plan, args.diff, args.yes, &change::format_plan_size(&job.plan))?;
+    change::confirm_and_begin(
+        operation,
+        &job.plan,
+        args.diff,
+        args.yes,
+        &change::format_plan_size(&job.plan),
+    )?;
     if let Some(test) = failover_test {
         if job.plan.is_empty() {
             operation.monitor.print_note(&format!("note: {}", test.describe()));
@@ -196,9 +223,13 @@ fn apply_and_verify(
         test.record_decision(operation)?;
     }
     // The witnesses of a new cluster vote from the start.
-    let may_leave_abstention = failover_test.is_none() && job.plan.hosts.iter().any(|host| host.has_work_in_step("witness"));
-    let observed_masters: Vec<&Node> =
-        operation.cluster.nodes_with_role(NodeRole::Master).filter(|master| facts_of(&job.state, &master.name).is_some()).collect();
+    let may_leave_abstention = failover_test.is_none()
+        && job.plan.hosts.iter().any(|host| host.has_work_in_step("witness"));
+    let observed_masters: Vec<&Node> = operation
+        .cluster
+        .nodes_with_role(NodeRole::Master)
+        .filter(|master| facts_of(&job.state, &master.name).is_some())
+        .collect();
     let mut results = operation.converge(job)?;
     if may_leave_abstention
         && run::all_succeeded(&results)
@@ -215,73 +246,115 @@ fn apply_and_verify(
     finish_convergence(operation, &results, "up to date")
 }
 
-/// Returns the chunkservers that `--limit` left unobserved if the plan would create new metadata, and otherwise an empty set.
+/// Returns the chunkservers that `--limit` left unobserved if the plan would create new metadata,
+/// and otherwise an empty set.
 ///
-/// They must be observed too, because chunks on their disks show that a file system existed whose metadata is lost.
-fn find_unobserved_chunkservers(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> BTreeSet<String> {
+/// They must be observed too, because chunks on their disks show that a file system existed whose
+/// metadata is lost.
+fn find_unobserved_chunkservers(
+    cluster: &Cluster,
+    state: &ClusterState,
+    plan: &ClusterPlan,
+) -> BTreeSet<String> {
     if !plan.hosts.iter().any(|host| host.has_work_in_step("first-metadata")) {
         return BTreeSet::new();
     }
-    cluster.names_with_role(NodeRole::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
+    cluster
+        .names_with_role(NodeRole::Chunkserver)
+        .into_iter()
+        .filter(|name| !state.contains_key(name))
+        .collect()
 }
 
-/// Returns the witnesses that `--limit` left unobserved if the plan would write the files of a master's HA agent.
+/// Returns the witnesses that `--limit` left unobserved if the plan would write the files of a
+/// master's HA agent.
 ///
-/// They must be observed too: only they may know the current epoch, and a master whose settings have a lower one cannot take over.
-fn find_unobserved_witnesses(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> BTreeSet<String> {
+/// They must be observed too: only they may know the current epoch, and a master whose settings
+/// have a lower one cannot take over.
+fn find_unobserved_witnesses(
+    cluster: &Cluster,
+    state: &ClusterState,
+    plan: &ClusterPlan,
+) -> BTreeSet<String> {
     if !plan.hosts.iter().any(|host| host.has_work_in_step("ha-files")) {
         return BTreeSet::new();
     }
     cluster.ha.witnesses.iter().filter(|name| !state.contains_key(*name)).cloned().collect()
 }
 
-/// Returns an input error unless each `--overwrite` value names a node and the full path of one of its disks in the inventory.
+/// Returns an input error unless each `--overwrite` value names a node and the full path of one of
+/// its disks in the inventory.
 fn validate_overwrite_args(cluster: &Cluster, options: &RunOptions) -> Result<()> {
     // A refusal names a logical volume by its own path, so that path must be valid here too.
     let volume = |d: &ChunkDisk| d.lvm.as_ref().map(|(vg, lv)| format!("/dev/{vg}/{lv}"));
     for item in &options.overwrite {
         let is_known = item.split_once(':').is_some_and(|(node, disk)| {
             // A data directory without a device is named by its path.
-            let is_on = |d: &ChunkDisk| d.device.as_deref().unwrap_or(&d.path) == disk || volume(d).as_deref() == Some(disk);
-            cluster
-                .node(node)
-                .is_some_and(|n| n.storage.as_ref().is_some_and(|s| s.disk == disk || s.lv_path() == disk) || n.disks.iter().any(is_on))
+            let is_on = |d: &ChunkDisk| {
+                d.device.as_deref().unwrap_or(&d.path) == disk || volume(d).as_deref() == Some(disk)
+            };
+            cluster.node(node).is_some_and(|n| {
+                n.storage.as_ref().is_some_and(|s| s.disk == disk || s.lv_path() == disk)
+                    || n.disks.iter().any(is_on)
+            })
         });
         if !is_known {
-            return Err(
-                Error::input(format!("--overwrite {item}: the inventory has no such disk")).hint("write NODE:DISK as in node1:/dev/sdb")
-            );
+            return Err(Error::input(format!(
+                "--overwrite {item}: the inventory has no such disk"
+            ))
+            .hint("write NODE:DISK as in node1:/dev/sdb"));
         }
     }
     Ok(())
 }
 
-/// A function that returns whether two masters with these two configuration texts could not communicate.
+/// A function that returns whether two masters with these two configuration texts could not
+/// communicate.
 type IncompatibilityTest = fn(&str, &str) -> bool;
 
-/// Refuses a change of the keepalived or DRBD configuration on one master that would cut it off from its peer, when the peer is out of
-/// scope or unreachable.
-fn ensure_masters_stay_compatible(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> Result<()> {
+/// Refuses a change of the keepalived or DRBD configuration on one master that would cut it off
+/// from its peer, when the peer is out of scope or unreachable.
+fn ensure_masters_stay_compatible(
+    cluster: &Cluster,
+    state: &ClusterState,
+    plan: &ClusterPlan,
+) -> Result<()> {
     let resource = drbd_resource_file(cluster);
     let pairs: [(&str, &str, IncompatibilityTest); 2] = [
         ("keepalived", KEEPALIVED_CONF, installation::are_keepalived_configs_incompatible),
         ("DRBD", &resource, drbd::are_resource_files_incompatible),
     ];
     for host in &plan.hosts {
-        let takes_part = |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
-        let Some(peer) = cluster.node(&host.node).map(|node| cluster.peer(node)).filter(|peer| !takes_part(peer)) else { continue };
+        let takes_part =
+            |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
+        let Some(peer) = cluster
+            .node(&host.node)
+            .map(|node| cluster.peer(node))
+            .filter(|peer| !takes_part(peer))
+        else {
+            continue;
+        };
         for (service, path, are_incompatible) in pairs {
             let written = host.files_to_write().find(|write| write.path == path);
-            let observed_config = facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
-            // If the peer's file cannot be read, assume that it equals this master's file before the change.
-            let peer_config = observed_config.or(written.and_then(|write| write.previous_content.as_deref()));
-            if written.zip(peer_config).is_some_and(|(own_write, peer_config)| are_incompatible(&own_write.content, peer_config)) {
-                let message = format!("{service} on {} and {} could no longer communicate", host.node, peer.name);
+            let observed_config =
+                facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
+            // If the peer's file cannot be read, assume that it equals this master's file before
+            // the change.
+            let peer_config =
+                observed_config.or(written.and_then(|write| write.previous_content.as_deref()));
+            if written.zip(peer_config).is_some_and(|(own_write, peer_config)| {
+                are_incompatible(&own_write.content, peer_config)
+            }) {
+                let message = format!(
+                    "{service} on {} and {} could no longer communicate",
+                    host.node, peer.name
+                );
                 let reason = "its secret or another shared setting changes";
                 let hint = match plan.host(&peer.name) {
                     Some(_) => format!(
-                        "{reason}, and {} cannot be reached: run this again when that master is online or replaced; until then \
-                         `mfsctl provision --skip drbd,master-config,takeover` does the rest",
+                        "{reason}, and {} cannot be reached: run this again when that master is \
+                         online or replaced; until then `mfsctl provision --skip \
+                         drbd,master-config,takeover` does the rest",
                         peer.name
                     ),
                     None => format!("{reason}: provision both masters in one run, without --limit"),
@@ -306,11 +379,18 @@ mod tests {
         let node = cluster.nodes.iter_mut().find(|n| n.name == "node3").unwrap();
         node.disks[0].lvm = Some(("vg-chunks".into(), "c1".into()));
         let known = |item: &str| {
-            let options = RunOptions { overwrite: [item.to_owned()].into(), ..RunOptions::default() };
+            let options =
+                RunOptions { overwrite: [item.to_owned()].into(), ..RunOptions::default() };
             validate_overwrite_args(&cluster, &options).is_ok()
         };
-        assert!(known("node1:/dev/ubdb") && known("node3:/dev/ubdb") && known("node3:/dev/vg-chunks/c1"));
-        assert!(!known("node4:/dev/vg-chunks/c1") && !known("node3:/dev/sda") && !known("/dev/ubdb"));
+        assert!(
+            known("node1:/dev/ubdb")
+                && known("node3:/dev/ubdb")
+                && known("node3:/dev/vg-chunks/c1")
+        );
+        assert!(
+            !known("node4:/dev/vg-chunks/c1") && !known("node3:/dev/sda") && !known("/dev/ubdb")
+        );
     }
 
     #[test]
@@ -318,9 +398,21 @@ mod tests {
         let mut world = StepFixture::new();
         let scope = PlanScope::for_stages(&["drbd", "master-config"]);
         let plan = |world: &StepFixture| {
-            PlaybookJob::new("provision", &world.cluster, scope.clone(), RunOptions::default(), world.state.clone()).unwrap().plan
+            PlaybookJob::new(
+                "provision",
+                &world.cluster,
+                scope.clone(),
+                RunOptions::default(),
+                world.state.clone(),
+            )
+            .unwrap()
+            .plan
         };
-        assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None, "there are none yet");
+        assert_eq!(
+            secret_replacement_warning(&world.cluster, &plan(&world)),
+            None,
+            "there are none yet"
+        );
         for node in ["node1", "node2"] {
             let written = world.plan(node, step_planner("drbd-config"));
             world.apply_writes(node, &written);
@@ -329,16 +421,24 @@ mod tests {
         let written = world.plan("node1", step_planner("master-config"));
         world.apply_writes("node1", &written);
         let lines = world.facts_mut("node1").files.content(MASTER_CFG).unwrap().lines();
-        let text = lines.filter(|line| !line.starts_with("AUTH_CODE")).collect::<Vec<_>>().join("\n");
+        let text =
+            lines.filter(|line| !line.starts_with("AUTH_CODE")).collect::<Vec<_>>().join("\n");
         world.set_file("node1", MASTER_CFG, &text, 0o640);
-        assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None, "a change of moosefs.auth is finished");
+        assert_eq!(
+            secret_replacement_warning(&world.cluster, &plan(&world)),
+            None,
+            "a change of moosefs.auth is finished"
+        );
         world.cluster.drbd.secret = crate::inventory::secret::Secret::new("another-secret");
         let note = secret_replacement_warning(&world.cluster, &plan(&world)).unwrap();
         assert!(note.starts_with("the secrets on node1, node2 differ"), "{note}");
-        assert!(ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).is_ok());
+        assert!(
+            ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).is_ok()
+        );
         // A secret rotation was interrupted, and the other master is unreachable.
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
-        let refused = ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).unwrap_err();
+        let refused = ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world))
+            .unwrap_err();
         assert!(refused.hints[0].contains("node1 cannot be reached"), "{:?}", refused.hints);
     }
 
@@ -351,7 +451,12 @@ mod tests {
         assert_eq!(change::foreign_cluster_warning(&world.cluster, &world.state), None);
         world.cluster.name = "staging".to_owned();
         let note = change::foreign_cluster_warning(&world.cluster, &world.state).unwrap();
-        assert!(note.starts_with("node1 belongs to the cluster reference, but this is the inventory of staging"), "{note}");
+        assert!(
+            note.starts_with(
+                "node1 belongs to the cluster reference, but this is the inventory of staging"
+            ),
+            "{note}"
+        );
         world.state.remove("node1");
         assert_eq!(
             change::foreign_cluster_warning(&world.cluster, &world.state),
@@ -369,13 +474,27 @@ mod tests {
             let cluster = text("c");
             let command = text("mfsctl provision");
             let version = text("0");
-            world.facts_mut(node).last_applied =
-                Some(RunBegin { run, time: text(time), operator: text(operator), cluster, command, version });
+            world.facts_mut(node).last_applied = Some(RunBegin {
+                run,
+                time: text(time),
+                operator: text(operator),
+                cluster,
+                command,
+                version,
+            });
             change::other_operator_warning(&world.cluster, &world.state, "ann@desk")
         };
         assert_eq!(record_run("node1", "ann@desk", "2026-11-20T14:00:00Z"), None);
-        assert!(record_run("node2", "ben@desk", "2026-11-20T14:00:00.5Z").unwrap().starts_with("ben@desk was the last"));
-        assert_eq!(record_run("node1", "ann@desk", "2026-11-20T14:00:01Z"), None, "ben's was before it");
+        assert!(
+            record_run("node2", "ben@desk", "2026-11-20T14:00:00.5Z")
+                .unwrap()
+                .starts_with("ben@desk was the last")
+        );
+        assert_eq!(
+            record_run("node1", "ann@desk", "2026-11-20T14:00:01Z"),
+            None,
+            "ben's was before it"
+        );
     }
 
     #[test]
@@ -385,7 +504,14 @@ mod tests {
         world.state.retain(|name, _| masters.contains(name));
         let unobserved = |stage: &str| {
             let scope = PlanScope::for_hosts(masters.clone(), &[stage]);
-            let job = PlaybookJob::new("provision", &world.cluster, scope, RunOptions::default(), world.state.clone()).unwrap();
+            let job = PlaybookJob::new(
+                "provision",
+                &world.cluster,
+                scope,
+                RunOptions::default(),
+                world.state.clone(),
+            )
+            .unwrap();
             find_unobserved_chunkservers(&world.cluster, &world.state, &job.plan)
         };
         assert_eq!(unobserved("metadata"), ["node3", "node4", "node5"].map(str::to_owned).into());
@@ -399,7 +525,14 @@ mod tests {
         world.state.retain(|name, _| masters.contains(name));
         let unobserved = |stage: &str| {
             let scope = PlanScope::for_hosts(masters.clone(), &[stage]);
-            let job = PlaybookJob::new("provision", &world.cluster, scope, RunOptions::default(), world.state.clone()).unwrap();
+            let job = PlaybookJob::new(
+                "provision",
+                &world.cluster,
+                scope,
+                RunOptions::default(),
+                world.state.clone(),
+            )
+            .unwrap();
             find_unobserved_witnesses(&world.cluster, &world.state, &job.plan)
         };
         assert_eq!(unobserved("takeover"), ["node3", "node4", "node5"].map(str::to_owned).into());
@@ -409,15 +542,31 @@ mod tests {
     #[test]
     fn the_failover_test_is_due_only_for_a_new_cluster_with_witnesses() {
         let decide = |world: &StepFixture, only: &[&str], is_partial_run, is_declined| {
-            let job =
-                PlaybookJob::new("provision", &world.cluster, PlanScope::for_stages(only), RunOptions::default(), world.state.clone());
-            FailoverTest::decide(&world.cluster, &job.unwrap(), is_partial_run, is_declined).map(|test| test.describe())
+            let job = PlaybookJob::new(
+                "provision",
+                &world.cluster,
+                PlanScope::for_stages(only),
+                RunOptions::default(),
+                world.state.clone(),
+            );
+            FailoverTest::decide(&world.cluster, &job.unwrap(), is_partial_run, is_declined)
+                .map(|test| test.describe())
         };
         let mut world = StepFixture::new();
-        assert!(decide(&world, &["metadata"], false, false).unwrap().starts_with("the run ends with"));
-        assert!(decide(&world, &["metadata"], false, true).unwrap().contains("because --no-failover-test"));
+        assert!(
+            decide(&world, &["metadata"], false, false).unwrap().starts_with("the run ends with")
+        );
+        assert!(
+            decide(&world, &["metadata"], false, true)
+                .unwrap()
+                .contains("because --no-failover-test")
+        );
         assert!(decide(&world, &["metadata"], true, false).unwrap().contains("skips hosts"));
-        assert_eq!(decide(&world, &["names"], false, false), None, "existing metadata is never tested");
+        assert_eq!(
+            decide(&world, &["names"], false, false),
+            None,
+            "existing metadata is never tested"
+        );
         world.facts_mut("node1").pending.insert("failover-test".to_owned());
         assert_eq!(decide(&world, &["names"], true, false), None, "a partial run keeps the marker");
         world.cluster.ha.witnesses.clear();

@@ -1,8 +1,11 @@
-//! `mfsctl quota`: shows, sets and deletes the quotas of directories. The entry point is [`run_quota`].
+//! `mfsctl quota`: shows, sets and deletes the quotas of directories. The entry point is
+//! [`run_quota`].
 
 use std::ffi::OsString;
 
-use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE};
+use moosefs::protocol::files::{
+    FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE,
+};
 use moosefs::protocol::{DirectoryQuota, InodeLocation};
 use serde_json::json;
 
@@ -15,7 +18,8 @@ use crate::inventory::unit;
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_path};
 
-/// Longest grace period, 24855 days. The master adds it to the current time in 32 bits, so a longer one overflows and expires at once.
+/// Longest grace period, 24855 days. The master adds it to the current time in 32 bits, so a longer
+/// one overflows and expires at once.
 const MAX_GRACE_SECONDS: u32 = i32::MAX as u32;
 
 /// Limit the size and file count of directories (quotas)
@@ -115,11 +119,15 @@ pub fn run_quota(context: &CommandContext, args: &QuotaArgs) -> Result<()> {
     match &args.command {
         QuotaCommand::Get { paths } => run_quota_get(context, paths),
         QuotaCommand::Set(args) => run_quota_set(context, args),
-        QuotaCommand::Delete { paths } => change_quotas(context, paths, |files, directory| files.remove_quota(directory)).map(drop),
+        QuotaCommand::Delete { paths } => {
+            change_quotas(context, paths, |files, directory| files.remove_quota(directory))
+                .map(drop)
+        }
     }
 }
 
-/// Runs `mfsctl quota get`: prints the quotas of the given directories, or of all directories that have one if none is given.
+/// Runs `mfsctl quota get`: prints the quotas of the given directories, or of all directories that
+/// have one if none is given.
 fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
@@ -127,7 +135,10 @@ fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()>
         if paths.is_empty() {
             let all = files.query_master_report()?.optional_stats.quotas.unwrap_or_default();
             let places = files.resolve_paths(&all.iter().map(|q| q.inode).collect::<Vec<_>>())?;
-            let path = |quota: &DirectoryQuota| match places.get(&quota.inode).and_then(|places| places.first()) {
+            let path = |quota: &DirectoryQuota| match places
+                .get(&quota.inode)
+                .and_then(|places| places.first())
+            {
                 Some(InodeLocation::Live(path)) => path.clone(),
                 _ => quota.path.clone().into_bytes(),
             };
@@ -139,8 +150,8 @@ fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()>
     Ok(())
 }
 
-/// Runs `request` on each of `paths`, and returns each path with the resulting quota. Fails before the first request if a path is not a
-/// directory.
+/// Runs `request` on each of `paths`, and returns each path with the resulting quota. Fails before
+/// the first request if a path is not a directory.
 fn run_for_each_directory(
     files: &mut FileSystemSession,
     paths: &[Vec<u8>],
@@ -148,59 +159,102 @@ fn run_for_each_directory(
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
     let entries = files::lookup_paths(files, paths)?;
     if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_directory()) {
-        return Err(Error::input(format!("{}: only directories have quotas", path::display_path(path))).nothing_changed());
+        return Err(Error::input(format!(
+            "{}: only directories have quotas",
+            path::display_path(path)
+        ))
+        .nothing_changed());
     }
-    paths.iter().zip(&entries).map(|(path, e)| Ok((path.clone(), request(files, e.inode).map_err(|e| error_with_path(path, e))?))).collect()
+    paths
+        .iter()
+        .zip(&entries)
+        .map(|(path, e)| {
+            Ok((path.clone(), request(files, e.inode).map_err(|e| error_with_path(path, e))?))
+        })
+        .collect()
 }
 
 /// Prints the limits and usage of directories as a table or as JSON.
 fn print_quotas(context: &CommandContext, cluster_name: &str, quotas: &[(Vec<u8>, QuotaState)]) {
     if context.is_json() {
-        files::print_path_list_json(cluster_name, "paths", quotas.iter().map(|(path, quota)| (path, json!({ "quota": quota }))));
+        files::print_path_list_json(
+            cluster_name,
+            "paths",
+            quotas.iter().map(|(path, quota)| (path, json!({ "quota": quota }))),
+        );
     } else {
-        report::print_data(&report::files::render_quotas(quotas, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_quotas(
+            quotas,
+            context.color,
+            table::terminal_width(),
+        ));
     }
 }
 
-/// Runs `mfsctl quota set`: parses the given limits and sets them on each directory. Limits that are not given stay unchanged.
+/// Runs `mfsctl quota set`: parses the given limits and sets them on each directory. Limits that
+/// are not given stay unchanged.
 fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
     let size = |flag: &str, text: &Option<String>| match text {
         None => Ok(None),
-        Some(text) => unit::parse_size(text)
-            .map(Some)
-            .ok_or_else(|| Error::input(format!("{flag} {}: not a size", quote_if_needed(text))).hint("write 500GiB, 20TiB or bytes")),
+        Some(text) => unit::parse_size(text).map(Some).ok_or_else(|| {
+            Error::input(format!("{flag} {}: not a size", quote_if_needed(text)))
+                .hint("write 500GiB, 20TiB or bytes")
+        }),
     };
-    let limits = |[length, chunks, copies]: [(&str, &Option<String>); 3], inodes| -> Result<QuotaLimits> {
-        Ok(QuotaLimits { inodes, length: size(length.0, length.1)?, size: size(chunks.0, chunks.1)?, real_size: size(copies.0, copies.1)? })
-    };
-    let hard = limits([("--length", &args.length), ("--size", &args.size), ("--real-size", &args.real_size)], args.inodes)?;
-    let soft_flags = [("--soft-length", &args.soft_length), ("--soft-size", &args.soft_size), ("--soft-real-size", &args.soft_real_size)];
+    let limits =
+        |[length, chunks, copies]: [(&str, &Option<String>); 3], inodes| -> Result<QuotaLimits> {
+            Ok(QuotaLimits {
+                inodes,
+                length: size(length.0, length.1)?,
+                size: size(chunks.0, chunks.1)?,
+                real_size: size(copies.0, copies.1)?,
+            })
+        };
+    let hard = limits(
+        [("--length", &args.length), ("--size", &args.size), ("--real-size", &args.real_size)],
+        args.inodes,
+    )?;
+    let soft_flags = [
+        ("--soft-length", &args.soft_length),
+        ("--soft-size", &args.soft_size),
+        ("--soft-real-size", &args.soft_real_size),
+    ];
     let soft = limits(soft_flags, args.soft_inodes)?;
     let time = |text: &String| match unit::parse_trashtime(text) {
         Some(seconds) if seconds <= MAX_GRACE_SECONDS => Ok(seconds),
-        Some(_) => Err(Error::input(format!("--grace {}: too long, the master would treat it as expired", quote_if_needed(text)))
-            .hint("the longest grace period is 24855d")),
-        None => Err(Error::input(format!("--grace {}: not a time", quote_if_needed(text))).hint("write 36h, 7d or 2w")),
+        Some(_) => Err(Error::input(format!(
+            "--grace {}: too long, the master would treat it as expired",
+            quote_if_needed(text)
+        ))
+        .hint("the longest grace period is 24855d")),
+        None => Err(Error::input(format!("--grace {}: not a time", quote_if_needed(text)))
+            .hint("write 36h, 7d or 2w")),
     };
     let grace = args.grace.as_ref().map(time).transpose()?;
     if (hard, soft, grace) == (QuotaLimits::default(), QuotaLimits::default(), None) {
-        return Err(Error::input("no limit is given").hint("add --size 500GiB, or another limit from mfsctl quota set --help"));
+        return Err(Error::input("no limit is given")
+            .hint("add --size 500GiB, or another limit from mfsctl quota set --help"));
     }
-    let quotas = change_quotas(context, &args.paths, |files, directory| files.set_quota(directory, soft, hard, grace))?;
+    let quotas = change_quotas(context, &args.paths, |files, directory| {
+        files.set_quota(directory, soft, hard, grace)
+    })?;
     if grace.is_some() && !context.is_json() {
         for (path, quota) in &quotas {
             let time = quota.grace.map_or_else(
                 || "the master's default grace period".to_owned(),
                 |seconds| report::files::format_short_duration(seconds.into()),
             );
-            report::print_message(&format!("{}: soft limits may be exceeded for {time}", path::display_path(path)));
+            report::print_message(&format!(
+                "{}: soft limits may be exceeded for {time}",
+                path::display_path(path)
+            ));
         }
     }
     Ok(())
 }
 
-/// Runs `request` on each directory in an admin session, and prints and returns the resulting quotas. Warns about hard limits that are
-/// already reached or that differ from the inventory.
+/// Runs `request` on each directory in an admin session, and prints and returns the resulting
+/// quotas. Warns about hard limits that are already reached or that differ from the inventory.
 fn change_quotas(
     context: &CommandContext,
     path_args: &[OsString],
@@ -208,10 +262,14 @@ fn change_quotas(
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
     let paths = files::parse_paths(path_args)?;
     let cluster = context.load_cluster()?;
-    let quotas =
-        files::change_in_session(context, &cluster, RequiredAccess::Admin, |files| run_for_each_directory(files, &paths, request))?;
+    let quotas = files::change_in_session(context, &cluster, RequiredAccess::Admin, |files| {
+        run_for_each_directory(files, &paths, request)
+    })?;
     print_quotas(context, &cluster.name, &quotas);
-    quotas.iter().filter_map(|(path, quota)| hard_limit_reached_warning(path, quota)).for_each(|warning| report::print_message(&warning));
+    quotas
+        .iter()
+        .filter_map(|(path, quota)| hard_limit_reached_warning(path, quota))
+        .for_each(|warning| report::print_message(&warning));
     quotas
         .iter()
         .filter_map(|(path, quota)| tenant_quota_mismatch_warning(&cluster, path, quota.size.hard))
@@ -219,24 +277,41 @@ fn change_quotas(
     Ok(quotas)
 }
 
-/// Returns a warning if a hard limit leaves no room for another write, because programs that write to the directory now get errors.
+/// Returns a warning if a hard limit leaves no room for another write, because programs that write
+/// to the directory now get errors.
 fn hard_limit_reached_warning(path: &[u8], quota: &QuotaState) -> Option<String> {
-    let needs = [(quota.size, WRITE_QUOTA_RESERVE), (quota.length, 1), (quota.real_size, 1), (quota.inodes, 1)];
-    let is_full = needs.iter().any(|(bound, next)| bound.hard.is_some_and(|hard| bound.used.saturating_add(*next) > hard));
+    let needs = [
+        (quota.size, WRITE_QUOTA_RESERVE),
+        (quota.length, 1),
+        (quota.real_size, 1),
+        (quota.inodes, 1),
+    ];
+    let is_full = needs.iter().any(|(bound, next)| {
+        bound.hard.is_some_and(|hard| bound.used.saturating_add(*next) > hard)
+    });
     let path = path::display_path(path);
-    is_full.then(|| format!("WARNING: {path} has reached its hard limit: writes to it fail until the limit is raised"))
+    is_full.then(|| {
+        format!(
+            "WARNING: {path} has reached its hard limit: writes to it fail until the limit is \
+             raised"
+        )
+    })
 }
 
-/// Returns a warning if `path` is a tenant's directory and the inventory specifies a quota other than `limit`, because `mfsctl provision`
-/// would revert the change.
-fn tenant_quota_mismatch_warning(cluster: &Cluster, path: &[u8], limit: Option<u64>) -> Option<String> {
+/// Returns a warning if `path` is a tenant's directory and the inventory specifies a quota other
+/// than `limit`, because `mfsctl provision` would revert the change.
+fn tenant_quota_mismatch_warning(
+    cluster: &Cluster,
+    path: &[u8],
+    limit: Option<u64>,
+) -> Option<String> {
     let tenant = cluster.tenants.iter().find(|tenant| tenant.folder.as_bytes() == path)?;
     let expected = tenant.quota.filter(|expected| Some(*expected) != limit)?;
     let name = &tenant.name;
     let expected = format::format_bytes(expected);
     Some(format!(
-        "warning: the inventory has a quota of {expected} for the tenant {name}, and `mfsctl provision` will restore that value: \
-         update the inventory too"
+        "warning: the inventory has a quota of {expected} for the tenant {name}, and `mfsctl \
+         provision` will restore that value: update the inventory too"
     ))
 }
 
@@ -250,11 +325,22 @@ mod tests {
     #[test]
     fn hard_limit_below_usage_causes_a_warning() {
         let free = QuotaUsage::default();
-        let none = QuotaState { grace: None, inodes: free, length: free, size: free, real_size: free };
-        let size = |used, hard| QuotaState { size: QuotaUsage { used, soft: None, hard: Some(hard) }, ..none };
-        let length = |used, hard| QuotaState { length: QuotaUsage { used, soft: Some(1), hard: Some(hard) }, ..none };
+        let none =
+            QuotaState { grace: None, inodes: free, length: free, size: free, real_size: free };
+        let size = |used, hard| QuotaState {
+            size: QuotaUsage { used, soft: None, hard: Some(hard) },
+            ..none
+        };
+        let length = |used, hard| QuotaState {
+            length: QuotaUsage { used, soft: Some(1), hard: Some(hard) },
+            ..none
+        };
         for full in [size(450 << 30, 400 << 30), size(0, 64 << 20), length(7, 7)] {
-            assert!(hard_limit_reached_warning(b"/a", &full).is_some_and(|warning| warning.contains("/a has reached")), "{full:?}");
+            assert!(
+                hard_limit_reached_warning(b"/a", &full)
+                    .is_some_and(|warning| warning.contains("/a has reached")),
+                "{full:?}"
+            );
         }
         for fine in [none, size(0, 65 << 20), size(300 << 30, 400 << 30), length(6, 7)] {
             assert_eq!(hard_limit_reached_warning(b"/a", &fine), None, "{fine:?}");
@@ -265,10 +351,16 @@ mod tests {
     fn limit_that_differs_from_the_tenant_quota_causes_a_warning() {
         let mut cluster = crate::step::testing::reference_cluster();
         cluster.tenants = vec![
-            Tenant { name: "a".into(), folder: "/a".into(), quota: Some(500 << 30), ..Tenant::default() },
+            Tenant {
+                name: "a".into(),
+                folder: "/a".into(),
+                quota: Some(500 << 30),
+                ..Tenant::default()
+            },
             Tenant { name: "b".into(), folder: "/b".into(), ..Tenant::default() },
         ];
-        let warned = |path: &[u8], limit| tenant_quota_mismatch_warning(&cluster, path, limit).is_some();
+        let warned =
+            |path: &[u8], limit| tenant_quota_mismatch_warning(&cluster, path, limit).is_some();
         assert!(warned(b"/a", Some(1 << 40)) && warned(b"/a", None));
         assert!(!warned(b"/a", Some(500 << 30)) && !warned(b"/b", None) && !warned(b"/a/c", None));
     }

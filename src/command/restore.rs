@@ -1,4 +1,5 @@
-//! `mfsctl restore-meta`: restores damaged or lost metadata from the best remaining copy. The entry point is [`run_restore_meta`].
+//! `mfsctl restore-meta`: restores damaged or lost metadata from the best remaining copy. The entry
+//! point is [`run_restore_meta`].
 
 mod apply;
 mod node_backups;
@@ -71,7 +72,8 @@ pub struct RestoreMetaArgs {
     /// With --rehearse: the node to test on [default: one that has mfsmaster and is not active]
     #[arg(long, value_name = "NODE", requires = "rehearse")]
     pub on: Option<String>,
-    /// Use this copy: `volume`, the node of a metalogger, NODE:PATH of a saved copy or a backup, or a local directory
+    /// Use this copy: `volume`, the node of a metalogger, NODE:PATH of a saved copy or a backup, or
+    /// a local directory
     #[arg(long, value_name = "SOURCE")]
     pub from: Option<String>,
     /// A directory of backups on the control node (may be repeated)
@@ -97,7 +99,8 @@ pub struct RestoreMetaArgs {
     pub accept_rollback_to: Option<u64>,
 }
 
-/// Runs `mfsctl restore-meta`: lists the restore sources (`--list`), rehearses a restore (`--rehearse`), or restores the metadata.
+/// Runs `mfsctl restore-meta`: lists the restore sources (`--list`), rehearses a restore
+/// (`--rehearse`), or restores the metadata.
 pub fn run_restore_meta(context: &CommandContext, args: &RestoreMetaArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
@@ -116,28 +119,48 @@ pub fn run_restore_meta(context: &CommandContext, args: &RestoreMetaArgs) -> Res
     Ok(())
 }
 
-/// Returns the local directories to search for backups: those of `--backups`, and the value of `--from` if it is a local path.
+/// Returns the local directories to search for backups: those of `--backups`, and the value of
+/// `--from` if it is a local path.
 fn backup_directories(args: &RestoreMetaArgs) -> Vec<PathBuf> {
-    let from = args.from.as_ref().filter(|from| from.contains('/') && !from.contains(':')).map(PathBuf::from);
+    let from = args
+        .from
+        .as_ref()
+        .filter(|from| from.contains('/') && !from.contains(':'))
+        .map(PathBuf::from);
     args.backups.iter().cloned().chain(from).collect()
 }
 
 /// Reads the local backups in `dirs` on a background thread, and returns them as restore sources.
 ///
-/// This is done once, before anything else: reading many large backups takes longer than the operator lock's keep-alive timeout, and longer
-/// than clients should wait.
+/// This is done once, before anything else: reading many large backups takes longer than the
+/// operator lock's keep-alive timeout, and longer than clients should wait.
 fn load_backups(operation: &mut Operation, dirs: Vec<PathBuf>) -> Result<Vec<RestoreSource>> {
     operation.run_with_keepalive(move || sources::read_backup_sources(&dirs))?
 }
 
-/// Observes the cluster and the restore sources on its nodes without taking the operator lock. `backups` are added to the sources.
-fn observe_without_lock(operation: &mut Operation, backups: &[RestoreSource]) -> Result<RestoreSnapshot> {
+/// Observes the cluster and the restore sources on its nodes without taking the operator lock.
+/// `backups` are added to the sources.
+fn observe_without_lock(
+    operation: &mut Operation,
+    backups: &[RestoreSource],
+) -> Result<RestoreSnapshot> {
     let monitor = &operation.monitor;
-    sources::observe_restore_sources(operation.cluster, &mut operation.fleet, backups.to_vec(), None, &|e| monitor.show_event(&e))
+    sources::observe_restore_sources(
+        operation.cluster,
+        &mut operation.fleet,
+        backups.to_vec(),
+        None,
+        &|e| monitor.show_event(&e),
+    )
 }
 
-/// Returns the source selection that the assessment recommends. If there is none, prints all sources and returns an error.
-fn require_restore_choice(operation: &Operation, snapshot: &RestoreSnapshot, assessment: &RestoreAssessment) -> Result<RestoreChoice> {
+/// Returns the source selection that the assessment recommends. If there is none, prints all
+/// sources and returns an error.
+fn require_restore_choice(
+    operation: &Operation,
+    snapshot: &RestoreSnapshot,
+    assessment: &RestoreAssessment,
+) -> Result<RestoreChoice> {
     if let Some(choice) = &assessment.choice {
         return Ok(choice.clone());
     }
@@ -145,27 +168,45 @@ fn require_restore_choice(operation: &Operation, snapshot: &RestoreSnapshot, ass
     if assessment.id.is_none() && assessment.sources.iter().any(|source| source.reach.is_some()) {
         return Err(Error::new(ErrorKind::Failed, assessment.id_origin.clone())
             .nothing_changed()
-            .hint("a reachable chunkserver identifies the file system; or pass a single backup with `--backups` to exclude the others"));
+            .hint(
+                "a reachable chunkserver identifies the file system; or pass a single backup with \
+                 `--backups` to exclude the others",
+            ));
     }
     Err(Error::new(ErrorKind::Failed, "there is nothing to restore from")
         .nothing_changed()
         .hint("bring the unreachable nodes back online, or name backups with --backups DIR"))
 }
 
-/// Limits `choice` to the changes before `--before-change`, if that flag is given. Returns an input error if the source does not cover that
-/// change.
+/// Limits `choice` to the changes before `--before-change`, if that flag is given. Returns an input
+/// error if the source does not cover that change.
 fn apply_before_change(args: &RestoreMetaArgs, choice: RestoreChoice) -> Result<RestoreChoice> {
     let Some(change) = args.before_change else { return Ok(choice) };
-    choice.truncate_before(change).map_err(|reason| Error::input(format!("--before-change {change}: {reason}")))
+    choice
+        .truncate_before(change)
+        .map_err(|reason| Error::input(format!("--before-change {change}: {reason}")))
 }
 
 /// Prints the assessed restore sources as a table or as JSON, followed by the unreachable nodes.
-fn print_restore_sources(operation: &Operation, snapshot: &RestoreSnapshot, assessment: &RestoreAssessment) {
+fn print_restore_sources(
+    operation: &Operation,
+    snapshot: &RestoreSnapshot,
+    assessment: &RestoreAssessment,
+) {
     if operation.context.is_json() {
-        report::print_json(&report::restore::restore_sources_json(operation.cluster, assessment, &snapshot.unreachable));
+        report::print_json(&report::restore::restore_sources_json(
+            operation.cluster,
+            assessment,
+            &snapshot.unreachable,
+        ));
     } else {
         let width = table::terminal_width().unwrap_or(140);
-        report::print_data(&report::restore::render_restore_sources(operation.cluster, assessment, operation.context.color, Some(width)));
+        report::print_data(&report::restore::render_restore_sources(
+            operation.cluster,
+            assessment,
+            operation.context.color,
+            Some(width),
+        ));
     }
     for (node, reason) in &snapshot.unreachable {
         report::print_message(&format!("{node} could not be reached: {reason}"));

@@ -1,5 +1,5 @@
-//! `mfsctl rotate-secrets`: writes new secrets to the inventory and deploys them with stages of `provision`. The entry point is
-//! [`run_rotate_secrets`].
+//! `mfsctl rotate-secrets`: writes new secrets to the inventory and deploys them with stages of
+//! `provision`. The entry point is [`run_rotate_secrets`].
 
 mod draft;
 
@@ -98,19 +98,27 @@ impl SecretGroup {
     }
 }
 
-/// Runs `mfsctl rotate-secrets`: generates new secrets and, after confirmation, writes them to the inventory and deploys them to the nodes.
+/// Runs `mfsctl rotate-secrets`: generates new secrets and, after confirmation, writes them to the
+/// inventory and deploys them to the nodes.
 pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) -> Result<()> {
-    let groups: BTreeSet<SecretGroup> =
-        if args.which.is_empty() { SecretGroup::SERVER_ONLY.into() } else { args.which.iter().copied().collect() };
+    let groups: BTreeSet<SecretGroup> = if args.which.is_empty() {
+        SecretGroup::SERVER_ONLY.into()
+    } else {
+        args.which.iter().copied().collect()
+    };
     let draft = SecretRotationDraft::new(context, &groups, !args.which.is_empty())?;
     let cluster = &draft.cluster;
     let mut hosts = cluster.names_with_role(NodeRole::Master);
     hosts.extend(groups.iter().flat_map(|group| group.affected_nodes(cluster)));
-    let stages: BTreeSet<&str> = groups.iter().flat_map(|group| group.provision_stages()).copied().collect();
+    let stages: BTreeSet<&str> =
+        groups.iter().flat_map(|group| group.provision_stages()).copied().collect();
     let scope = PlanScope::for_hosts(hosts.clone(), &stages.into_iter().collect::<Vec<_>>());
     let mut operation = draft.new_operation(context)?;
-    let (state, unknown_mounts) = if groups.contains(&SecretGroup::Exports) || groups.contains(&SecretGroup::Tenants) {
-        let ClusterSnapshot { report, state } = observe::lock_and_take_snapshot(&mut operation, "rotate-secrets", args.change.dry_run)?;
+    let (state, unknown_mounts) = if groups.contains(&SecretGroup::Exports)
+        || groups.contains(&SecretGroup::Tenants)
+    {
+        let ClusterSnapshot { report, state } =
+            observe::lock_and_take_snapshot(&mut operation, "rotate-secrets", args.change.dry_run)?;
         let rows = clients::compare_client_mounts(cluster, &report, &state);
         (state, mounts_cut_off_by_new_password(&draft.old_cluster.exports, &cluster.exports, &rows))
     } else {
@@ -128,10 +136,12 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
         } else {
             String::new()
         };
-        let listed = unknown_mounts.iter().take(MAX_LISTED_MOUNTS).cloned().collect::<Vec<_>>().join(", ");
+        let listed =
+            unknown_mounts.iter().take(MAX_LISTED_MOUNTS).cloned().collect::<Vec<_>>().join(", ");
         report::print_message(&format!(
-            "WARNING: these mounts are not in the inventory, and will get input/output errors as soon as the inventory's clients \
-             have the new passwords: {listed}{more}\n`mfsctl docs change secrets` explains how to keep the old passwords\n"
+            "WARNING: these mounts are not in the inventory, and will get input/output errors as \
+             soon as the inventory's clients have the new passwords: {listed}{more}\n\
+             `mfsctl docs change secrets` explains how to keep the old passwords\n"
         ));
     }
     if args.change.dry_run {
@@ -141,21 +151,38 @@ pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) ->
     change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
     draft.write_files()?;
     let results = operation.converge(job)?;
-    // Replace the usual hint to run the command again, which would generate yet another set of secrets.
-    let hint =
-        "the new secrets are in the inventory, and the old ones stay valid where they are in use: `mfsctl provision` finishes the change";
-    outcome::finish_convergence(&mut operation, &results, "up to date").map_err(|error| error.with_hints([hint.to_owned()]))
+    // Replace the usual hint to run the command again, which would generate yet another set of
+    // secrets.
+    let hint = "the new secrets are in the inventory, and the old ones stay valid where they are \
+                in use: `mfsctl provision` finishes the change";
+    outcome::finish_convergence(&mut operation, &results, "up to date")
+        .map_err(|error| error.with_hints([hint.to_owned()]))
 }
 
-/// Refuses if a master or chunkserver among `hosts` is unreachable, because it would miss the new secret and be locked out later. Clients
-/// may be unreachable, since their old passwords stay valid.
-fn ensure_servers_reachable(cluster: &Cluster, state: &ClusterState, hosts: &BTreeSet<String>) -> Result<()> {
-    let is_server = |name: &&String| cluster.node(name).is_some_and(|n| n.has_role(NodeRole::Master) || n.has_role(NodeRole::Chunkserver));
-    let unreachable: Vec<&str> =
-        hosts.iter().filter(|name| is_server(name) && facts_of(state, name).is_none()).map(String::as_str).collect();
+/// Refuses if a master or chunkserver among `hosts` is unreachable, because it would miss the new
+/// secret and be locked out later. Clients may be unreachable, since their old passwords stay
+/// valid.
+fn ensure_servers_reachable(
+    cluster: &Cluster,
+    state: &ClusterState,
+    hosts: &BTreeSet<String>,
+) -> Result<()> {
+    let is_server = |name: &&String| {
+        cluster
+            .node(name)
+            .is_some_and(|n| n.has_role(NodeRole::Master) || n.has_role(NodeRole::Chunkserver))
+    };
+    let unreachable: Vec<&str> = hosts
+        .iter()
+        .filter(|name| is_server(name) && facts_of(state, name).is_none())
+        .map(String::as_str)
+        .collect();
     if unreachable.is_empty() {
         return Ok(());
     }
-    Err(Error::refused(format!("{} cannot be reached, and would be locked out", unreachable.join(", ")))
-        .hint("make these nodes reachable, or delete permanently lost nodes from the inventory"))
+    Err(Error::refused(format!(
+        "{} cannot be reached, and would be locked out",
+        unreachable.join(", ")
+    ))
+    .hint("make these nodes reachable, or delete permanently lost nodes from the inventory"))
 }

@@ -1,5 +1,5 @@
-//! `mfsctl node` and `mfsctl disk`: add and remove nodes and data directories. Before a removal, the data is moved elsewhere. The entry
-//! points are [`run_node`] and [`run_disk`].
+//! `mfsctl node` and `mfsctl disk`: add and remove nodes and data directories. Before a removal,
+//! the data is moved elsewhere. The entry points are [`run_node`] and [`run_disk`].
 
 mod add;
 mod list;
@@ -101,7 +101,8 @@ enum NodeCommand {
 struct NodeAddArgs {
     /// The node
     node: String,
-    /// A preflight check that may fail: storage-classes, if changed labels reduce replicas (may be repeated)
+    /// A preflight check that may fail: storage-classes, if changed labels reduce replicas (may be
+    /// repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
@@ -112,7 +113,8 @@ struct NodeAddArgs {
 struct NodeRemoveArgs {
     /// The node, or the address of a chunkserver that is not in the inventory
     node: String,
-    /// A preflight check that may fail: storage-classes, witnesses, metaloggers-left (may be repeated)
+    /// A preflight check that may fail: storage-classes, witnesses, metaloggers-left (may be
+    /// repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
@@ -223,15 +225,25 @@ pub fn run_disk(context: &CommandContext, args: &DiskArgs) -> Result<()> {
     let (DiskCommand::Add(target) | DiskCommand::Remove(target)) = &args.command;
     let disk = Some(target.path.trim_end_matches('/'));
     let started_at = Instant::now();
-    let request =
-        ScaleRequest { command_name: "disk add", node: &target.node, disk, accepted_checks: &[], change: target.change, started_at };
+    let request = ScaleRequest {
+        command_name: "disk add",
+        node: &target.node,
+        disk,
+        accepted_checks: &[],
+        change: target.change,
+        started_at,
+    };
     match &args.command {
         DiskCommand::Add(_) => add::add_node_or_disk(context, &request),
-        DiskCommand::Remove(_) => remove::remove_node_or_disk(context, &ScaleRequest { command_name: "disk remove", ..request }),
+        DiskCommand::Remove(_) => remove::remove_node_or_disk(
+            context,
+            &ScaleRequest { command_name: "disk remove", ..request },
+        ),
     }
 }
 
-/// Prints the result of an addition or removal: a JSON document if requested, a summary line, and the edit that the inventory still needs.
+/// Prints the result of an addition or removal: a JSON document if requested, a summary line, and
+/// the edit that the inventory still needs.
 fn print_scale_result(
     operation: &Operation,
     request: &ScaleRequest,
@@ -242,15 +254,21 @@ fn print_scale_result(
     let seconds = request.started_at.elapsed().as_secs();
     if operation.context.is_json() {
         let ScaleRequest { node, disk, .. } = request;
-        report::print_json(&json!({ "result": result, "node": node, "disk": disk, "seconds": seconds, "inventory": inventory_hint }));
+        report::print_json(&json!({
+            "result": result,
+            "node": node,
+            "disk": disk,
+            "seconds": seconds,
+            "inventory": inventory_hint,
+        }));
     }
     report::print_message(&format!("{result}: {summary} ({seconds} s)"));
     inventory_hint.into_iter().for_each(report::print_message);
     Ok(())
 }
 
-/// Returns the node that `request` names. Returns an input error if the inventory lacks that node or data directory, or if a whole master
-/// is to be added or removed.
+/// Returns the node that `request` names. Returns an input error if the inventory lacks that node
+/// or data directory, or if a whole master is to be added or removed.
 fn find_requested_node<'a>(cluster: &'a Cluster, request: &ScaleRequest) -> Result<&'a Node> {
     let node = nodes::require_node(cluster, request.node)?;
     if request.disk.is_none() && node.has_role(NodeRole::Master) {
@@ -264,8 +282,17 @@ fn find_requested_node<'a>(cluster: &'a Cluster, request: &ScaleRequest) -> Resu
         && !node.disks.iter().any(|d| d.path.trim_end_matches('/') == path)
     {
         let paths: Vec<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
-        let has = if paths.is_empty() { "it has none".to_owned() } else { format!("it has {}", paths.join(", ")) };
-        return Err(Error::input(format!("{} has no data directory {} in the inventory", node.name, quote_if_needed(path))).hint(has));
+        let has = if paths.is_empty() {
+            "it has none".to_owned()
+        } else {
+            format!("it has {}", paths.join(", "))
+        };
+        return Err(Error::input(format!(
+            "{} has no data directory {} in the inventory",
+            node.name,
+            quote_if_needed(path)
+        ))
+        .hint(has));
     }
     Ok(node)
 }

@@ -1,5 +1,5 @@
-//! `mfsctl split-brain`: diagnoses and resolves a split brain, in which both masters changed their copy of the volume independently. The
-//! entry point is [`run_split_brain`].
+//! `mfsctl split-brain`: diagnoses and resolves a split brain, in which both masters changed their
+//! copy of the volume independently. The entry point is [`run_split_brain`].
 
 mod backup;
 mod resolve;
@@ -15,7 +15,8 @@ use crate::inventory::model::Cluster;
 use crate::report::{self, table};
 use crate::workflow::ha_agent;
 
-/// Maximum time for a master to describe its side of the volume. Replaying the journal of a snapshot takes seconds.
+/// Maximum time for a master to describe its side of the volume. Replaying the journal of a
+/// snapshot takes seconds.
 const SIDE_PROBE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Compare the data of both masters after a split brain, and repair it
@@ -58,7 +59,8 @@ pub fn run_split_brain(context: &CommandContext, args: &SplitBrainArgs) -> Resul
     }
 }
 
-/// Runs `mfsctl split-brain show`: compares and prints both sides of the volume. Fails unless they are in sync.
+/// Runs `mfsctl split-brain show`: compares and prints both sides of the volume. Fails unless they
+/// are in sync.
 fn run_split_brain_show(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
@@ -67,30 +69,52 @@ fn run_split_brain_show(context: &CommandContext) -> Result<()> {
     print_sides(context, &cluster, &sides, &diagnosis);
     match diagnosis.state {
         ReplicationDiagnosis::InSync => Ok(()),
-        state => Err(Error::failed(format!("{}: {}", cluster.name, state.description_and_fix().0)).hint(state.description_and_fix().1)),
+        state => Err(Error::failed(format!("{}: {}", cluster.name, state.description_and_fix().0))
+            .hint(state.description_and_fix().1)),
     }
 }
 
 /// Prints both sides of the volume and the diagnosis, as text or as JSON.
-fn print_sides(context: &CommandContext, cluster: &Cluster, sides: &[VolumeSide; 2], diagnosis: &SplitBrainReport) {
+fn print_sides(
+    context: &CommandContext,
+    cluster: &Cluster,
+    sides: &[VolumeSide; 2],
+    diagnosis: &SplitBrainReport,
+) {
     if context.is_json() {
         report::print_json(&report::split_brain::split_brain_json(cluster, sides, diagnosis));
     } else {
         let width = table::terminal_width().unwrap_or(100);
-        report::print_data(&report::split_brain::render_split_brain(cluster, sides, diagnosis, context.color, Some(width)));
+        report::print_data(&report::split_brain::render_split_brain(
+            cluster,
+            sides,
+            diagnosis,
+            context.color,
+            Some(width),
+        ));
     }
 }
 
-/// Probes both masters in parallel for the state of their side of the volume, and returns the preferred master's first. Fails unless both
-/// respond.
+/// Probes both masters in parallel for the state of their side of the volume, and returns the
+/// preferred master's first. Fails unless both respond.
 fn probe_both_sides(cluster: &Cluster, fleet: &mut Fleet) -> Result<[VolumeSide; 2]> {
-    let sides = ha_agent::run_ha_query(&cluster.masters(), fleet, "side", SIDE_PROBE_TIMEOUT, volume_side::parse_volume_side);
-    let failures: Vec<String> =
-        sides.iter().filter_map(|(node, side)| Some(format!("{node} could not be reached: {}", side.as_ref().err()?))).collect();
+    let sides = ha_agent::run_ha_query(
+        &cluster.masters(),
+        fleet,
+        "side",
+        SIDE_PROBE_TIMEOUT,
+        volume_side::parse_volume_side,
+    );
+    let failures: Vec<String> = sides
+        .iter()
+        .filter_map(|(node, side)| {
+            Some(format!("{node} could not be reached: {}", side.as_ref().err()?))
+        })
+        .collect();
     let Ok([(_, Ok(first)), (_, Ok(second))]) = <[_; 2]>::try_from(sides) else {
-        return Err(
-            Error::failed(failures.join("\n")).hint("both masters are needed to detect a split brain: make the other master reachable")
-        );
+        return Err(Error::failed(failures.join("\n")).hint(
+            "both masters are needed to detect a split brain: make the other master reachable",
+        ));
     };
     Ok([first, second])
 }

@@ -29,10 +29,12 @@ pub struct SshArgs {
     pub command: Vec<String>,
 }
 
-/// Runs `mfsctl ssh`: opens the login shell on a node, or runs the given command there, in this terminal.
+/// Runs `mfsctl ssh`: opens the login shell on a node, or runs the given command there, in this
+/// terminal.
 ///
 /// # Errors
-/// Fails for an unknown node or a failed connection. A non-zero exit status of the remote shell is returned as an error with that status.
+/// Fails for an unknown node or a failed connection. A non-zero exit status of the remote shell is
+/// returned as an error with that status.
 pub fn run_ssh(context: &CommandContext, args: &SshArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let node = nodes::require_node(&cluster, &args.node)?;
@@ -40,7 +42,12 @@ pub fn run_ssh(context: &CommandContext, args: &SshArgs) -> Result<()> {
     let command = (!args.command.is_empty()).then(|| shell::shell_join(&args.command));
     match transport.attach_terminal(command.as_deref())? {
         CommandExit::Code(0) => Ok(()),
-        CommandExit::Code(code) => Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(u8::MAX)), "")),
-        CommandExit::Signal(name) => Err(Error::failed(format!("the shell was terminated by SIG{name}")).with_node(&node.name)),
+        CommandExit::Code(code) => {
+            Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(u8::MAX)), ""))
+        }
+        CommandExit::Signal(name) => {
+            Err(Error::failed(format!("the shell was terminated by SIG{name}"))
+                .with_node(&node.name))
+        }
     }
 }

@@ -1,5 +1,6 @@
-//! `mfsctl stop`, `start` and `restart`: control the whole cluster, a role or single nodes, in the order that keeps data safe. The entry
-//! points are [`run_stop`], [`run_start`] and [`run_restart`].
+//! `mfsctl stop`, `start` and `restart`: control the whole cluster, a role or single nodes, in the
+//! order that keeps data safe. The entry points are [`run_stop`], [`run_start`] and
+//! [`run_restart`].
 
 mod busy;
 mod common;

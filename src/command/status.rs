@@ -1,4 +1,5 @@
-//! `mfsctl status`: shows the state of the cluster, its problems and their remedies. The entry point is [`run_status`].
+//! `mfsctl status`: shows the state of the cluster, its problems and their remedies. The entry
+//! point is [`run_status`].
 
 mod records;
 mod watch;
@@ -69,8 +70,8 @@ pub struct StatusArgs {
     pub to: Option<PathBuf>,
 }
 
-/// Runs `mfsctl status`: observes the cluster and prints its state and findings, or runs the `--watch` or `--check` mode. Fails if the
-/// cluster is not healthy, unless `--exit-zero` is given.
+/// Runs `mfsctl status`: observes the cluster and prints its state and findings, or runs the
+/// `--watch` or `--check` mode. Fails if the cluster is not healthy, unless `--exit-zero` is given.
 pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     if let Some(seconds) = args.watch {
         return watch::run_status_watch(context, seconds);
@@ -79,7 +80,8 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
         return run_status_check(context);
     }
     if args.node.is_some() && context.global.format == OutputFormat::Prometheus {
-        return Err(Error::input("metrics cover the whole cluster").hint("leave out the node, and filter by the label `node`"));
+        return Err(Error::input("metrics cover the whole cluster")
+            .hint("leave out the node, and filter by the label `node`"));
     }
     let cluster = context.load_cluster()?;
     let node = args.node.as_deref().map(|name| nodes::require_node(&cluster, name)).transpose()?;
@@ -88,12 +90,21 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     let findings = health::evaluate_health(&report);
     let unreachable_error = all_nodes_unreachable_error(&report);
     let is_unreachable = unreachable_error.is_some();
-    let unhealthy = unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
+    let unhealthy =
+        unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
     let text = match context.global.format {
         // If no node is reachable, the tables would contain only question marks.
-        OutputFormat::Table if is_unreachable && args.to.is_none() && !args.exit_zero => return Err(unhealthy),
+        OutputFormat::Table if is_unreachable && args.to.is_none() && !args.exit_zero => {
+            return Err(unhealthy);
+        }
         OutputFormat::Json => {
-            format!("{:#}", node.map_or_else(|| status_json(&report, &findings), |node| node_status_json(node, &findings)))
+            format!(
+                "{:#}",
+                node.map_or_else(
+                    || status_json(&report, &findings),
+                    |node| node_status_json(node, &findings)
+                )
+            )
         }
         OutputFormat::Prometheus => metrics::render_metrics(&report, &findings),
         OutputFormat::Table => {
@@ -101,14 +112,25 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
             let color = context.color && args.to.is_none();
             match node {
                 Some(node) => render_node_status(&report, node, &findings, color, width),
-                None => render_status(&report, &findings, color, Some(width), context.global.verbose > 0),
+                None => render_status(
+                    &report,
+                    &findings,
+                    color,
+                    Some(width),
+                    context.global.verbose > 0,
+                ),
             }
         }
     };
     match &args.to {
         // The file is world-readable, because metrics collectors run as other users.
-        Some(path) => write_file_atomically(path, &format!("{}\n", text.trim_end_matches('\n')), 0o644)
-            .map_err(|e| Error::failed(format!("{}: {e}", path.display())).hint("its directory must exist and be writable"))?,
+        Some(path) => {
+            write_file_atomically(path, &format!("{}\n", text.trim_end_matches('\n')), 0o644)
+                .map_err(|e| {
+                    Error::failed(format!("{}: {e}", path.display()))
+                        .hint("its directory must exist and be writable")
+                })?
+        }
         None => report::print_data(&text),
     }
     if args.exit_zero || health::is_healthy(&findings) {
@@ -117,40 +139,54 @@ pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     Err(unhealthy)
 }
 
-/// Builds the error that ends the output for an unhealthy cluster: a one-line summary, with the remedy of the most severe finding as its
-/// hint.
+/// Builds the error that ends the output for an unhealthy cluster: a one-line summary, with the
+/// remedy of the most severe finding as its hint.
 fn unhealthy_cluster_error(report: &ClusterReport, findings: &[Finding]) -> Error {
     let cluster = &report.cluster;
     // If the masters are not provisioned, all findings follow from that.
-    let is_bare = |master: &NodeView| master.drbd.is_none() && master.local.as_ref().is_some_and(|local| local.volume_bytes.is_none());
+    let is_bare = |master: &NodeView| {
+        master.drbd.is_none()
+            && master.local.as_ref().is_some_and(|local| local.volume_bytes.is_none())
+    };
     if report.with_role(NodeRole::Master).all(is_bare) {
-        return Error::failed(format!("{cluster}: not provisioned yet")).hint("`mfsctl provision` shows what it would do, and asks");
+        return Error::failed(format!("{cluster}: not provisioned yet"))
+            .hint("`mfsctl provision` shows what it would do, and asks");
     }
     let error = Error::failed(format!("{cluster}: {}", health_headline(findings)));
-    let worst = findings.iter().filter(|finding| finding.severity > Severity::Notice && !finding.fix.is_empty()).rev();
+    let worst = findings
+        .iter()
+        .filter(|finding| finding.severity > Severity::Notice && !finding.fix.is_empty())
+        .rev();
     match worst.max_by_key(|finding| finding.severity) {
         Some(finding) => error.hint(format!("first, {}: {}", finding.subject, finding.fix)),
         None => error,
     }
 }
 
-/// Returns an error that groups the nodes by the reason why they are unreachable, or `None` if any node is reachable.
+/// Returns an error that groups the nodes by the reason why they are unreachable, or `None` if any
+/// node is reachable.
 fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
     if report.nodes.iter().any(|node| node.reachable) {
         return None;
     }
     let mut reasons: IndexMap<&str, Vec<&str>> = IndexMap::new();
     for node in &report.nodes {
-        reasons.entry(node.unreachable_reason.as_deref().unwrap_or("no reason known")).or_default().push(&node.name);
+        reasons
+            .entry(node.unreachable_reason.as_deref().unwrap_or("no reason known"))
+            .or_default()
+            .push(&node.name);
     }
-    let lines: Vec<String> = reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
-    let error = Error::failed(format!("{}: no node can be asked\n{}", report.cluster, lines.join("\n")));
-    let fixes: IndexSet<&str> = report.nodes.iter().filter_map(|node| node.unreachable_fix.as_deref()).collect();
+    let lines: Vec<String> =
+        reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
+    let error =
+        Error::failed(format!("{}: no node can be asked\n{}", report.cluster, lines.join("\n")));
+    let fixes: IndexSet<&str> =
+        report.nodes.iter().filter_map(|node| node.unreachable_fix.as_deref()).collect();
     Some(fixes.into_iter().fold(error, Error::hint))
 }
 
-/// Runs `mfsctl status --check` as a monitoring plugin: always prints exactly one line to standard output, even after an error, and exits
-/// with the plugin's status.
+/// Runs `mfsctl status --check` as a monitoring plugin: always prints exactly one line to standard
+/// output, even after an error, and exits with the plugin's status.
 fn run_status_check(context: &CommandContext) -> Result<()> {
     let report = if context.global.format == OutputFormat::Table {
         context.load_cluster().map(|cluster| collect_status_report(context, &cluster))
@@ -168,7 +204,8 @@ fn run_status_check(context: &CommandContext) -> Result<()> {
     }
 }
 
-/// Observes all nodes and the master, and adds the latest backup, rehearsal, switchover and drill to the report.
+/// Observes all nodes and the master, and adds the latest backup, rehearsal, switchover and drill
+/// to the report.
 fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> ClusterReport {
     let mut report = observe::collect_status_report(context, cluster);
     report.records = Some(records::load_recent_records(&report));
@@ -185,13 +222,20 @@ mod tests {
         let mut report = healthy_report();
         report.make_unreachable("node5");
         let last = unhealthy_cluster_error(&report, &health::evaluate_health(&report)).to_string();
-        assert!(last.contains("NOT HEALTHY") && last.lines().last().unwrap().contains("hint: first, node5: "), "{last}");
+        assert!(
+            last.contains("NOT HEALTHY")
+                && last.lines().last().unwrap().contains("hint: first, node5: "),
+            "{last}"
+        );
         for master in ["node1", "node2"] {
             let view = report.node_mut(master);
             view.drbd = None;
             view.local.get_or_insert_default().volume_bytes = None;
         }
         let last = unhealthy_cluster_error(&report, &health::evaluate_health(&report)).to_string();
-        assert!(last.contains("not provisioned yet") && last.contains("`mfsctl provision`"), "{last}");
+        assert!(
+            last.contains("not provisioned yet") && last.contains("`mfsctl provision`"),
+            "{last}"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! `mfsctl support-bundle`: collects diagnostic data from all nodes into one archive, with secrets masked. The entry point is
-//! [`run_support_bundle`].
+//! `mfsctl support-bundle`: collects diagnostic data from all nodes into one archive, with secrets
+//! masked. The entry point is [`run_support_bundle`].
 
 mod collect;
 mod write;
@@ -43,37 +43,69 @@ pub struct SupportBundleArgs {
     pub lines: u32,
 }
 
-/// Runs `mfsctl support-bundle`: collects the data of all nodes, writes it to a new `.tar.gz` file, and prints what is missing from it.
-/// Never overwrites an existing file.
+/// Runs `mfsctl support-bundle`: collects the data of all nodes, writes it to a new `.tar.gz` file,
+/// and prints what is missing from it. Never overwrites an existing file.
 pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) -> Result<()> {
     let now = jiff::Zoned::now();
     let since = time_args::parse_timestamp_with_warning("--since", &args.since, &now)?;
     let cluster = context.load_cluster()?;
     let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
-    let root = format!("mfsctl-support-{}-{}", cluster.name.chars().map(sanitize).collect::<String>(), now.strftime("%Y%m%dT%H%M%S"));
-    let path = if args.to.is_dir() { args.to.join(format!("{root}.tar.gz")) } else { args.to.clone() };
+    let root = format!(
+        "mfsctl-support-{}-{}",
+        cluster.name.chars().map(sanitize).collect::<String>(),
+        now.strftime("%Y%m%dT%H%M%S")
+    );
+    let path =
+        if args.to.is_dir() { args.to.join(format!("{root}.tar.gz")) } else { args.to.clone() };
     if path.symlink_metadata().is_ok() {
-        return Err(Error::input(format!("{}: the file already exists", path.display())).hint("name another file with --to"));
+        return Err(Error::input(format!("{}: the file already exists", path.display()))
+            .hint("name another file with --to"));
     }
     let parent = parent_directory(&path);
     if !parent.is_dir() {
-        return Err(Error::input(format!("{}: no such directory", parent.display())).hint("name a file in an existing directory with --to"));
+        return Err(Error::input(format!("{}: no such directory", parent.display()))
+            .hint("name a file in an existing directory with --to"));
     }
     report::print_message(&format!("querying {} nodes …", cluster.nodes.len()));
-    let collected = collect::collect_support_data(&cluster, context.fleet(&cluster), since.as_second(), args.lines as usize);
-    let contents = write::write_support_bundle(&path, &root, &now, &cluster, &collected).map_err(|error| {
-        Error::failed(error.to_string()).hint("its directory must be writable and have free space; choose another with --to")
-    })?;
+    let collected = collect::collect_support_data(
+        &cluster,
+        context.fleet(&cluster),
+        since.as_second(),
+        args.lines as usize,
+    );
+    let contents =
+        write::write_support_bundle(&path, &root, &now, &cluster, &collected).map_err(|error| {
+            Error::failed(error.to_string()).hint(
+                "its directory must be writable and have free space; choose another with --to",
+            )
+        })?;
     let size = path.metadata().map_or(0, |m| m.len());
     if context.is_json() {
-        report::print_json(&json!({ "path": path, "bytes": size, "files": contents.files.len(), "missing": contents.missing }));
+        report::print_json(&json!({
+            "path": path,
+            "bytes": size,
+            "files": contents.files.len(),
+            "missing": contents.missing,
+        }));
         return Ok(());
     }
-    let mut text = format!("{}  {}, {} files\n", path.display(), format::format_bytes(size), contents.files.len());
+    let mut text = format!(
+        "{}  {}, {} files\n",
+        path.display(),
+        format::format_bytes(size),
+        contents.files.len()
+    );
     for item in &contents.missing {
-        text.push_str(&format!("  missing: {}: {}: {}\n", item.node, item.item, format::sanitize_line(&item.reason)));
+        text.push_str(&format!(
+            "  missing: {}: {}: {}\n",
+            item.node,
+            item.item,
+            format::sanitize_line(&item.reason)
+        ));
     }
-    text.push_str("  secrets are masked, names and addresses are not: check it before you send it\n");
+    text.push_str(
+        "  secrets are masked, names and addresses are not: check it before you send it\n",
+    );
     report::print_data(&text);
     Ok(())
 }

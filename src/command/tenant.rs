@@ -1,4 +1,5 @@
-//! `mfsctl tenant`: lists, adds and removes tenants, each with its own directory, export and mounts. The entry point is [`run_tenant`].
+//! `mfsctl tenant`: lists, adds and removes tenants, each with its own directory, export and
+//! mounts. The entry point is [`run_tenant`].
 
 mod add;
 mod draft;
@@ -55,22 +56,29 @@ pub fn run_tenant(context: &CommandContext, args: &TenantArgs) -> Result<()> {
     }
 }
 
-/// Runs `mfsctl tenant list`: prints the state of each tenant's directory, export and mounts. Fails if one is unhealthy or unknown.
+/// Runs `mfsctl tenant list`: prints the state of each tenant's directory, export and mounts. Fails
+/// if one is unhealthy or unknown.
 fn run_tenant_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
-    let (report, state) = observe::observe_cluster(&cluster, &mut fleet, &observe::survey_node, None, &|_| {});
+    let (report, state) =
+        observe::observe_cluster(&cluster, &mut fleet, &observe::survey_node, None, &|_| {});
     let rows = clients::compare_client_mounts(&cluster, &report, &state);
     let statuses = tenants::tenant_statuses(&cluster, &report, &state, &rows);
     if context.is_json() {
         report::print_json(&report::tenants::tenant_list_json(&cluster.name, &statuses));
     } else {
-        report::print_data(&report::tenants::render_tenant_list(&statuses, context.color, table::terminal_width()));
+        report::print_data(&report::tenants::render_tenant_list(
+            &statuses,
+            context.color,
+            table::terminal_width(),
+        ));
     }
     ensure_tenants_healthy(&statuses, &report.master)
 }
 
-/// Returns an error if a tenant differs from the inventory, or else if a tenant's state is unknown. The two cases have different hints.
+/// Returns an error if a tenant differs from the inventory, or else if a tenant's state is unknown.
+/// The two cases have different hints.
 fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult) -> Result<()> {
     let names_where = |test: &dyn Fn(&TenantStatus) -> bool| -> Vec<&str> {
         statuses.iter().filter(|t| test(t)).map(|t| t.tenant.name.as_str()).collect()
@@ -78,9 +86,14 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
     let unhealthy = names_where(&|t| t.is_unhealthy());
     if !unhealthy.is_empty() {
         return Err(Error::failed(format!("tenants with problems: {}", unhealthy.join(", ")))
-            .hint("`mfsctl tenant add NAME` creates and configures a tenant according to the inventory"));
+            .hint(
+                "`mfsctl tenant add NAME` creates and configures a tenant according to the \
+                 inventory",
+            ));
     }
-    let unknown = names_where(&|t| t.has_unknown_mount() || matches!(master, MasterQueryResult::Silent { .. }));
+    let unknown = names_where(&|t| {
+        t.has_unknown_mount() || matches!(master, MasterQueryResult::Silent { .. })
+    });
     if unknown.is_empty() {
         return Ok(());
     }
@@ -92,10 +105,14 @@ fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult)
         .hint("`mfsctl status` shows what cannot be reached, and what to do about it"))
 }
 
-/// Returns the nodes that a change of `tenant` involves: the masters, the tenant's clients, and the first client, which creates
-/// directories.
+/// Returns the nodes that a change of `tenant` involves: the masters, the tenant's clients, and the
+/// first client, which creates directories.
 fn nodes_affected_by_tenant(cluster: &Cluster, tenant: &Tenant) -> BTreeSet<String> {
     let first_client = cluster.nodes_with_role(NodeRole::Client).next();
     let masters = cluster.nodes_with_role(NodeRole::Master);
-    masters.chain(first_client).map(|n| n.name.clone()).chain(tenant.clients.iter().cloned()).collect()
+    masters
+        .chain(first_client)
+        .map(|n| n.name.clone())
+        .chain(tenant.clients.iter().cloned())
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! `mfsctl top`: shows which clients, programs and disks put load on the cluster. The entry point is [`run_top`].
+//! `mfsctl top`: shows which clients, programs and disks put load on the cluster. The entry point
+//! is [`run_top`].
 
 mod live;
 
@@ -58,13 +59,15 @@ pub enum TopGrouping {
     Tenant,
 }
 
-/// Runs `mfsctl top`: shows the cluster's load live, or with `--once` measures it over one interval and prints it.
+/// Runs `mfsctl top`: shows the cluster's load live, or with `--once` measures it over one interval
+/// and prints it.
 pub fn run_top(context: &CommandContext, args: &TopArgs) -> Result<()> {
     if !args.once {
         return live::run_top_live(context, args);
     }
     let cluster = context.load_cluster()?;
-    let mut usage = measure_usage(context, &cluster, Duration::from_secs(u64::from(args.interval)))?;
+    let mut usage =
+        measure_usage(context, &cluster, Duration::from_secs(u64::from(args.interval)))?;
     if args.by == Some(TopGrouping::Tenant) {
         usage.clients = top::aggregate_by_tenant(&usage.clients);
     }

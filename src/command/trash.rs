@@ -1,4 +1,5 @@
-//! `mfsctl trash` and `mfsctl sustained`: list, restore and purge deleted files. The entry points are [`run_trash`] and [`run_sustained`].
+//! `mfsctl trash` and `mfsctl sustained`: list, restore and purge deleted files. The entry points
+//! are [`run_trash`] and [`run_sustained`].
 
 mod directories;
 mod list;
@@ -90,19 +91,28 @@ pub struct DeletionWindowArgs {
 }
 
 impl DeletionWindowArgs {
-    /// Parses `--since` and `--until` into a range of deletion times, with relative times counted from `now`.
+    /// Parses `--since` and `--until` into a range of deletion times, with relative times counted
+    /// from `now`.
     fn parse_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
         let at = |flag: &str, text: &Option<String>| {
-            text.as_ref().map(|t| time_args::parse_timestamp(flag, t, now).map(|t| t.as_second())).transpose()
+            text.as_ref()
+                .map(|t| time_args::parse_timestamp(flag, t, now).map(|t| t.as_second()))
+                .transpose()
         };
-        Ok(DeletionTimeRange { since: at("--since", &self.since)?, until: at("--until", &self.until)? })
+        Ok(DeletionTimeRange {
+            since: at("--since", &self.since)?,
+            until: at("--until", &self.until)?,
+        })
     }
 
     fn given_times(&self) -> impl Iterator<Item = (&str, &str)> {
-        [("--since", &self.since), ("--until", &self.until)].into_iter().filter_map(|(flag, text)| Some((flag, text.as_deref()?)))
+        [("--since", &self.since), ("--until", &self.until)]
+            .into_iter()
+            .filter_map(|(flag, text)| Some((flag, text.as_deref()?)))
     }
 
-    /// Parses the range by this machine's clock, and warns about a time of day that is still to come.
+    /// Parses the range by this machine's clock, and warns about a time of day that is still to
+    /// come.
     fn parse_local_window(&self) -> Result<DeletionTimeRange> {
         let now = Zoned::now();
         for (flag, text) in self.given_times() {
@@ -111,9 +121,13 @@ impl DeletionWindowArgs {
         self.parse_window(&now)
     }
 
-    /// Parses the range for a permanent deletion, which refuses a time of day that is still to come.
+    /// Parses the range for a permanent deletion, which refuses a time of day that is still to
+    /// come.
     fn parse_unambiguous_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
-        match self.given_times().find_map(|(flag, text)| time_args::describe_future_clock_time(flag, text, now)) {
+        match self
+            .given_times()
+            .find_map(|(flag, text)| time_args::describe_future_clock_time(flag, text, now))
+        {
             Some(message) => Err(Error::refused(message)),
             None => self.parse_window(now),
         }
@@ -136,18 +150,25 @@ pub fn run_sustained(context: &CommandContext, args: &SustainedArgs) -> Result<(
     list::run_sustained_list(context)
 }
 
-/// Parses the command-line patterns that select deleted files. Rejects an argument that looks like an option with a typographic dash.
+/// Parses the command-line patterns that select deleted files. Rejects an argument that looks like
+/// an option with a typographic dash.
 fn parse_trash_patterns(args: &[OsString]) -> Result<Vec<TrashPattern>> {
-    if let Some(arg) = args.iter().filter_map(|arg| arg.to_str()).find(|arg| is_pasted_option(arg)) {
+    if let Some(arg) = args.iter().filter_map(|arg| arg.to_str()).find(|arg| is_pasted_option(arg))
+    {
         return Err(Error::input(format!("{arg} begins with a long dash, so it is not an option"))
-            .hint("type two hyphens: chat programs and Word turn them into a long dash; for a file with that name, give its path"));
+            .hint(
+                "type two hyphens: chat programs and Word turn them into a long dash; for a file \
+                 with that name, give its path",
+            ));
     }
     args.iter().map(|p| TrashPattern::parse(p.as_bytes()).map_err(Error::input)).collect()
 }
 
-/// Returns whether `arg` looks like an option whose hyphens a chat program or word processor replaced with a long dash.
+/// Returns whether `arg` looks like an option whose hyphens a chat program or word processor
+/// replaced with a long dash.
 ///
-/// Any argument is a valid name of deleted files, so `—until 1d` would otherwise leave a purge without its time limit.
+/// Any argument is a valid name of deleted files, so `—until 1d` would otherwise leave a purge
+/// without its time limit.
 fn is_pasted_option(arg: &str) -> bool {
     let name = arg.trim_start_matches(|c: char| matches!(c, '-' | '‐'..='―' | '−'));
     let has_long_dash = !arg[..arg.len() - name.len()].is_ascii();
@@ -155,10 +176,11 @@ fn is_pasted_option(arg: &str) -> bool {
     has_long_dash && !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '-')
 }
 
-/// Prints and returns the deletion time window according to the master's clock, which timestamps deletions.
+/// Prints and returns the deletion time window according to the master's clock, which timestamps
+/// deletions.
 ///
-/// `local_window` was computed with this machine's clock, which may be ahead or behind. If it has a bound, `parse_window` computes it again
-/// from the master's current time.
+/// `local_window` was computed with this machine's clock, which may be ahead or behind. If it has a
+/// bound, `parse_window` computes it again from the master's current time.
 fn window_by_master_clock(
     operation: &mut Operation,
     local_window: DeletionTimeRange,
@@ -169,8 +191,13 @@ fn window_by_master_clock(
     }
     let window = parse_window(&files::query_master_time(operation)?)?;
 
-    let describe = |(word, time): (&str, Option<i64>)| Some(format!("{word} {}", format::format_local_time(time?.max(0).unsigned_abs())));
-    let bounds: Vec<String> = [("after", window.since), ("before", window.until)].into_iter().filter_map(describe).collect();
+    let describe = |(word, time): (&str, Option<i64>)| {
+        Some(format!("{word} {}", format::format_local_time(time?.max(0).unsigned_abs())))
+    };
+    let bounds: Vec<String> = [("after", window.since), ("before", window.until)]
+        .into_iter()
+        .filter_map(describe)
+        .collect();
     operation.monitor.print_note(&format!("only files deleted {}", bounds.join(" and ")));
     Ok(window)
 }
@@ -178,28 +205,42 @@ fn window_by_master_clock(
 /// Number of files whose attributes are queried at once. Output starts after the first batch.
 const ATTRIBUTE_BATCH_SIZE: usize = 8000;
 
-/// A callback that receives each batch of matching files and the completed fraction, and returns whether to continue.
-type BatchCallback<'a> = dyn FnMut(&ProgressMonitor, Vec<SelectedTrashFile>, f64) -> ControlFlow<()> + 'a;
+/// A callback that receives each batch of matching files and the completed fraction, and returns
+/// whether to continue.
+type BatchCallback<'a> =
+    dyn FnMut(&ProgressMonitor, Vec<SelectedTrashFile>, f64) -> ControlFlow<()> + 'a;
 
-/// Reads the trash with a progress bar, and passes the files that match `patterns` and `window` to `on_batch`, in batches sorted by path.
-/// No patterns match all files.
-fn scan_trash(operation: &mut Operation, patterns: &[TrashPattern], window: DeletionTimeRange, on_batch: &mut BatchCallback) -> Result<()> {
+/// Reads the trash with a progress bar, and passes the files that match `patterns` and `window` to
+/// `on_batch`, in batches sorted by path. No patterns match all files.
+fn scan_trash(
+    operation: &mut Operation,
+    patterns: &[TrashPattern],
+    window: DeletionTimeRange,
+    on_batch: &mut BatchCallback,
+) -> Result<()> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     let stopped = || Error::interrupted_before_change();
     let check_interrupt = || if interrupt.is_requested() { Err(stopped()) } else { Ok(()) };
     let entries = files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
         files.list_trash(&mut |count, fraction| {
-            files::show_file_progress(monitor, "searching the trash", fraction, format!("{} files", format::format_number(count as u64)));
+            files::show_file_progress(
+                monitor,
+                "searching the trash",
+                fraction,
+                format!("{} files", format::format_number(count as u64)),
+            );
             check_interrupt()
         })
     })?;
-    // Match between two sessions: for millions of files this takes longer than the master tolerates an idle client.
+    // Match between two sessions: for millions of files this takes longer than the master tolerates
+    // an idle client.
     let selected = trash::select_deleted_files(entries, patterns);
     if selected.truncated_paths > 0 {
         let count = format::format_number(selected.truncated_paths as u64);
         monitor.print_note(&format!(
-            "note: MooseFS kept only the end of the path for {count} other deleted files, because it was too long: name the file or \
-             its parent directory, without slashes; `restore` needs --to for these files"
+            "note: MooseFS kept only the end of the path for {count} other deleted files, because \
+             it was too long: name the file or its parent directory, without slashes; `restore` \
+             needs --to for these files"
         ));
     }
     if selected.files.is_empty() {
@@ -207,7 +248,10 @@ fn scan_trash(operation: &mut Operation, patterns: &[TrashPattern], window: Dele
     }
     if !selected.unmatched.is_empty() {
         let missed: Vec<&str> = selected.unmatched.iter().map(String::as_str).collect();
-        monitor.print_note(&format!("note: nothing in the trash matches {}", format_word_list(&missed)));
+        monitor.print_note(&format!(
+            "note: nothing in the trash matches {}",
+            format_word_list(&missed)
+        ));
     }
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
         let mut done = 0;
@@ -225,11 +269,20 @@ fn scan_trash(operation: &mut Operation, patterns: &[TrashPattern], window: Dele
 }
 
 /// Returns all files in the trash that match `patterns` and `window`, sorted by path.
-fn find_in_trash(operation: &mut Operation, patterns: &[TrashPattern], window: DeletionTimeRange) -> Result<Vec<SelectedTrashFile>> {
+fn find_in_trash(
+    operation: &mut Operation,
+    patterns: &[TrashPattern],
+    window: DeletionTimeRange,
+) -> Result<Vec<SelectedTrashFile>> {
     let mut all = Vec::new();
     scan_trash(operation, patterns, window, &mut |monitor, matches, fraction| {
         all.extend(matches);
-        files::show_file_progress(monitor, "reading the trash", fraction, format!("{} files", format::format_number(all.len() as u64)));
+        files::show_file_progress(
+            monitor,
+            "reading the trash",
+            fraction,
+            format!("{} files", format::format_number(all.len() as u64)),
+        );
         ControlFlow::Continue(())
     })?;
     Ok(all)
@@ -243,7 +296,11 @@ fn total_length(matches: &[SelectedTrashFile]) -> u64 {
 /// Returns the error for a search of the trash that matched nothing, with hints on how to widen it.
 fn no_match_error(window: &DeletionWindowArgs) -> Error {
     let error = Error::failed("nothing in the trash matches");
-    let error = if window.since.is_some() || window.until.is_some() { error.hint("try without --since and --until") } else { error };
+    let error = if window.since.is_some() || window.until.is_some() {
+        error.hint("try without --since and --until")
+    } else {
+        error
+    };
     error
         .hint("`mfsctl trash list` shows all files; patterns are case-sensitive")
         .hint("files that are no longer in the trash may be in a snapshot: `mfsctl snapshot list`")
@@ -276,15 +333,30 @@ mod tests {
     fn no_session_is_open_while_patterns_are_matched() {
         let mut cluster = reference_cluster();
         let fake = FakeConnector::new();
-        cluster.exports = vec![ExportRule { network: "*".into(), path: ".".into(), options: vec!["rw".into()], password: None }];
+        cluster.exports = vec![ExportRule {
+            network: "*".into(),
+            path: ".".into(),
+            options: vec!["rw".into()],
+            password: None,
+        }];
         for node in &cluster.nodes {
-            fake.host(&node.name).serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));
+            fake.host(&node.name)
+                .serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));
         }
         let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster).unwrap();
         let found = find_in_trash(&mut operation, &[], DeletionTimeRange::default()).unwrap();
-        assert_eq!(found.iter().map(|pick| pick.file.path.as_slice()).collect::<Vec<_>>(), [b"/a/x"]);
-        let sessions = |name: &str| fake.host(name).history().iter().filter(|call| matches!(call, RecordedCall::Tcp(..))).count();
+        assert_eq!(
+            found.iter().map(|pick| pick.file.path.as_slice()).collect::<Vec<_>>(),
+            [b"/a/x"]
+        );
+        let sessions = |name: &str| {
+            fake.host(name)
+                .history()
+                .iter()
+                .filter(|call| matches!(call, RecordedCall::Tcp(..)))
+                .count()
+        };
         assert_eq!(cluster.nodes.iter().map(|node| sessions(&node.name)).sum::<usize>(), 2);
     }
 

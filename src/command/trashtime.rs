@@ -1,4 +1,5 @@
-//! `mfsctl trashtime`: shows and sets how long deleted files stay in the trash. The entry point is [`run_trashtime`].
+//! `mfsctl trashtime`: shows and sets how long deleted files stay in the trash. The entry point is
+//! [`run_trashtime`].
 
 use moosefs::protocol::files::{FileSystemSession, SetMode};
 
@@ -84,17 +85,24 @@ fn format_trash_time(seconds: &u32) -> (serde_json::Value, String) {
     ((*seconds).into(), format_exact_hours(*seconds))
 }
 
-/// Runs `mfsctl trashtime set`: validates the time and sets it on the given paths, or only raises it with `--only-raise`.
+/// Runs `mfsctl trashtime set`: validates the time and sets it on the given paths, or only raises
+/// it with `--only-raise`.
 fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Result<()> {
-    let seconds = unit::parse_trashtime(&args.time)
-        .ok_or_else(|| Error::input(format!("{}: not a trash time", quote_if_needed(&args.time))).hint("write 36h, 7d or 2w"))?;
+    let seconds = unit::parse_trashtime(&args.time).ok_or_else(|| {
+        Error::input(format!("{}: not a trash time", quote_if_needed(&args.time)))
+            .hint("write 36h, 7d or 2w")
+    })?;
     if seconds > unit::MAX_TRASHTIME_SECS {
-        return Err(Error::input(format!("{}: the longest trash time is 2730d", quote_if_needed(&args.time))));
+        return Err(Error::input(format!(
+            "{}: the longest trash time is 2730d",
+            quote_if_needed(&args.time)
+        )));
     }
     if unit::is_missing_time_unit(&args.time) {
         let time = &args.time;
         report::print_message(&format!(
-            "warning: {time} has no unit: it is {time} seconds, and deleted files stay for an hour; for days run this again with {time}d"
+            "warning: {time} has no unit: it is {time} seconds, and deleted files stay for an \
+             hour; for days run this again with {time}d"
         ));
     }
     if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&args.time) {
@@ -105,26 +113,45 @@ fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Resul
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let changes =
-        files::with_operation_session(&mut operation, RequiredAccess::Write, |session| describe_changes(session, &paths, args, seconds))?;
+        files::with_operation_session(&mut operation, RequiredAccess::Write, |session| {
+            describe_changes(session, &paths, args, seconds)
+        })?;
     changes.iter().for_each(|change| report::print_message(change));
 
     let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
-    file_settings::apply_to_paths(&mut operation, RequiredAccess::Write, &paths, |session, entry| {
-        session.set_trash_time(entry.inode, seconds, mode, args.targets.recursive)
-    })
+    file_settings::apply_to_paths(
+        &mut operation,
+        RequiredAccess::Write,
+        &paths,
+        |session, entry| session.set_trash_time(entry.inode, seconds, mode, args.targets.recursive),
+    )
 }
 
-/// Returns a line for each path and each trash time there that will change, with the old and the new value.
-fn describe_changes(session: &mut FileSystemSession, paths: &[Vec<u8>], args: &TrashtimeSetArgs, seconds: u32) -> Result<Vec<String>> {
+/// Returns a line for each path and each trash time there that will change, with the old and the
+/// new value.
+fn describe_changes(
+    session: &mut FileSystemSession,
+    paths: &[Vec<u8>],
+    args: &TrashtimeSetArgs,
+    seconds: u32,
+) -> Result<Vec<String>> {
     let new = seconds.next_multiple_of(3600);
 
     let mut lines = Vec::new();
     for (path, entry) in paths.iter().zip(files::lookup_paths(session, paths)?) {
-        let counts =
-            session.query_trash_times(entry.inode, args.targets.recursive).map_err(|error| files::error_with_entry(path, &entry, error))?;
-        for old in counts.iter().filter(|old| old.value < new || (old.value > new && !args.only_raise)) {
+        let counts = session
+            .query_trash_times(entry.inode, args.targets.recursive)
+            .map_err(|error| files::error_with_entry(path, &entry, error))?;
+        for old in
+            counts.iter().filter(|old| old.value < new || (old.value > new && !args.only_raise))
+        {
             let [from, to] = [old.value, new].map(format_exact_hours);
-            lines.push(format!("{}: {from} → {to} for {} files and {} directories", display_path(path), old.files, old.directories));
+            lines.push(format!(
+                "{}: {from} → {to} for {} files and {} directories",
+                display_path(path),
+                old.files,
+                old.directories
+            ));
         }
     }
     Ok(lines)

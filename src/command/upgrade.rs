@@ -1,5 +1,5 @@
-//! `mfsctl upgrade`: a rolling upgrade of MooseFS in the only safe order: masters, metaloggers, chunkservers, clients. The entry point is
-//! [`run_upgrade`].
+//! `mfsctl upgrade`: a rolling upgrade of MooseFS in the only safe order: masters, metaloggers,
+//! chunkservers, clients. The entry point is [`run_upgrade`].
 
 mod chunkservers;
 mod drbd;
@@ -76,8 +76,8 @@ pub struct UpgradeArgs {
     /// What to upgrade
     #[arg(value_enum)]
     what: UpgradeScope,
-    /// Version: 4, 3.0.118 or the full version of a package [default: the newest of the inventory's major version that all nodes can
-    /// install]
+    /// Version: 4, 3.0.118 or the full version of a package [default: the newest of the inventory's
+    /// major version that all nodes can install]
     #[arg(long, value_name = "VERSION", value_parser = parse_version_arg)]
     to: Option<String>,
     /// Run the preflight checks, print the plan and stop; also updates the package lists
@@ -108,23 +108,29 @@ pub struct UpgradeArgs {
     playbooks: Option<PathBuf>,
 }
 
-/// Formats the warning that is shown before an upgrade to a release whose metadata format the current release cannot read.
+/// Formats the warning that is shown before an upgrade to a release whose metadata format the
+/// current release cannot read.
 fn format_irreversible_upgrade_warning(old_version: &str, new_version: &str) -> String {
     format!(
-        "There is no way back to MooseFS {old_version} once MooseFS {new_version} has saved the metadata: MooseFS {old_version} \
-         cannot read it. The old metadata is backed up first. To restore that backup, you would have to install MooseFS \
-         {old_version} manually, and you would lose everything written since the upgrade, as well as older files that were changed \
+        "There is no way back to MooseFS {old_version} once MooseFS {new_version} has saved the \
+         metadata: MooseFS {old_version} cannot read it. The old metadata is backed up first. To \
+         restore that backup, you would have to install MooseFS {old_version} manually, and you \
+         would lose everything written since the upgrade, as well as older files that were changed \
          or deleted since."
     )
 }
 
-/// Validates the value of `--to`: a MooseFS or package version that starts with a digit and contains only characters that apt and dnf
-/// allow.
+/// Validates the value of `--to`: a MooseFS or package version that starts with a digit and
+/// contains only characters that apt and dnf allow.
 fn parse_version_arg(text: &str) -> std::result::Result<String, String> {
     let is_valid = text.starts_with(|c: char| c.is_ascii_digit())
         && (text.contains('.') || text.len() == 1)
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ".+-~:_^".contains(c));
-    if is_valid { Ok(text.to_owned()) } else { Err("a version looks like 4, 3.0.118, or 3.0.118-1 for a package".to_owned()) }
+    if is_valid {
+        Ok(text.to_owned())
+    } else {
+        Err("a version looks like 4, 3.0.118, or 3.0.118-1 for a package".to_owned())
+    }
 }
 
 /// What can be upgraded.
@@ -158,8 +164,8 @@ impl UpgradeScope {
     }
 }
 
-/// Runs `mfsctl upgrade`: after the preflight checks and confirmation, upgrades each selected role in order, and then updates the version
-/// in the inventory if the release line changed.
+/// Runs `mfsctl upgrade`: after the preflight checks and confirmation, upgrades each selected role
+/// in order, and then updates the version in the inventory if the release line changed.
 pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     if args.what == UpgradeScope::Drbd {
         return drbd::run_upgrade_drbd(context, args);
@@ -170,7 +176,12 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
         cluster.moosefs.version = line;
     }
     let playbook = load_upgrade_playbook(args.playbooks.as_deref())?;
-    let parts: Vec<UpgradePart> = args.what.parts().into_iter().filter(|p| cluster.nodes_with_role(p.role()).next().is_some()).collect();
+    let parts: Vec<UpgradePart> = args
+        .what
+        .parts()
+        .into_iter()
+        .filter(|p| cluster.nodes_with_role(p.role()).next().is_some())
+        .collect();
     if parts.is_empty() {
         return Err(Error::input("the cluster has no such nodes"));
     }
@@ -182,23 +193,40 @@ pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
         inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
         return print_upgrade_result(context, &role_upgrades, "nothing to do");
     }
-    // Each role has its own operation, operator lock and history entry, because a switchover takes place between the two masters.
+    // Each role has its own operation, operator lock and history entry, because a switchover takes
+    // place between the two masters.
     let mut changed = false;
     for part in parts {
-        let to = role_upgrades.iter().find(|role_upgrade| role_upgrade.part == part).map(|role_upgrade| role_upgrade.version.as_str());
-        let job = UpgradeJob { args, playbook: &playbook, part, confirmed_version: to, operation: Operation::new(context, &cluster)? };
+        let to = role_upgrades
+            .iter()
+            .find(|role_upgrade| role_upgrade.part == part)
+            .map(|role_upgrade| role_upgrade.version.as_str());
+        let job = UpgradeJob {
+            args,
+            playbook: &playbook,
+            part,
+            confirmed_version: to,
+            operation: Operation::new(context, &cluster)?,
+        };
         let interrupt = job.operation.interrupt.clone();
         let result = match part {
             UpgradePart::Masters => masters::upgrade_masters(job),
             UpgradePart::Chunkservers => chunkservers::upgrade_chunkservers(job),
-            UpgradePart::Metaloggers | UpgradePart::Clients => nodes::upgrade_metaloggers_or_clients(job),
+            UpgradePart::Metaloggers | UpgradePart::Clients => {
+                nodes::upgrade_metaloggers_or_clients(job)
+            }
         };
         // A client whose mount is in use has the new packages anyway.
-        if part == UpgradePart::Clients && !interrupt.is_requested() && result.as_ref().is_err_and(|e| e.kind == ErrorKind::Incomplete) {
+        if part == UpgradePart::Clients
+            && !interrupt.is_requested()
+            && result.as_ref().is_err_and(|e| e.kind == ErrorKind::Incomplete)
+        {
             let _ = inventory_version::update_inventory_version(context, &cluster, inventory_line);
         }
         result.map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e })?;
-        changed |= role_upgrades.iter().any(|role_upgrade| role_upgrade.part == part && !role_upgrade.is_done());
+        changed |= role_upgrades
+            .iter()
+            .any(|role_upgrade| role_upgrade.part == part && !role_upgrade.is_done());
     }
     inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
     print_upgrade_result(context, &role_upgrades, "done")
@@ -209,31 +237,44 @@ struct UpgradeJob<'a> {
     args: &'a UpgradeArgs,
     playbook: &'a Playbook,
     part: UpgradePart,
-    /// The version that the operator confirmed. Repositories may get a newer one during the hours that an upgrade takes.
+    /// The version that the operator confirmed. Repositories may get a newer one during the hours
+    /// that an upgrade takes.
     confirmed_version: Option<&'a str>,
     operation: Operation<'a>,
 }
 
 impl UpgradeJob<'_> {
-    /// Observes the cluster and its packages, and determines what remains to be upgraded for this role. Takes the operator lock if
-    /// `lock_name` is given.
+    /// Observes the cluster and its packages, and determines what remains to be upgraded for this
+    /// role. Takes the operator lock if `lock_name` is given.
     fn observe(&mut self, lock_name: Option<&str>) -> Result<(UpgradeState, RoleUpgrade)> {
         let state = UpgradeState::observe(&mut self.operation, lock_name, false)?;
-        let role_upgrade = state.remaining_upgrade(self.operation.cluster, self.part, self.confirmed_version, self.args.stop_within)?;
+        let role_upgrade = state.remaining_upgrade(
+            self.operation.cluster,
+            self.part,
+            self.confirmed_version,
+            self.args.stop_within,
+        )?;
         Ok((state, role_upgrade))
     }
 
     /// Runs the role's preflight checks and begins the operation. Refuses if a check fails.
     fn check_and_begin(&mut self, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Result<()> {
-        let preflight = state.evaluate_preflight(self.operation.cluster, role_upgrade, false, self.args.accept_goal_1);
+        let preflight = state.evaluate_preflight(
+            self.operation.cluster,
+            role_upgrade,
+            false,
+            self.args.accept_goal_1,
+        );
         ensure_preflight_passed(&self.operation, &preflight, &[])?;
         self.operation.journal_start()
     }
 }
 
-/// Runs and prints the preflight checks of all roles before anything is changed, and returns what remains to be upgraded for each.
+/// Runs and prints the preflight checks of all roles before anything is changed, and returns what
+/// remains to be upgraded for each.
 ///
-/// Refuses if a check fails. A dry run also prints the plans; otherwise the operator must confirm, unless there is nothing to do.
+/// Refuses if a check fails. A dry run also prints the plans; otherwise the operator must confirm,
+/// unless there is nothing to do.
 fn check_and_confirm_upgrade<'a>(
     context: &'a CommandContext,
     args: &'a UpgradeArgs,
@@ -245,8 +286,18 @@ fn check_and_confirm_upgrade<'a>(
     let lock = (!args.dry_run).then_some("upgrade");
     let mut state = UpgradeState::observe(&mut operation, lock, true)?;
     if parts.contains(&UpgradePart::Chunkservers) && !args.dry_run {
-        let role_upgrade = state.remaining_upgrade(cluster, UpgradePart::Chunkservers, args.to.as_deref(), args.stop_within)?;
-        if chunkservers::settle_after_interrupted_upgrade(&mut operation, &state, &role_upgrade, args.wait) {
+        let role_upgrade = state.remaining_upgrade(
+            cluster,
+            UpgradePart::Chunkservers,
+            args.to.as_deref(),
+            args.stop_within,
+        )?;
+        if chunkservers::settle_after_interrupted_upgrade(
+            &mut operation,
+            &state,
+            &role_upgrade,
+            args.wait,
+        ) {
             state = UpgradeState::observe(&mut operation, None, false)?;
         }
     }
@@ -254,16 +305,39 @@ fn check_and_confirm_upgrade<'a>(
     let mut required_checks = Vec::new();
     let mut documents = Vec::new();
     for part in parts {
-        let role_upgrade = state.remaining_upgrade(cluster, *part, args.to.as_deref(), args.stop_within)?;
-        let preflight = state.evaluate_preflight(cluster, &role_upgrade, parts.len() > 1, args.accept_goal_1);
-        let plan = role_upgrade.plan_for_nodes(playbook, cluster, &state.snapshot.state, &role_upgrade.remaining_nodes, |_| true)?;
+        let role_upgrade =
+            state.remaining_upgrade(cluster, *part, args.to.as_deref(), args.stop_within)?;
+        let preflight =
+            state.evaluate_preflight(cluster, &role_upgrade, parts.len() > 1, args.accept_goal_1);
+        let plan = role_upgrade.plan_for_nodes(
+            playbook,
+            cluster,
+            &state.snapshot.state,
+            &role_upgrade.remaining_nodes,
+            |_| true,
+        )?;
         let title = format!("Preflight checks of the {}", part.as_str());
         if context.is_json() {
             let plan = report::plan::plan_json(&plan, false, &operation.masker);
-            documents.push(json!({ "part": part.as_str(), "to": role_upgrade.version, "left": role_upgrade.remaining_nodes, "gates": preflight, "plan": plan }));
+            documents.push(json!({
+                "part": part.as_str(),
+                "to": role_upgrade.version,
+                "left": role_upgrade.remaining_nodes,
+                "gates": preflight,
+                "plan": plan,
+            }));
         } else {
-            let text = report::preflight::render_preflight_results(&title, &preflight, context.global.verbose > 0, context.color);
-            if args.dry_run { report::print_data(&text) } else { report::print_message(text.trim_end()) }
+            let text = report::preflight::render_preflight_results(
+                &title,
+                &preflight,
+                context.global.verbose > 0,
+                context.color,
+            );
+            if args.dry_run {
+                report::print_data(&text)
+            } else {
+                report::print_message(text.trim_end())
+            }
         }
         if args.dry_run && !context.is_json() {
             report::print_data(&format!("{}: {}", part.as_str(), role_upgrade.summary()));
@@ -275,10 +349,11 @@ fn check_and_confirm_upgrade<'a>(
         }
         role_upgrades.push(role_upgrade);
     }
-    let irreversible_warning = role_upgrades.iter().find(|w| w.part == UpgradePart::Masters).and_then(|w| {
-        let old = state.version_without_rollback(cluster, &w.version)?;
-        Some(format_irreversible_upgrade_warning(&old, release::upstream_version(&w.version)))
-    });
+    let irreversible_warning =
+        role_upgrades.iter().find(|w| w.part == UpgradePart::Masters).and_then(|w| {
+            let old = state.version_without_rollback(cluster, &w.version)?;
+            Some(format_irreversible_upgrade_warning(&old, release::upstream_version(&w.version)))
+        });
     if let Some(lines) = irreversible_warning.as_ref().filter(|_| args.dry_run) {
         report::print_message(lines);
     }
@@ -290,36 +365,46 @@ fn check_and_confirm_upgrade<'a>(
         for (name, releases) in &state.releases {
             if let Some(reason) = releases.as_ref().ok().and_then(ReleaseFacts::refresh_error) {
                 report::print_message(&format!(
-                    "{name} may not know the newest version, because its repositories could not be read: {reason}"
+                    "{name} may not know the newest version, because its repositories could not be \
+                     read: {reason}"
                 ));
             }
         }
-        if let Some((newest, names)) = parts.last().and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
+        if let Some((newest, names)) = parts
+            .last()
+            .and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
         {
             let names = names.join(", ");
             report::print_message(&format!(
-                "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to waits for them"
+                "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to \
+                 waits for them"
             ));
         }
     }
     if args.dry_run || role_upgrades.iter().all(RoleUpgrade::is_done) {
         return Ok(role_upgrades);
     }
-    let mut lines: Vec<String> =
-        role_upgrades.iter().filter(|w| !w.is_done()).map(|w| format!("{}: {}", w.part.as_str(), w.summary())).collect();
+    let mut lines: Vec<String> = role_upgrades
+        .iter()
+        .filter(|w| !w.is_done())
+        .map(|w| format!("{}: {}", w.part.as_str(), w.summary()))
+        .collect();
     lines.extend(irreversible_warning);
     operation.confirm(args.yes, &lines.join("\n"))?;
     Ok(role_upgrades)
 }
 
-/// Returns the built-in `upgrade` playbook, or the site's `upgrade.yaml` from `dir`, which must extend the built-in one.
+/// Returns the built-in `upgrade` playbook, or the site's `upgrade.yaml` from `dir`, which must
+/// extend the built-in one.
 fn load_upgrade_playbook(dir: Option<&Path>) -> Result<Playbook> {
     let built_in = playbook::load_embedded_playbook("upgrade")?;
     let Some(dir) = dir else { return Ok(built_in) };
     let path = dir.join("upgrade.yaml");
     let bytes = std::fs::read(&path).map_err(|e| {
-        Error::input(format!("{}: {e}", path.display()))
-            .hint("start with the output of `mfsctl playbook show upgrade --format json`, which is valid YAML")
+        Error::input(format!("{}: {e}", path.display())).hint(
+            "start with the output of `mfsctl playbook show upgrade --format json`, which is valid \
+             YAML",
+        )
     })?;
     let site = playbook::parse_playbook_file(&path.display().to_string(), bytes)?;
     playbook::check_site_playbook(&site, &built_in)?;
@@ -327,35 +412,51 @@ fn load_upgrade_playbook(dir: Option<&Path>) -> Result<Playbook> {
 }
 
 /// Prints the overall result of the upgrade and the version of each role.
-fn print_upgrade_result(context: &CommandContext, role_upgrades: &[RoleUpgrade], result_name: &str) -> Result<()> {
+fn print_upgrade_result(
+    context: &CommandContext,
+    role_upgrades: &[RoleUpgrade],
+    result_name: &str,
+) -> Result<()> {
     if context.is_json() {
-        let parts: Vec<Value> =
-            role_upgrades.iter().map(|w| json!({ "part": w.part.as_str(), "to": w.version, "upgraded": w.remaining_nodes })).collect();
+        let parts: Vec<Value> = role_upgrades
+            .iter()
+            .map(|w| {
+                json!({
+                    "part": w.part.as_str(),
+                    "to": w.version,
+                    "upgraded": w.remaining_nodes,
+                })
+            })
+            .collect();
         report::print_json(&json!({ "result": result_name, "parts": parts }));
     }
-    let versions: Vec<String> = role_upgrades.iter().map(|w| format!("{} {}", w.part.as_str(), w.version)).collect();
+    let versions: Vec<String> =
+        role_upgrades.iter().map(|w| format!("{} {}", w.part.as_str(), w.version)).collect();
     report::print_message(&format!("{result_name}: {}", versions.join(", ")));
     Ok(())
 }
 
-/// Rewords an error that occurred after something was upgraded: a refusal becomes an incomplete run, and the message no longer claims that
-/// nothing was changed.
+/// Rewords an error that occurred after something was upgraded: a refusal becomes an incomplete
+/// run, and the message no longer claims that nothing was changed.
 fn reword_after_partial_upgrade(error: Error) -> Error {
     error.after_changes("what was upgraded so far stays")
 }
 
-/// Returns the error for an upgrade that halted, with a hint on how to resume. `message` describes the current state and the nodes that
-/// were not changed.
+/// Returns the error for an upgrade that halted, with a hint on how to resume. `message` describes
+/// the current state and the nodes that were not changed.
 fn halted_upgrade_error(message: String) -> Error {
-    Error::new(ErrorKind::Incomplete, message)
-        .hint("fix the cause, then run the same command again: it resumes without restarting anything that is already upgraded")
+    Error::new(ErrorKind::Incomplete, message).hint(
+        "fix the cause, then run the same command again: it resumes without restarting anything \
+         that is already upgraded",
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A chunkserver that is killed before it has written its chunk list rescans all its disks at the next start.
+    /// A chunkserver that is killed before it has written its chunk list rescans all its disks at
+    /// the next start.
     #[test]
     fn default_stop_timeout_matches_the_chunkserver_unit() {
         let command = <UpgradeArgs as clap::Args>::augment_args(clap::Command::new("upgrade"));
@@ -366,16 +467,24 @@ mod tests {
 
     #[test]
     fn refusal_after_partial_upgrade_does_not_claim_nothing_changed() {
-        let error = reword_after_partial_upgrade(Error::refused("1 of 9 preflight checks failed").hint("order: first the masters"));
+        let error = reword_after_partial_upgrade(
+            Error::refused("1 of 9 preflight checks failed").hint("order: first the masters"),
+        );
         assert_eq!((error.kind, error.hints.len()), (ErrorKind::Incomplete, 1));
-        assert_eq!(error.message(), "stopped, what was upgraded so far stays: 1 of 9 preflight checks failed");
+        assert_eq!(
+            error.message(),
+            "stopped, what was upgraded so far stays: 1 of 9 preflight checks failed"
+        );
         for (kind, then) in [
             (ErrorKind::Refused, ErrorKind::Incomplete),
             (ErrorKind::Locked, ErrorKind::Locked),
             (ErrorKind::Interrupted, ErrorKind::Interrupted),
         ] {
             let error = reword_after_partial_upgrade(Error::new(kind, "m1: why").nothing_changed());
-            assert_eq!((error.kind, error.message().as_str()), (then, "m1: why; what was upgraded so far stays"));
+            assert_eq!(
+                (error.kind, error.message().as_str()),
+                (then, "m1: why; what was upgraded so far stays")
+            );
         }
     }
 }

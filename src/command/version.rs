@@ -1,4 +1,5 @@
-//! `mfsctl version`: prints the versions of mfsctl and of the node program. The entry point is [`run_version`].
+//! `mfsctl version`: prints the versions of mfsctl and of the node program. The entry point is
+//! [`run_version`].
 
 use serde_json::json;
 

@@ -1,4 +1,5 @@
-//! Executes actions on one host, including their retries and deadlines. The entry point is [`execute_action`].
+//! Executes actions on one host, including their retries and deadlines. The entry point is
+//! [`execute_action`].
 
 use std::time::{Duration, Instant};
 
@@ -14,11 +15,13 @@ use crate::step::{ActionCommand, ActionKind, ActionProgress, GuardFailurePolicy,
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ActionOutcome {
     Changed,
-    /// The guard found that the action is not needed. Holds the description of the guard's condition.
+    /// The guard found that the action is not needed. Holds the description of the guard's
+    /// condition.
     Skipped(String),
 }
 
-/// Executes one action on a host. An action with a polling interval is repeated until it succeeds, and reports to `progress` meanwhile.
+/// Executes one action on a host. An action with a polling interval is repeated until it succeeds,
+/// and reports to `progress` meanwhile.
 pub fn execute_action(
     action: &HostAction,
     transport: &mut dyn Transport,
@@ -33,10 +36,11 @@ pub fn execute_action(
     }
 }
 
-/// Executes a batch of actions with one remote command. The batch is a single action or several file writes, as determined by
-/// [`batch_len`].
+/// Executes a batch of actions with one remote command. The batch is a single action or several
+/// file writes, as determined by [`batch_len`].
 ///
-/// Returns the outcomes of the actions that succeeded, in order, and the error of the first action that failed.
+/// Returns the outcomes of the actions that succeeded, in order, and the error of the first action
+/// that failed.
 pub fn execute_batch(
     actions: &[HostAction],
     transport: &mut dyn Transport,
@@ -49,18 +53,30 @@ pub fn execute_batch(
             Err(error) => (Vec::new(), Some(error)),
         };
     }
-    let mut output = match transport.run(&script::build_write_request(actions.iter().filter_map(script::as_plain_write))) {
+    let mut output = match transport
+        .run(&script::build_write_request(actions.iter().filter_map(script::as_plain_write)))
+    {
         Ok(output) => output,
         Err(error) => return (Vec::new(), Some(error.into())),
     };
-    let count = if output.success() { actions.len() } else { script::take_written_count(&mut output.stderr) };
+    let count = if output.success() {
+        actions.len()
+    } else {
+        script::take_written_count(&mut output.stderr)
+    };
     let error = actions.get(count).and_then(|action| classify_output(action, &output).err());
     (vec![ActionOutcome::Changed; count], error)
 }
 
-/// Returns how many of the leading actions can be executed by one remote command: a series of plain file writes, or otherwise one action.
+/// Returns how many of the leading actions can be executed by one remote command: a series of plain
+/// file writes, or otherwise one action.
 pub fn batch_len(actions: &[HostAction]) -> usize {
-    actions.iter().take_while(|action| script::as_plain_write(action).is_some()).count().max(1).min(actions.len())
+    actions
+        .iter()
+        .take_while(|action| script::as_plain_write(action).is_some())
+        .count()
+        .max(1)
+        .min(actions.len())
 }
 
 /// Executes an action and returns its standard output. A polling action returns an empty string.
@@ -76,8 +92,12 @@ pub fn execute_and_capture_stdout(
     classify_output(action, &output).map(|_| output.stdout_text())
 }
 
-/// Returns the remote request for an action, after uploading the node program if the action calls it.
-fn prepare_request(action: &HostAction, transport: &mut dyn Transport) -> Result<CommandRequest, ActionError> {
+/// Returns the remote request for an action, after uploading the node program if the action calls
+/// it.
+fn prepare_request(
+    action: &HostAction,
+    transport: &mut dyn Transport,
+) -> Result<CommandRequest, ActionError> {
     if action.calls_node_program() {
         program::ensure_node_program(transport)?;
     }
@@ -85,39 +105,56 @@ fn prepare_request(action: &HostAction, transport: &mut dyn Transport) -> Result
 }
 
 /// Runs the command of an action once and returns its output without evaluating it.
-fn run_once(action: &HostAction, transport: &mut dyn Transport) -> Result<CommandOutput, ActionError> {
+fn run_once(
+    action: &HostAction,
+    transport: &mut dyn Transport,
+) -> Result<CommandOutput, ActionError> {
     let request = prepare_request(action, transport)?;
     Ok(transport.run(&request)?)
 }
 
-/// Classifies the output of an action's command as a success, a skip, a violated precondition or a failure.
-fn classify_output(action: &HostAction, output: &CommandOutput) -> Result<ActionOutcome, ActionError> {
+/// Classifies the output of an action's command as a success, a skip, a violated precondition or a
+/// failure.
+fn classify_output(
+    action: &HostAction,
+    output: &CommandOutput,
+) -> Result<ActionOutcome, ActionError> {
     if let CommandExit::Code(code) = output.exit
         && script::success_codes(action).contains(&code)
     {
         return Ok(ActionOutcome::Changed);
     }
     let stderr = output.stderr_text();
-    let mut markers = action.guards.iter().enumerate().map(|(index, guard)| (guard, script::guard_failure_marker(index)));
-    if let Some((guard, marker)) = markers.find(|(_, marker)| stderr.lines().any(|line| line == marker)) {
+    let mut markers = action
+        .guards
+        .iter()
+        .enumerate()
+        .map(|(index, guard)| (guard, script::guard_failure_marker(index)));
+    if let Some((guard, marker)) =
+        markers.find(|(_, marker)| stderr.lines().any(|line| line == marker))
+    {
         return match guard.on_failure {
             GuardFailurePolicy::Skip => Ok(ActionOutcome::Skipped(guard.description.clone())),
-            GuardFailurePolicy::Stop => {
-                Err(ActionError::PreconditionFailed { because: guard.description.clone(), found: stderr.replace(&marker, "") })
-            }
+            GuardFailurePolicy::Stop => Err(ActionError::PreconditionFailed {
+                because: guard.description.clone(),
+                found: stderr.replace(&marker, ""),
+            }),
         };
     }
     if stderr.lines().any(|line| line == FILE_CHANGED) {
         let because = "the file is unchanged since the plan was made".to_owned();
         return Err(ActionError::PreconditionFailed { because, found: String::new() });
     }
-    Err(ActionError::Command { status: format_exit_status(&output.exit), output: output_tail(output) })
+    Err(ActionError::Command {
+        status: format_exit_status(&output.exit),
+        output: output_tail(output),
+    })
 }
 
 /// Repeats the command of an action at the given interval until it succeeds.
 ///
-/// Fails when the deadline passes, when the operator interrupts, or when the command has returned an exit status that is declared hopeless
-/// for longer than its allowed time.
+/// Fails when the deadline passes, when the operator interrupts, or when the command has returned
+/// an exit status that is declared hopeless for longer than its allowed time.
 fn poll_until_success(
     action: &HostAction,
     run: &ActionCommand,
@@ -159,7 +196,9 @@ fn poll_until_success(
                 hopeless_time += since.elapsed();
             }
             match classify_output(action, output) {
-                Err(ActionError::Command { .. }) if hopeless_timeout.is_none_or(|hopeless_timeout| hopeless_time < *hopeless_timeout) => {}
+                Err(ActionError::Command { .. })
+                    if hopeless_timeout
+                        .is_none_or(|hopeless_timeout| hopeless_time < *hopeless_timeout) => {}
                 deadline => return deadline,
             }
         }
@@ -184,7 +223,8 @@ fn format_exit_status(exit: &CommandExit) -> String {
     }
 }
 
-/// Returns the last 12 non-blank lines of standard error, or of standard output if standard error is blank.
+/// Returns the last 12 non-blank lines of standard error, or of standard output if standard error
+/// is blank.
 fn output_tail(output: &CommandOutput) -> String {
     let stderr = output.stderr_text();
     let text = if stderr.trim().is_empty() { output.stdout_text() } else { stderr };
@@ -207,10 +247,15 @@ mod tests {
     use crate::step::testing::StepFixture;
 
     /// Executes an action on a fake host that answers every command with `reply`.
-    fn execute_with_reply(reply: FakeReply, action: &HostAction) -> Result<ActionOutcome, ActionError> {
+    fn execute_with_reply(
+        reply: FakeReply,
+        action: &HostAction,
+    ) -> Result<ActionOutcome, ActionError> {
         let fake = FakeConnector::new();
         fake.host("n").set_default_reply(reply);
-        let mut transport = fake.connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() }).unwrap();
+        let mut transport = fake
+            .connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() })
+            .unwrap();
         execute_action(action, transport.as_mut(), &InterruptFlag::default(), &|_| {})
     }
 
@@ -218,9 +263,15 @@ mod tests {
     fn failure_reports_exit_status_and_output() {
         let failure = |reply| execute_with_reply(reply, &HostAction::run("x", ["x"])).unwrap_err();
         assert_eq!(failure(FakeReply::signal("KILL")).to_string(), "killed by SIGKILL");
-        assert_eq!(failure(FakeReply::exit(5, "mkfs.xfs: cannot open\n")).to_string(), "exit status 5\n    mkfs.xfs: cannot open");
+        assert_eq!(
+            failure(FakeReply::exit(5, "mkfs.xfs: cannot open\n")).to_string(),
+            "exit status 5\n    mkfs.xfs: cannot open"
+        );
         assert!(
-            matches!(failure(FakeReply::lose_connection()), ActionError::Remote(RemoteError::Lost { .. })),
+            matches!(
+                failure(FakeReply::lose_connection()),
+                ActionError::Remote(RemoteError::Lost { .. })
+            ),
             "that is no failure of the command"
         );
     }
@@ -229,14 +280,27 @@ mod tests {
     fn a_guard_skips_or_stops() {
         let no = || FakeReply::exit(1, format!("ext4 found\n{}\n", script::GUARD_FAILED));
         assert_eq!(
-            execute_with_reply(no(), &HostAction::run("x", ["x"]).only_if("it is empty", ["y"])).unwrap(),
+            execute_with_reply(no(), &HostAction::run("x", ["x"]).only_if("it is empty", ["y"]))
+                .unwrap(),
             ActionOutcome::Skipped("it is empty".to_owned())
         );
-        let error = execute_with_reply(no(), &HostAction::run("x", ["x"]).require("it is empty", ["y"])).unwrap_err().to_string();
+        let error =
+            execute_with_reply(no(), &HostAction::run("x", ["x"]).require("it is empty", ["y"]))
+                .unwrap_err()
+                .to_string();
         assert!(error.contains("it is empty") && error.contains("ext4 found"), "{error}");
-        let failed = execute_with_reply(FakeReply::exit(1, "cannot open\n"), &HostAction::run("x", ["x"]).only_if("it is empty", ["y"]));
-        assert!(matches!(failed, Err(ActionError::Command { .. })), "the command itself failed: {failed:?}");
-        let edited = execute_with_reply(FakeReply::exit(1, format!("{FILE_CHANGED}\n")), &HostAction::run("x", ["x"]));
+        let failed = execute_with_reply(
+            FakeReply::exit(1, "cannot open\n"),
+            &HostAction::run("x", ["x"]).only_if("it is empty", ["y"]),
+        );
+        assert!(
+            matches!(failed, Err(ActionError::Command { .. })),
+            "the command itself failed: {failed:?}"
+        );
+        let edited = execute_with_reply(
+            FakeReply::exit(1, format!("{FILE_CHANGED}\n")),
+            &HostAction::run("x", ["x"]),
+        );
         assert!(matches!(edited, Err(ActionError::PreconditionFailed { .. })), "{edited:?}");
     }
 
@@ -245,12 +309,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("made");
         let run = |safe: &str, needed: &str| {
-            let action =
-                HostAction::run("make", ["touch", file.to_str().unwrap()]).require("it is safe", [safe]).only_if("it is needed", [needed]);
-            execute_action(&action, &mut remote::local::LocalTransport::new("here"), &InterruptFlag::default(), &|_| {})
+            let action = HostAction::run("make", ["touch", file.to_str().unwrap()])
+                .require("it is safe", [safe])
+                .only_if("it is needed", [needed]);
+            execute_action(
+                &action,
+                &mut remote::local::LocalTransport::new("here"),
+                &InterruptFlag::default(),
+                &|_| {},
+            )
         };
         for safe in ["true", "false"] {
-            assert_eq!(run(safe, "false").unwrap(), ActionOutcome::Skipped("it is needed".to_owned()));
+            assert_eq!(
+                run(safe, "false").unwrap(),
+                ActionOutcome::Skipped("it is needed".to_owned())
+            );
         }
         let error = run("false", "true").unwrap_err();
         assert!(
@@ -264,8 +337,10 @@ mod tests {
 
     #[test]
     fn polling_timeout_reports_the_last_output() {
-        let action = HostAction::poll("w", ["x"], Duration::from_millis(5), Duration::from_millis(40));
-        let error = execute_with_reply(FakeReply::exit(1, "not yet\n"), &action).unwrap_err().to_string();
+        let action =
+            HostAction::poll("w", ["x"], Duration::from_millis(5), Duration::from_millis(40));
+        let error =
+            execute_with_reply(FakeReply::exit(1, "not yet\n"), &action).unwrap_err().to_string();
         assert!(error.contains("not yet"), "{error}");
     }
 
@@ -279,9 +354,14 @@ mod tests {
                 let code = exit_codes[calls.fetch_add(1, Ordering::Relaxed) % 2];
                 fake_output(CommandExit::Code(code), b"nobody\n".to_vec(), Vec::new())
             };
-            let action = HostAction::poll("w", ["x"], Duration::from_millis(10), Duration::from_secs(1)).give_up_after(4, timeout);
+            let action =
+                HostAction::poll("w", ["x"], Duration::from_millis(10), Duration::from_secs(1))
+                    .give_up_after(4, timeout);
             let began = Instant::now();
-            (execute_with_reply(FakeReply::from_fn(answer), &action).unwrap_err().to_string(), began.elapsed())
+            (
+                execute_with_reply(FakeReply::from_fn(answer), &action).unwrap_err().to_string(),
+                began.elapsed(),
+            )
         };
         let (error, took) = waited([1, 4]);
         assert!(error == "exit status 4\n    nobody" && took >= timeout, "{error} {took:?}");
@@ -295,22 +375,40 @@ mod tests {
         fake.host("n").set_default_reply(FakeReply::from_fn(move |_| {
             let at = calls.fetch_add(1, Ordering::Relaxed);
             let stdout = ["it checks\nmore\n", "it checks\n", "it loads\n"].get(at).copied();
-            fake_output(CommandExit::Code(i32::from(stdout.is_some())), stdout.unwrap_or_default().into(), Vec::new())
+            fake_output(
+                CommandExit::Code(i32::from(stdout.is_some())),
+                stdout.unwrap_or_default().into(),
+                Vec::new(),
+            )
         }));
-        let mut transport = fake.connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() }).unwrap();
+        let mut transport = fake
+            .connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() })
+            .unwrap();
         let notes = RefCell::new(Vec::new());
-        let action = HostAction::poll("w", ["x"], Duration::from_millis(1), Duration::from_secs(10)).with_status_line();
-        execute_action(&action, transport.as_mut(), &InterruptFlag::default(), &|now| notes.borrow_mut().push(now.note)).unwrap();
+        let action =
+            HostAction::poll("w", ["x"], Duration::from_millis(1), Duration::from_secs(10))
+                .with_status_line();
+        execute_action(&action, transport.as_mut(), &InterruptFlag::default(), &|now| {
+            notes.borrow_mut().push(now.note)
+        })
+        .unwrap();
         assert_eq!(notes.into_inner(), ["it checks", "it loads"]);
     }
 
-    /// Measures the cost of a first provision in machine-independent terms: the sequential commands sent to a host, and how often systemd
-    /// reloads all its units, which takes a second or more.
+    /// Measures the cost of a first provision in machine-independent terms: the sequential commands
+    /// sent to a host, and how often systemd reloads all its units, which takes a second or more.
     #[test]
     fn a_first_provision_sends_few_commands() {
         let world = StepFixture::new();
         let playbook = playbook::load_embedded_playbook("provision").unwrap();
-        let plan = plan::build_plan(&playbook, &world.cluster, &world.state, &PlanScope::default(), &world.options).unwrap();
+        let plan = plan::build_plan(
+            &playbook,
+            &world.cluster,
+            &world.state,
+            &PlanScope::default(),
+            &world.options,
+        )
+        .unwrap();
         let cost = |name: &str| {
             let mut commands = 0;
             let mut reloads = 0;
@@ -323,12 +421,20 @@ mod tests {
                     commands += 1;
                     left = &left[batch_len(left)..];
                 }
-                let reads_units =
-                    |word: &String| ["enable", "disable", "daemon-reload"].iter().any(|verb| word.split(' ').any(|w| w == *verb));
-                let runs = actions.iter().filter_map(|a| if let ActionKind::Run(run) = &a.kind { Some(run) } else { None });
+                let reads_units = |word: &String| {
+                    ["enable", "disable", "daemon-reload"]
+                        .iter()
+                        .any(|verb| word.split(' ').any(|w| w == *verb))
+                };
+                let runs = actions.iter().filter_map(|a| {
+                    if let ActionKind::Run(run) = &a.kind { Some(run) } else { None }
+                });
                 reloads += runs.filter(|run| run.argv.iter().any(reads_units)).count();
             }
-            format!("{name}: {} actions in {commands} commands, units read {reloads} times", host.actions().count())
+            format!(
+                "{name}: {} actions in {commands} commands, units read {reloads} times",
+                host.actions().count()
+            )
         };
         insta::assert_snapshot!(["node1", "node2", "node3", "node6"].map(cost).join("\n"));
     }

@@ -1,4 +1,5 @@
-//! Repeats plan, act and observe until the plan is empty; only then has a command succeeded. The entry point is [`converge_cluster`].
+//! Repeats plan, act and observe until the plan is empty; only then has a command succeeded. The
+//! entry point is [`converge_cluster`].
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,9 @@ use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 
-/// The number of passes after which a change that does not persist is reported instead of retried. Rotating a shared secret needs three
-/// passes: accept both secrets, use the new one, and forget the old one.
+/// The number of passes after which a change that does not persist is reported instead of retried.
+/// Rotating a shared secret needs three passes: accept both secrets, use the new one, and forget
+/// the old one.
 const MAX_PASSES: usize = 5;
 /// The stage name under which problems are reported that are found after all stages have run.
 const VERIFY_STAGE: &str = "verify";
@@ -30,7 +32,13 @@ pub struct PlaybookJob<'a> {
 
 impl<'a> PlaybookJob<'a> {
     /// Creates a job for the embedded playbook of that name and computes its first plan.
-    pub fn new(playbook: &str, cluster: &'a Cluster, scope: PlanScope, options: RunOptions, state: ClusterState) -> Result<Self> {
+    pub fn new(
+        playbook: &str,
+        cluster: &'a Cluster,
+        scope: PlanScope,
+        options: RunOptions,
+        state: ClusterState,
+    ) -> Result<Self> {
         let playbook = playbook::load_embedded_playbook(playbook)?;
         let plan = plan::build_plan(&playbook, cluster, &state, &scope, &options)?;
         Ok(Self { playbook, cluster, scope, options, state, plan })
@@ -39,7 +47,13 @@ impl<'a> PlaybookJob<'a> {
     /// Merges newly observed hosts into the state and computes the plan again.
     pub fn replan(&mut self, observed: ClusterState) -> Result<()> {
         self.state.extend(observed);
-        self.plan = plan::build_plan(&self.playbook, self.cluster, &self.state, &self.scope, &self.options)?;
+        self.plan = plan::build_plan(
+            &self.playbook,
+            self.cluster,
+            &self.state,
+            &self.scope,
+            &self.options,
+        )?;
         Ok(())
     }
 }
@@ -48,32 +62,49 @@ impl<'a> PlaybookJob<'a> {
 #[derive(Debug, Default)]
 pub struct ConvergeResult {
     pub hosts: HostResults,
-    /// The notes of the last plan that the operator has not seen yet. Those of the first plan were printed with it, unless it was empty.
+    /// The notes of the last plan that the operator has not seen yet. Those of the first plan were
+    /// printed with it, unless it was empty.
     pub notes: Vec<String>,
 }
 
-/// Executes the job's plan, then observes and plans again until the plan is empty or no progress is made. Failures on hosts are part of the
-/// result; an error means that planning failed.
-pub fn converge_cluster(mut job: PlaybookJob, fleet: &mut Fleet, interrupt: &InterruptFlag, sink: EventSink) -> Result<ConvergeResult> {
+/// Executes the job's plan, then observes and plans again until the plan is empty or no progress is
+/// made. Failures on hosts are part of the result; an error means that planning failed.
+pub fn converge_cluster(
+    mut job: PlaybookJob,
+    fleet: &mut Fleet,
+    interrupt: &InterruptFlag,
+    sink: EventSink,
+) -> Result<ConvergeResult> {
     let mut total = HostResults::new();
     let shown = if job.plan.is_empty() { Vec::new() } else { job.plan.notes.clone() };
     for pass in 1..=MAX_PASSES {
         let results = run::execute_plan(&job.plan, fleet, interrupt, sink);
-        let acted: BTreeSet<String> = results.iter().filter(|(_, r)| may_have_changed(r)).map(|(node, _)| node.clone()).collect();
+        let acted: BTreeSet<String> = results
+            .iter()
+            .filter(|(_, r)| may_have_changed(r))
+            .map(|(node, _)| node.clone())
+            .collect();
         let progress = results.values().any(|r| !r.done.is_empty());
         run::merge_results(&mut total, results);
         if acted.is_empty() || interrupt.is_requested() || (pass > 1 && !progress) {
             break;
         }
-        // Only the hosts that were acted on can have changed, and the masters, which are affected by actions on other hosts.
-        let to_observe: BTreeSet<String> = acted.into_iter().chain(job.cluster.names_with_role(NodeRole::Master)).collect();
+        // Only the hosts that were acted on can have changed, and the masters, which are affected
+        // by actions on other hosts.
+        let to_observe: BTreeSet<String> =
+            acted.into_iter().chain(job.cluster.names_with_role(NodeRole::Master)).collect();
         let observed = fleet.observe(&to_observe, sink);
         if has_lost_operator_lock(job.cluster, &job.state, &observed) {
             record_lost_lock(&mut total, job.cluster, &observed);
             break;
         }
         job.replan(observed)?;
-        tracing::debug!(target: "check", pass, actions_left = job.plan.len(), "verified the result by planning again");
+        tracing::debug!(
+            target: "check",
+            pass,
+            actions_left = job.plan.len(),
+            "verified the result by planning again"
+        );
         clear_resolved_failures(&mut total, &job.plan);
         if job.plan.is_empty() {
             record_unverified_hosts(&mut total, &job.plan);
@@ -87,60 +118,83 @@ pub fn converge_cluster(mut job: PlaybookJob, fleet: &mut Fleet, interrupt: &Int
     Ok(ConvergeResult { hosts: total, notes })
 }
 
-/// Returns whether the last reachable master was lost, and with it the operator lock. Another operator may then be working on the
-/// chunkservers and clients.
+/// Returns whether the last reachable master was lost, and with it the operator lock. Another
+/// operator may then be working on the chunkservers and clients.
 fn has_lost_operator_lock(cluster: &Cluster, before: &ClusterState, now: &ClusterState) -> bool {
-    let any = |state: &ClusterState| cluster.nodes_with_role(NodeRole::Master).any(|master| facts_of(state, &master.name).is_some());
+    let any = |state: &ClusterState| {
+        cluster
+            .nodes_with_role(NodeRole::Master)
+            .any(|master| facts_of(state, &master.name).is_some())
+    };
     any(before) && !any(now)
 }
 
-/// Records an unclear result for each master, with the reason why it cannot be observed. A more definite stop reason is kept.
+/// Records an unclear result for each master, with the reason why it cannot be observed. A more
+/// definite stop reason is kept.
 fn record_lost_lock(total: &mut HostResults, cluster: &Cluster, now: &ClusterState) {
     for master in cluster.nodes_with_role(NodeRole::Master) {
         let result = total.entry(master.name.clone()).or_default();
         if result.stopped.as_ref().is_none_or(|s| s.kind == StopKind::Unclear) {
-            result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Unclear, survey_failure_reason(now, &master.name)));
+            result.stopped = Some(HostStop::in_stage(
+                VERIFY_STAGE,
+                StopKind::Unclear,
+                survey_failure_reason(now, &master.name),
+            ));
         }
     }
 }
 
-/// Returns whether the host may have changed: an action completed, or one was started and then failed.
+/// Returns whether the host may have changed: an action completed, or one was started and then
+/// failed.
 fn may_have_changed(result: &HostResult) -> bool {
     let begun = |s: &HostStop| s.action.is_some() && !matches!(s.kind, StopKind::Interrupted);
     !result.done.is_empty() || result.stopped.as_ref().is_some_and(begun)
 }
 
-/// Clears the failed or unclear result of each host that the new plan finds in the desired state. The cause was then only a wait that was
-/// too short or a lost response.
+/// Clears the failed or unclear result of each host that the new plan finds in the desired state.
+/// The cause was then only a wait that was too short or a lost response.
 fn clear_resolved_failures(total: &mut HostResults, plan: &ClusterPlan) {
     for (node, result) in total {
-        let is_converged =
-            plan.host(node).is_some_and(|h| h.unknown.is_none() && h.first_refusal().is_none() && h.actions().next().is_none());
-        if is_converged && result.stopped.as_ref().is_some_and(|s| matches!(s.kind, StopKind::Failed | StopKind::Unclear)) {
+        let is_converged = plan.host(node).is_some_and(|h| {
+            h.unknown.is_none() && h.first_refusal().is_none() && h.actions().next().is_none()
+        });
+        if is_converged
+            && result
+                .stopped
+                .as_ref()
+                .is_some_and(|s| matches!(s.kind, StopKind::Failed | StopKind::Unclear))
+        {
             result.stopped = None;
         }
     }
 }
 
-/// Records an unclear result for each host that was changed but could not be observed afterwards. Its plan is empty, but that does not
-/// prove that it is in the desired state.
+/// Records an unclear result for each host that was changed but could not be observed afterwards.
+/// Its plan is empty, but that does not prove that it is in the desired state.
 fn record_unverified_hosts(total: &mut HostResults, plan: &ClusterPlan) {
     for host in &plan.hosts {
-        let changed = total.get_mut(&host.node).filter(|result| result.stopped.is_none() && !result.done.is_empty());
+        let changed = total
+            .get_mut(&host.node)
+            .filter(|result| result.stopped.is_none() && !result.done.is_empty());
         if let (Some(reason), Some(result)) = (&host.unknown, changed) {
-            let reason = format!("the node was changed, but could not be checked afterwards: {reason}");
+            let reason =
+                format!("the node was changed, but could not be checked afterwards: {reason}");
             result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Unclear, reason));
         }
     }
 }
 
-/// Records a failure for each host that still has actions after the last pass, which means that its changes did not persist.
+/// Records a failure for each host that still has actions after the last pass, which means that its
+/// changes did not persist.
 fn record_unconverged_hosts(total: &mut HostResults, plan: &ClusterPlan) {
     for host in &plan.hosts {
         let left: Vec<&str> = host.actions().map(|a| a.title.as_str()).collect();
         let result = total.entry(host.node.clone()).or_default();
         if !left.is_empty() && result.stopped.is_none() {
-            let reason = format!("applied {MAX_PASSES} times, but something keeps reverting the change: {}", left.join("; "));
+            let reason = format!(
+                "applied {MAX_PASSES} times, but something keeps reverting the change: {}",
+                left.join("; ")
+            );
             result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Failed, reason));
         }
     }
@@ -158,11 +212,19 @@ mod tests {
 
     /// Returns a plan with one step on node1.
     fn single_step_plan(unknown: Option<&str>, outcome: StepOutcome) -> ClusterPlan {
-        let stages = vec![HostStage { id: "a".to_owned(), steps: vec![PlannedStep { name: "x", outcome }], undo: Vec::new() }];
+        let stages = vec![HostStage {
+            id: "a".to_owned(),
+            steps: vec![PlannedStep { name: "x", outcome }],
+            undo: Vec::new(),
+        }];
         ClusterPlan {
             playbook: "test".to_owned(),
             stages: vec![PlaybookStage { id: "a".to_owned(), ..PlaybookStage::default() }],
-            hosts: vec![HostPlan { node: "node1".to_owned(), unknown: unknown.map(str::to_owned), stages }],
+            hosts: vec![HostPlan {
+                node: "node1".to_owned(),
+                unknown: unknown.map(str::to_owned),
+                stages,
+            }],
             notes: Vec::new(),
         }
     }
@@ -181,13 +243,19 @@ mod tests {
     #[test]
     fn failure_is_cleared_only_on_a_converged_host() {
         let stays = |kind: StopKind, unknown: Option<&str>, outcome: StepOutcome| {
-            let result = HostResult { stopped: Some(HostStop::in_stage("a", kind, "why".to_owned())), ..HostResult::default() };
+            let result = HostResult {
+                stopped: Some(HostStop::in_stage("a", kind, "why".to_owned())),
+                ..HostResult::default()
+            };
             let mut total = HostResults::from([("node1".to_owned(), result)]);
             clear_resolved_failures(&mut total, &single_step_plan(unknown, outcome));
             total["node1"].stopped.is_some()
         };
         let unchanged = || StepOutcome::Unchanged("it is as wanted".to_owned());
-        assert!(!stays(StopKind::Failed, None, unchanged()) && !stays(StopKind::Unclear, None, unchanged()));
+        assert!(
+            !stays(StopKind::Failed, None, unchanged())
+                && !stays(StopKind::Unclear, None, unchanged())
+        );
         assert!(stays(StopKind::Interrupted, None, unchanged()));
         assert!(stays(StopKind::Failed, Some("no route"), unchanged()));
         assert!(stays(StopKind::Failed, None, pending_outcome()));
@@ -199,13 +267,26 @@ mod tests {
         // None of these nodes answers a survey.
         let world = StepFixture::new();
         let fake = FakeConnector::new();
-        let mut job =
-            PlaybookJob::new("provision", &world.cluster, PlanScope::default(), RunOptions::default(), world.state.clone()).unwrap();
+        let mut job = PlaybookJob::new(
+            "provision",
+            &world.cluster,
+            PlanScope::default(),
+            RunOptions::default(),
+            world.state.clone(),
+        )
+        .unwrap();
         job.plan = single_step_plan(None, pending_outcome());
         let mut fleet = Fleet::new(&world.cluster, &fake, 8);
         let done = converge_cluster(job, &mut fleet, &InterruptFlag::default(), &|_| {}).unwrap();
         let stopped = |name: &str| done.hosts[name].stopped.as_ref().map(|s| s.kind);
-        assert_eq!((stopped("node1"), stopped("node2")), (Some(StopKind::Unclear), Some(StopKind::Unclear)));
-        assert!(done.hosts.len() == 2 && fake.host("node3").commands().is_empty(), "{:?}", done.hosts);
+        assert_eq!(
+            (stopped("node1"), stopped("node2")),
+            (Some(StopKind::Unclear), Some(StopKind::Unclear))
+        );
+        assert!(
+            done.hosts.len() == 2 && fake.host("node3").commands().is_empty(),
+            "{:?}",
+            done.hosts
+        );
     }
 }

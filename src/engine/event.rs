@@ -1,4 +1,5 @@
-//! The progress events that the engine emits for each host. The `report` module decides how to display them. Start with [`EngineEvent`].
+//! The progress events that the engine emits for each host. The `report` module decides how to
+//! display them. Start with [`EngineEvent`].
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ pub enum EngineEventKind {
         title: String,
         progress: ActionProgress,
     },
-    /// The whole command, rather than an action, waits for the condition `until`. `now` describes the current state.
+    /// The whole command, rather than an action, waits for the condition `until`. `now` describes
+    /// the current state.
     Awaiting {
         until: String,
         now: String,

@@ -1,4 +1,5 @@
-//! Keeps one connection per host across observing, acting and observing again, and runs work on hosts in parallel. Start with [`Fleet`].
+//! Keeps one connection per host across observing, acting and observing again, and runs work on
+//! hosts in parallel. Start with [`Fleet`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -16,7 +17,8 @@ use crate::inventory::model::{Cluster, Node};
 use crate::step::{ClusterState, facts_of};
 use crate::survey;
 
-/// How long to wait for released locks to become free. A busy node may need seconds to write its journal.
+/// How long to wait for released locks to become free. A busy node may need seconds to write its
+/// journal.
 const LOCK_RELEASE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The connections to the nodes of a cluster, with a limit on how many hosts are worked on at once.
@@ -33,19 +35,23 @@ impl<'a> Fleet<'a> {
         Self { cluster, connector, jobs: Semaphore::new(jobs.max(1)), slots: BTreeMap::new() }
     }
 
-    /// Runs `work` for all named hosts in parallel, one thread each, and returns the results by host name. `work` receives the semaphore
-    /// that limits concurrent jobs and must acquire it itself.
+    /// Runs `work` for all named hosts in parallel, one thread each, and returns the results by
+    /// host name. `work` receives the semaphore that limits concurrent jobs and must acquire it
+    /// itself.
     ///
-    /// The connections of finished and uninvolved hosts are kept alive until the last host is done, because the operator locks depend on
-    /// them.
+    /// The connections of finished and uninvolved hosts are kept alive until the last host is done,
+    /// because the operator locks depend on them.
     pub fn for_each_host<T: Send>(
         &mut self,
         hosts: &BTreeSet<String>,
         work: impl Fn(&Node, &mut ConnectionSlot, &Semaphore) -> T + Sync,
     ) -> BTreeMap<String, T> {
-        let nodes: Vec<&Node> = self.cluster.nodes.iter().filter(|n| hosts.contains(&n.name)).collect();
-        let mut taken: Vec<(&Node, ConnectionSlot)> =
-            nodes.into_iter().map(|n| (n, self.slots.remove(&n.name).unwrap_or_default())).collect();
+        let nodes: Vec<&Node> =
+            self.cluster.nodes.iter().filter(|n| hosts.contains(&n.name)).collect();
+        let mut taken: Vec<(&Node, ConnectionSlot)> = nodes
+            .into_iter()
+            .map(|n| (n, self.slots.remove(&n.name).unwrap_or_default()))
+            .collect();
         let connector = self.connector;
         let semaphore = &self.jobs;
         let work = &|node: &Node, slot: &mut ConnectionSlot| {
@@ -71,19 +77,30 @@ impl<'a> Fleet<'a> {
                 scope.spawn(move || active.keep_alive(idle.values_mut()));
             }
             drop(held);
-            workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+            workers
+                .into_iter()
+                .map(|worker| {
+                    worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+                })
+                .collect()
         });
         self.slots.extend(taken.into_iter().map(|(node, slot)| (node.name.clone(), slot)));
         results
     }
 
-    /// Runs `work` on the connection slot of one host, in the manner of [`Fleet::for_each_host`]: the operator lock on the other master
-    /// stays alive however long the work takes. Returns `None` if the cluster has no such host.
-    pub fn with_slot<T: Send>(&mut self, host: &str, work: impl Fn(&mut ConnectionSlot) -> T + Sync) -> Option<T> {
+    /// Runs `work` on the connection slot of one host, in the manner of [`Fleet::for_each_host`]:
+    /// the operator lock on the other master stays alive however long the work takes. Returns
+    /// `None` if the cluster has no such host.
+    pub fn with_slot<T: Send>(
+        &mut self,
+        host: &str,
+        work: impl Fn(&mut ConnectionSlot) -> T + Sync,
+    ) -> Option<T> {
         self.for_each_host(&[host.to_owned()].into(), |_, slot, _| work(slot)).into_values().next()
     }
 
-    /// Runs `work` on the connection of one host, connecting first if necessary. The other connections are kept alive meanwhile.
+    /// Runs `work` on the connection of one host, connecting first if necessary. The other
+    /// connections are kept alive meanwhile.
     pub fn with_connection<T: Send>(
         &mut self,
         host: &str,
@@ -93,7 +110,8 @@ impl<'a> Fleet<'a> {
         results.into_values().next().unwrap_or_else(|| Err(format!("{host}: no such node")))
     }
 
-    /// Runs `query` on the connections of all named hosts in parallel, connecting where necessary, and returns the results by host name.
+    /// Runs `query` on the connections of all named hosts in parallel, connecting where necessary,
+    /// and returns the results by host name.
     pub fn query_hosts<T: Send>(
         &mut self,
         hosts: &BTreeSet<String>,
@@ -101,12 +119,19 @@ impl<'a> Fleet<'a> {
     ) -> BTreeMap<String, Result<T, String>> {
         let connector = self.connector;
         self.for_each_host(hosts, |node, slot, semaphore| {
-            semaphore.with_permit(|| query(node, slot.connect(connector, node).map_err(|e| e.to_string())?))
+            semaphore.with_permit(|| {
+                query(node, slot.connect(connector, node).map_err(|e| e.to_string())?)
+            })
         })
     }
 
-    /// Runs a request on the calling thread over the host's existing connection. Returns `None` if the host is not connected.
-    pub fn run_if_connected(&mut self, node: &str, request: &CommandRequest) -> Option<Result<CommandOutput, RemoteError>> {
+    /// Runs a request on the calling thread over the host's existing connection. Returns `None` if
+    /// the host is not connected.
+    pub fn run_if_connected(
+        &mut self,
+        node: &str,
+        request: &CommandRequest,
+    ) -> Option<Result<CommandOutput, RemoteError>> {
         self.slot(node).transport().map(|transport| transport.run(request))
     }
 
@@ -119,9 +144,13 @@ impl<'a> Fleet<'a> {
         slot
     }
 
-    /// Stops connecting to the selected hosts that could not be observed in `state`. Each further observation would otherwise wait for
-    /// their connection timeout again.
-    pub fn abandon_unreachable(&mut self, state: &ClusterState, is_selected: impl Fn(&Node) -> bool) {
+    /// Stops connecting to the selected hosts that could not be observed in `state`. Each further
+    /// observation would otherwise wait for their connection timeout again.
+    pub fn abandon_unreachable(
+        &mut self,
+        state: &ClusterState,
+        is_selected: impl Fn(&Node) -> bool,
+    ) {
         let cluster = self.cluster;
         for node in cluster.nodes.iter().filter(|node| is_selected(node)) {
             if let Some(Err(reason)) = state.get(&node.name) {
@@ -139,17 +168,24 @@ impl<'a> Fleet<'a> {
         let cluster = self.cluster;
         let connector = self.connector;
         self.for_each_host(hosts, |node, slot, semaphore| {
-            semaphore.with_permit(|| ensure_connected(connector, node, slot, sink).and_then(|()| survey_host(cluster, node, slot, sink)))
+            semaphore.with_permit(|| {
+                ensure_connected(connector, node, slot, sink)
+                    .and_then(|()| survey_host(cluster, node, slot, sink))
+            })
         })
     }
 
-    /// Probes which processes hold the MooseFS mounts of the named hosts, and adds them to the facts in `state`. If the probe fails, the
-    /// host's facts are replaced by the error, so that nothing is unmounted there.
+    /// Probes which processes hold the MooseFS mounts of the named hosts, and adds them to the
+    /// facts in `state`. If the probe fails, the host's facts are replaced by the error, so that
+    /// nothing is unmounted there.
     pub fn observe_mount_holders(&mut self, hosts: &BTreeSet<String>, state: &mut ClusterState) {
         let points = |name: &str| -> Vec<String> {
-            facts_of(state, name).map(|f| f.mounts.moosefs_mount_points().into_iter().map(str::to_owned).collect()).unwrap_or_default()
+            facts_of(state, name)
+                .map(|f| f.mounts.moosefs_mount_points().into_iter().map(str::to_owned).collect())
+                .unwrap_or_default()
         };
-        let paths: BTreeMap<String, Vec<String>> = hosts.iter().map(|n| (n.clone(), points(n))).filter(|(_, p)| !p.is_empty()).collect();
+        let paths: BTreeMap<String, Vec<String>> =
+            hosts.iter().map(|n| (n.clone(), points(n))).filter(|(_, p)| !p.is_empty()).collect();
         let names = paths.keys().cloned().collect();
         let results = self.query_hosts(&names, |node, transport| {
             let mount_points = paths.get(&node.name).map(Vec::as_slice).unwrap_or_default();
@@ -164,29 +200,41 @@ impl<'a> Fleet<'a> {
         }
     }
 
-    /// Releases the operator lock on the given nodes, closes their connections and waits until the locks are free, so that the next command
-    /// can start at once. If `changed` is false, that command does not have to observe twice.
+    /// Releases the operator lock on the given nodes, closes their connections and waits until the
+    /// locks are free, so that the next command can start at once. If `changed` is false, that
+    /// command does not have to observe twice.
     pub fn release_locks(&mut self, nodes: &[String], changed: bool) {
         let until = Instant::now() + LOCK_RELEASE_TIMEOUT;
         for node in nodes {
             tracing::debug!(target: "lock", node, changed, "releasing the operator lock");
             // A lost connection has already released its lock.
-            let _ = self.slot(node).transport().map(|transport| transport.send_line(if changed { "end" } else { "unchanged" }));
+            let _ = self
+                .slot(node)
+                .transport()
+                .map(|transport| transport.send_line(if changed { "end" } else { "unchanged" }));
         }
         for node in nodes {
             let slot = self.slot(node);
-            while Instant::now() < until && slot.transport().is_some_and(|transport| transport.keep_alive().is_ok()) {
+            while Instant::now() < until
+                && slot.transport().is_some_and(|transport| transport.keep_alive().is_ok())
+            {
                 thread::sleep(Duration::from_millis(5));
             }
             slot.close();
         }
     }
 
-    /// Observes the named hosts while taking the operator lock on the masters among them, so that locking costs no extra time.
+    /// Observes the named hosts while taking the operator lock on the masters among them, so that
+    /// locking costs no extra time.
     ///
-    /// If another operator may have held the lock meanwhile, the hosts are observed again. The facts are therefore as reliable as if they
-    /// had been read under the lock.
-    pub fn observe_and_lock(&mut self, hosts: &BTreeSet<String>, locks: &OperatorLocks, sink: EventSink) -> ClusterState {
+    /// If another operator may have held the lock meanwhile, the hosts are observed again. The
+    /// facts are therefore as reliable as if they had been read under the lock.
+    pub fn observe_and_lock(
+        &mut self,
+        hosts: &BTreeSet<String>,
+        locks: &OperatorLocks,
+        sink: EventSink,
+    ) -> ClusterState {
         let cluster = self.cluster;
         let connector = self.connector;
         let mut state = self.for_each_host(hosts, |node, slot, semaphore| {
@@ -196,30 +244,40 @@ impl<'a> Fleet<'a> {
                 return semaphore.with_permit(|| survey_host(cluster, node, slot, sink));
             }
             let begin = Instant::now();
-            let pending_survey = slot.transport().map(|transport| survey::start_survey(cluster, node, transport));
+            let pending_survey =
+                slot.transport().map(|transport| survey::start_survey(cluster, node, transport));
             locks.acquire_in_order(&node.name, slot)?;
             reached?;
             let pending_survey = pending_survey.ok_or("the connection is lost")?;
             semaphore.with_permit(|| {
-                read_and_report_facts(node, slot, begin, sink, |transport| pending_survey?.finish(cluster, node, transport))
+                read_and_report_facts(node, slot, begin, sink, |transport| {
+                    pending_survey?.finish(cluster, node, transport)
+                })
             })
         });
         if locks.is_contended() {
-            tracing::debug!(target: "lock", "observing again: another operator may have held the lock meanwhile");
-            // A master whose connection is lost no longer has the lock, so nothing may be done there.
-            let to_observe =
-                hosts.iter().filter(|name| !locks.includes(name) || matches!(state.get(*name), Some(Ok(_)))).cloned().collect();
+            tracing::debug!(
+                target: "lock",
+                "observing again: another operator may have held the lock meanwhile"
+            );
+            // A master whose connection is lost no longer has the lock, so nothing may be done
+            // there.
+            let to_observe = hosts
+                .iter()
+                .filter(|name| !locks.includes(name) || matches!(state.get(*name), Some(Ok(_))))
+                .cloned()
+                .collect();
             state.extend(self.observe(&to_observe, sink));
         }
         state
     }
 }
 
-/// A barrier that is locked while the worker threads are spawned. Hosts wait for each other, so no worker may start before all of them
-/// exist.
+/// A barrier that is locked while the worker threads are spawned. Hosts wait for each other, so no
+/// worker may start before all of them exist.
 ///
-/// If the system grants too few threads (`ulimit -u`, a container's limit), spawning panics and poisons the mutex, which ends the waiting
-/// workers.
+/// If the system grants too few threads (`ulimit -u`, a container's limit), spawning panics and
+/// poisons the mutex, which ends the waiting workers.
 #[derive(Default)]
 struct StartBarrier(Mutex<()>);
 
@@ -245,7 +303,8 @@ impl Drop for ActiveWorkerGuard<'_> {
     fn drop(&mut self) {
         let mut count = self.0.count.lock().unwrap_or_else(PoisonError::into_inner);
         *count -= 1;
-        // Finished hosts wait for the last one. Waking them for every host would take time quadratic in the number of hosts.
+        // Finished hosts wait for the last one. Waking them for every host would take time
+        // quadratic in the number of hosts.
         if *count == 0 {
             self.0.done.notify_all();
         }
@@ -254,7 +313,11 @@ impl Drop for ActiveWorkerGuard<'_> {
 
 impl ActiveWorkers {
     /// Runs one host's work, then keeps its connection alive until all other hosts are done too.
-    fn run_then_keep_alive<T>(&self, slot: &mut ConnectionSlot, work: impl FnOnce(&mut ConnectionSlot) -> T) -> T {
+    fn run_then_keep_alive<T>(
+        &self,
+        slot: &mut ConnectionSlot,
+        work: impl FnOnce(&mut ConnectionSlot) -> T,
+    ) -> T {
         let guard = ActiveWorkerGuard(self);
         let result = work(slot);
         drop(guard);
@@ -267,7 +330,11 @@ impl ActiveWorkers {
         let mut slots: Vec<&mut ConnectionSlot> = slots.into_iter().collect();
         let mut count = self.count.lock().unwrap_or_else(PoisonError::into_inner);
         while *count > 0 {
-            count = self.done.wait_timeout(count, Duration::from_secs(1)).unwrap_or_else(PoisonError::into_inner).0;
+            count = self
+                .done
+                .wait_timeout(count, Duration::from_secs(1))
+                .unwrap_or_else(PoisonError::into_inner)
+                .0;
             drop(count);
             for slot in &mut slots {
                 // The next user of a dead connection notices the failure.
@@ -279,11 +346,19 @@ impl ActiveWorkers {
 }
 
 /// Collects all facts of a connected host and reports the result as an event.
-fn survey_host(cluster: &Cluster, node: &Node, slot: &mut ConnectionSlot, sink: EventSink) -> Result<HostFacts, String> {
-    read_and_report_facts(node, slot, Instant::now(), sink, |transport| survey::survey_node(cluster, node, transport))
+fn survey_host(
+    cluster: &Cluster,
+    node: &Node,
+    slot: &mut ConnectionSlot,
+    sink: EventSink,
+) -> Result<HostFacts, String> {
+    read_and_report_facts(node, slot, Instant::now(), sink, |transport| {
+        survey::survey_node(cluster, node, transport)
+    })
 }
 
-/// Reads a host's facts with `read` over its open connection and reports the result as an event. `begin` is when the survey started.
+/// Reads a host's facts with `read` over its open connection and reports the result as an event.
+/// `begin` is when the survey started.
 fn read_and_report_facts(
     node: &Node,
     slot: &mut ConnectionSlot,
@@ -297,8 +372,15 @@ fn read_and_report_facts(
     facts
 }
 
-/// Emits the event for a finished survey. If the survey failed, the connection is closed so that it is not used again.
-pub fn report_facts(node: &Node, slot: &mut ConnectionSlot, begin: Instant, sink: EventSink, facts: &Result<HostFacts, String>) {
+/// Emits the event for a finished survey. If the survey failed, the connection is closed so that it
+/// is not used again.
+pub fn report_facts(
+    node: &Node,
+    slot: &mut ConnectionSlot,
+    begin: Instant,
+    sink: EventSink,
+    facts: &Result<HostFacts, String>,
+) {
     let kind = match facts {
         Ok(_) => EngineEventKind::Observed(begin.elapsed()),
         Err(reason) => {
@@ -310,7 +392,12 @@ pub fn report_facts(node: &Node, slot: &mut ConnectionSlot, begin: Instant, sink
 }
 
 /// Connects to a host unless it is already connected, and reports the attempt as events.
-fn ensure_connected(connector: &dyn Connector, node: &Node, slot: &mut ConnectionSlot, sink: EventSink) -> Result<(), String> {
+fn ensure_connected(
+    connector: &dyn Connector,
+    node: &Node,
+    slot: &mut ConnectionSlot,
+    sink: EventSink,
+) -> Result<(), String> {
     if slot.transport().is_some() {
         return Ok(());
     }
@@ -345,18 +432,22 @@ mod tests {
         }
         let kept_alive = AtomicBool::new(false);
         let keep_alives = |name: &str| fake.host(name).keepalive_count();
-        // The work lasts until both other hosts have received a keep-alive, for ten seconds at most.
+        // The work lasts until both other hosts have received a keep-alive, for ten seconds at
+        // most.
         fleet.for_each_host(&BTreeSet::from(["node3".to_owned()]), |_, _, _| {
             let end = Instant::now() + Duration::from_secs(10);
             while Instant::now() < end && !kept_alive.load(Ordering::SeqCst) {
-                kept_alive.store(keep_alives("node1") > 0 && keep_alives("node2") > 0, Ordering::SeqCst);
+                kept_alive
+                    .store(keep_alives("node1") > 0 && keep_alives("node2") > 0, Ordering::SeqCst);
                 thread::sleep(Duration::from_millis(20));
             }
         });
         assert!(kept_alive.into_inner(), "the locks of node1 and node2 would have ended");
         // They are the same connections, not new ones.
         assert!(fleet.slot("node1").transport().is_some());
-        assert!(!fake.host("node1").history().iter().any(|call| matches!(call, RecordedCall::Close)));
+        assert!(
+            !fake.host("node1").history().iter().any(|call| matches!(call, RecordedCall::Close))
+        );
     }
 
     #[test]
@@ -365,19 +456,27 @@ mod tests {
         let fake = FakeConnector::new();
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         fleet.slot("node1").connect(&fake, cluster.node("node1").unwrap()).unwrap();
-        fleet.slot("node1").set_relock(Box::new(|_, transport| transport.start_held_command(&CommandRequest::new(["lock"])).map(drop)));
+        fleet.slot("node1").set_relock(Box::new(|_, transport| {
+            transport.start_held_command(&CommandRequest::new(["lock"])).map(drop)
+        }));
         let break_connection = |slot: &mut ConnectionSlot| {
             fake.host("node1").time_out_next_tunnel();
-            assert!(slot.transport().unwrap().open_tcp("172.16.0.47", 9421, Duration::ZERO).is_err());
+            assert!(
+                slot.transport().unwrap().open_tcp("172.16.0.47", 9421, Duration::ZERO).is_err()
+            );
         };
-        let holds_lock = |slot: &mut ConnectionSlot| slot.transport().unwrap().send_line("alive").is_ok();
+        let holds_lock =
+            |slot: &mut ConnectionSlot| slot.transport().unwrap().send_line("alive").is_ok();
 
         break_connection(fleet.slot("node1"));
         assert!(holds_lock(fleet.slot("node1")));
         break_connection(fleet.slot("node1"));
         assert_eq!(fleet.with_slot("node1", holds_lock), Some(true));
         fleet.with_slot("node1", break_connection);
-        assert!(holds_lock(fleet.slots.get_mut("node1").unwrap()), "the lock must be taken again before the next use");
+        assert!(
+            holds_lock(fleet.slots.get_mut("node1").unwrap()),
+            "the lock must be taken again before the next use"
+        );
     }
 
     #[test]
@@ -414,6 +513,10 @@ mod tests {
         let first = all.first().unwrap();
         let seconds = usize::try_from(begin.elapsed().as_secs()).unwrap();
         let keep_alives = fake.host(first).keepalive_count();
-        assert!(all.len() > 4 && keep_alives <= 2 + seconds, "{keep_alives} for {} hosts in {seconds} s", all.len());
+        assert!(
+            all.len() > 4 && keep_alives <= 2 + seconds,
+            "{keep_alives} for {} hosts in {seconds} s",
+            all.len()
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Writes and reads the journal of runs on the operator's machine. The entry points are [`append_entry`] and [`read_runs`]; `fact::journal`
-//! defines the entries.
+//! Writes and reads the journal of runs on the operator's machine. The entry points are
+//! [`append_entry`] and [`read_runs`]; `fact::journal` defines the entries.
 
 use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
@@ -11,7 +11,8 @@ use serde::Serialize;
 
 use crate::fact::journal::{JournalEntry, RunBegin, RunEnd};
 
-/// The bytes with which every entry begins. They cannot occur inside a JSON string, where the quotes would be escaped.
+/// The bytes with which every entry begins. They cannot occur inside a JSON string, where the
+/// quotes would be escaped.
 const ENTRY_PREFIX: &[u8] = b"{\"event\":";
 
 /// A longer line is skipped as damaged.
@@ -27,7 +28,8 @@ pub struct RecordedRun {
     pub end: Option<RunEnd>,
 }
 
-/// Returns mfsctl's state directory on this machine: `$XDG_STATE_HOME/mfsctl`, by default `~/.local/state/mfsctl`.
+/// Returns mfsctl's state directory on this machine: `$XDG_STATE_HOME/mfsctl`, by default
+/// `~/.local/state/mfsctl`.
 pub fn state_dir() -> Result<PathBuf, String> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|p| p.is_absolute());
     // A scheduled job may have no HOME; `home_dir` then consults the password file.
@@ -40,8 +42,8 @@ pub fn history_path() -> Result<PathBuf, String> {
     Ok(state_dir()?.join("history.jsonl"))
 }
 
-/// Appends one entry to the journal and syncs it, creating the file if necessary. The line is written in one call, so concurrent writers do
-/// not interleave.
+/// Appends one entry to the journal and syncs it, creating the file if necessary. The line is
+/// written in one call, so concurrent writers do not interleave.
 pub fn append_entry(path: &Path, entry: &JournalEntry) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
@@ -55,11 +57,15 @@ pub fn append_entry(path: &Path, entry: &JournalEntry) -> std::io::Result<()> {
 
 /// Opens a journal, which is a regular file, or a link to `/dev/null` that turns it off.
 fn open_journal(path: &Path) -> std::io::Result<fs::File> {
-    if fs::canonicalize(path)? == Path::new("/dev/null") { fs::File::open(path) } else { backup::open_regular_file(path) }
+    if fs::canonicalize(path)? == Path::new("/dev/null") {
+        fs::File::open(path)
+    } else {
+        backup::open_regular_file(path)
+    }
 }
 
-/// Reads a journal file and returns its runs, oldest first, and the number of unreadable lines, such as a torn last line. A missing file is
-/// an empty journal.
+/// Reads a journal file and returns its runs, oldest first, and the number of unreadable lines,
+/// such as a torn last line. A missing file is an empty journal.
 pub fn read_runs(path: &Path) -> std::io::Result<(Vec<RecordedRun>, usize)> {
     match open_journal(path) {
         Ok(file) => parse_runs(BufReader::new(file)),
@@ -68,9 +74,14 @@ pub fn read_runs(path: &Path) -> std::io::Result<(Vec<RecordedRun>, usize)> {
     }
 }
 
-/// Reads the runs at the end of a journal, oldest first. The journal is never trimmed, so this reads increasingly long tails until
-/// `is_enough` accepts the runs or `max_bytes` is reached. A run that began before the tail is omitted.
-pub fn read_recent_runs(path: &Path, max_bytes: u64, is_enough: impl Fn(&[RecordedRun]) -> bool) -> std::io::Result<Vec<RecordedRun>> {
+/// Reads the runs at the end of a journal, oldest first. The journal is never trimmed, so this
+/// reads increasingly long tails until `is_enough` accepts the runs or `max_bytes` is reached. A
+/// run that began before the tail is omitted.
+pub fn read_recent_runs(
+    path: &Path,
+    max_bytes: u64,
+    is_enough: impl Fn(&[RecordedRun]) -> bool,
+) -> std::io::Result<Vec<RecordedRun>> {
     let mut file = match open_journal(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         file => file?,
@@ -107,24 +118,33 @@ pub fn parse_runs(mut lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>,
                 unreadable += 1;
                 continue;
             }
-            return Err(std::io::Error::other(format!("line {number} exceeds the limit of {MAX_LINE_MIB} MiB: delete that line")));
+            return Err(std::io::Error::other(format!(
+                "line {number} exceeds the limit of {MAX_LINE_MIB} MiB: delete that line"
+            )));
         }
         if line.is_empty() {
             continue;
         }
-        let entry: serde_json::Result<JournalEntry> = serde_json::from_slice(&line).or_else(|error| {
-            unreadable += 1;
-            // An entry that was cut off by a full disk or a crash has no line feed, so the next entry follows on the same line.
-            let begin = line.windows(ENTRY_PREFIX.len()).rposition(|bytes| bytes == ENTRY_PREFIX).ok_or(error)?;
-            serde_json::from_slice(&line[begin..])
-        });
+        let entry: serde_json::Result<JournalEntry> =
+            serde_json::from_slice(&line).or_else(|error| {
+                unreadable += 1;
+                // An entry that was cut off by a full disk or a crash has no line feed, so the next
+                // entry follows on the same line.
+                let begin = line
+                    .windows(ENTRY_PREFIX.len())
+                    .rposition(|bytes| bytes == ENTRY_PREFIX)
+                    .ok_or(error)?;
+                serde_json::from_slice(&line[begin..])
+            });
         match entry {
             Ok(JournalEntry::Begin(begin)) => {
                 positions.insert(begin.run.clone(), runs.len());
                 runs.push(RecordedRun { begin, end: None });
             }
             Ok(JournalEntry::End(end)) => {
-                if let Some(run) = positions.get(&end.run).and_then(|position| runs.get_mut(*position)) {
+                if let Some(run) =
+                    positions.get(&end.run).and_then(|position| runs.get_mut(*position))
+                {
                     run.end = Some(end);
                 }
             }
@@ -146,12 +166,28 @@ mod tests {
     use super::*;
 
     fn begin_entry(run: &str) -> JournalEntry {
-        let begin = json!({"event": "begin", "run": run, "time": "t", "operator": "a@b", "cluster": "c", "command": "x", "version": "0"});
+        let begin = json!({
+            "event": "begin",
+            "run": run,
+            "time": "t",
+            "operator": "a@b",
+            "cluster": "c",
+            "command": "x",
+            "version": "0",
+        });
         serde_json::from_value(begin).unwrap()
     }
 
     fn end_entry(run: &str) -> JournalEntry {
-        serde_json::from_value(json!({"event": "end", "run": run, "time": "t", "result": "done", "seconds": 1, "hosts": {}})).unwrap()
+        serde_json::from_value(json!({
+            "event": "end",
+            "run": run,
+            "time": "t",
+            "result": "done",
+            "seconds": 1,
+            "hosts": {},
+        }))
+        .unwrap()
     }
 
     #[test]
@@ -180,18 +216,31 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("long.jsonl");
         let line = |entry: JournalEntry| serde_json::to_string(&entry).unwrap() + "\n";
-        let lines: Vec<String> = (100..200).map(|n| line(begin_entry(&n.to_string())) + &line(end_entry(&n.to_string()))).collect();
+        let lines: Vec<String> = (100..200)
+            .map(|n| line(begin_entry(&n.to_string())) + &line(end_entry(&n.to_string())))
+            .collect();
         fs::write(&path, lines.concat()).unwrap();
         let each = lines[0].len() as u64;
         let read_until = |max_bytes: u64, run_id: &str| {
-            let runs = read_recent_runs(&path, max_bytes, |runs| runs.iter().any(|run| run.begin.run == run_id)).unwrap();
+            let runs = read_recent_runs(&path, max_bytes, |runs| {
+                runs.iter().any(|run| run.begin.run == run_id)
+            })
+            .unwrap();
             assert!(runs.iter().all(|run| run.end.is_some()));
             (runs.len(), runs[0].begin.run.clone())
         };
         assert_eq!(read_until(16 * each, "199"), (1, "199".to_owned()), "no more than is needed");
         assert_eq!(read_until(16 * each, "197"), (4, "196".to_owned()));
-        assert_eq!(read_until(16 * each, "100"), (16, "184".to_owned()), "no more than was allowed");
-        assert_eq!(read_until(16 * each - 1, "100"), (15, "185".to_owned()), "the first line is cut");
+        assert_eq!(
+            read_until(16 * each, "100"),
+            (16, "184".to_owned()),
+            "no more than was allowed"
+        );
+        assert_eq!(
+            read_until(16 * each - 1, "100"),
+            (15, "185".to_owned()),
+            "the first line is cut"
+        );
         assert_eq!(read_until(u64::MAX, "none"), (100, "100".to_owned()));
     }
 

@@ -1,5 +1,5 @@
-//! Handles Ctrl-C: the first signal requests an orderly stop between actions, and the second ends the process at once. Start with
-//! [`InterruptFlag`].
+//! Handles Ctrl-C: the first signal requests an orderly stop between actions, and the second ends
+//! the process at once. Start with [`InterruptFlag`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,8 +13,8 @@ static HAS_LISTENER: AtomicBool = AtomicBool::new(false);
 /// Whether the command's result stands even after SIGINT.
 static KEEPS_OWN_RESULT: AtomicBool = AtomicBool::new(false);
 
-/// Leaves the exit status after SIGINT to the command. One that has begun a change must report how that has ended, and for a live view the
-/// signal is a normal way to quit.
+/// Leaves the exit status after SIGINT to the command. One that has begun a change must report how
+/// that has ended, and for a live view the signal is a normal way to quit.
 pub fn keep_result_after_interrupt() {
     HAS_LISTENER.store(true, Ordering::SeqCst);
     KEEPS_OWN_RESULT.store(true, Ordering::SeqCst);
@@ -24,17 +24,26 @@ pub fn keep_result_after_interrupt() {
 pub struct InterruptWatcher(Arc<AtomicBool>);
 
 impl InterruptWatcher {
-    /// Starts a thread that calls `end_process` on SIGINT, unless the command has an [`InterruptFlag`] by then. If the signal is ignored, as
-    /// in a background job of a script, it stays ignored.
+    /// Starts a thread that calls `end_process` on SIGINT, unless the command has an
+    /// [`InterruptFlag`] by then. If the signal is ignored, as in a background job of a script, it
+    /// stays ignored.
     pub fn start(end_process: impl FnOnce() + Send + 'static) -> std::io::Result<Self> {
         let is_received = Arc::new(AtomicBool::new(false));
-        if !is_signal_ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), SIGINT) {
-            signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&is_received))?;
+        if !is_signal_ignored(
+            &std::fs::read_to_string("/proc/self/status").unwrap_or_default(),
+            SIGINT,
+        ) {
+            signal_hook::flag::register_conditional_shutdown(
+                SIGINT,
+                130,
+                Arc::clone(&is_received),
+            )?;
             signal_hook::flag::register(SIGINT, Arc::clone(&is_received))?;
             let mut signals = signal_hook::iterator::Signals::new([SIGINT])?;
             std::thread::Builder::new().spawn(move || {
                 if signals.forever().next().is_some() && !HAS_LISTENER.load(Ordering::SeqCst) {
-                    // A password prompt raises the signal itself, just before it restores the terminal.
+                    // A password prompt raises the signal itself, just before it restores the
+                    // terminal.
                     std::thread::sleep(std::time::Duration::from_millis(30));
                     end_process();
                 }
@@ -43,13 +52,19 @@ impl InterruptWatcher {
         Ok(Self(is_received))
     }
 
-    /// Returns the result with which the command ends. After SIGINT, that is an interruption, unless the result describes a change.
+    /// Returns the result with which the command ends. After SIGINT, that is an interruption,
+    /// unless the result describes a change.
     pub fn final_result(&self, result: Result<()>) -> Result<()> {
         let keeps_result = KEEPS_OWN_RESULT.load(Ordering::SeqCst);
         match result {
             _ if !self.0.load(Ordering::SeqCst) => result,
-            Ok(()) if !keeps_result => Err(Error::new(ErrorKind::Interrupted, "stopped by the operator")),
-            Err(mut error) if !keeps_result || matches!(error.kind, ErrorKind::Failed | ErrorKind::Refused) => {
+            Ok(()) if !keeps_result => {
+                Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
+            }
+            Err(mut error)
+                if !keeps_result
+                    || matches!(error.kind, ErrorKind::Failed | ErrorKind::Refused) =>
+            {
                 error.kind = ErrorKind::Interrupted;
                 Err(error)
             }
@@ -58,12 +73,14 @@ impl InterruptWatcher {
     }
 }
 
-/// A shared flag that is set when the operator asks to stop. The default value is not connected to any signal.
+/// A shared flag that is set when the operator asks to stop. The default value is not connected to
+/// any signal.
 #[derive(Debug, Clone, Default)]
 pub struct InterruptFlag(Arc<AtomicBool>);
 
 impl InterruptFlag {
-    /// Installs handlers that set the flag on SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
+    /// Installs handlers that set the flag on SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if
+    /// it is ignored, as under `nohup`.
     pub fn listen() -> std::io::Result<Self> {
         let flag = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
@@ -71,8 +88,12 @@ impl InterruptFlag {
             signal_hook::flag::register_conditional_shutdown(signal, 130, Arc::clone(&flag))?;
             signal_hook::flag::register(signal, Arc::clone(&flag))?;
         }
-        // Closing a terminal sends SIGHUP twice: once from its shell, and once from the kernel when the shell has ended.
-        if !is_signal_ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), SIGHUP) {
+        // Closing a terminal sends SIGHUP twice: once from its shell, and once from the kernel when
+        // the shell has ended.
+        if !is_signal_ignored(
+            &std::fs::read_to_string("/proc/self/status").unwrap_or_default(),
+            SIGHUP,
+        ) {
             signal_hook::flag::register(SIGHUP, Arc::clone(&flag))?;
         }
         HAS_LISTENER.store(true, Ordering::SeqCst);
@@ -93,7 +114,8 @@ impl InterruptFlag {
 /// Returns whether a process ignores `signal`, given the content of its `/proc/PID/status`.
 fn is_signal_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
+    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
+        .is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
 }
 
 #[cfg(test)]
@@ -102,8 +124,12 @@ mod tests {
 
     #[test]
     fn ignored_sighup_is_detected() {
-        let status = |mask: &str| format!("Name:\tmfsctl\nSigBlk:\t0000000000000001\nSigIgn:\t{mask}\n");
+        let status =
+            |mask: &str| format!("Name:\tmfsctl\nSigBlk:\t0000000000000001\nSigIgn:\t{mask}\n");
         assert!(is_signal_ignored(&status("0000000000001001"), SIGHUP));
-        assert!(!is_signal_ignored(&status("0000000000001000"), SIGHUP) && !is_signal_ignored("", SIGHUP));
+        assert!(
+            !is_signal_ignored(&status("0000000000001000"), SIGHUP)
+                && !is_signal_ignored("", SIGHUP)
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! The operator lock, which lets only one operator change a cluster at a time. Start with [`OperatorLocks`].
+//! The operator lock, which lets only one operator change a cluster at a time. Start with
+//! [`OperatorLocks`].
 //!
-//! The lock is a `flock` that a process on each master holds for as long as our connection lives. The process ends when its input is
-//! closed, or after half a minute without a keep-alive.
+//! The lock is a `flock` that a process on each master holds for as long as our connection lives.
+//! The process ends when its input is closed, or after half a minute without a keep-alive.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -11,26 +12,30 @@ use remote::{CommandRequest, RemoteError, Transport};
 use super::slot::ConnectionSlot;
 use crate::inventory::layout::{JOURNAL_FILE, LOCK_FILE};
 
-/// The longest time until the lock of a lost connection has expired: half a minute without a keep-alive, plus a margin for a busy node.
+/// The longest time until the lock of a lost connection has expired: half a minute without a
+/// keep-alive, plus a margin for a busy node.
 const STALE_LOCK_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The script that holds the lock on a master. It needs bash, because only bash's `read` has a timeout. Its arguments are the lock file,
-/// the holder and the journal file.
+/// The script that holds the lock on a master. It needs bash, because only bash's `read` has a
+/// timeout. Its arguments are the lock file, the holder and the journal file.
 ///
-/// When it obtains the lock, it prints for how many seconds nobody else has held it. Every run records the time of its end, except a run
-/// that changed nothing; other versions of mfsctl leave the time of their last journal line, and a run that was killed leaves the name of
-/// its holder.
+/// When it obtains the lock, it prints for how many seconds nobody else has held it. Every run
+/// records the time of its end, except a run that changed nothing; other versions of mfsctl leave
+/// the time of their last journal line, and a run that was killed leaves the name of its holder.
 ///
-/// With `again` as the fourth argument, the lock is refused if another operator held it last. The state that the holder confirmed may have
-/// changed since then, for example while the holder's computer slept overnight.
+/// With `again` as the fourth argument, the lock is refused if another operator held it last. The
+/// state that the holder confirmed may have changed since then, for example while the holder's
+/// computer slept overnight.
 ///
-/// A restore or a split-brain repair may take longer than the longest hold of the HA agent, which is one hour. The script therefore renews
-/// that operation's hold on all masters, whichever of them does the work, and the hold expires by itself when the operator is gone. A
-/// repair also renews the hold that the operator was advised to set on the second of two active masters (`two-masters`), which the repair
-/// leaves in place.
+/// A restore or a split-brain repair may take longer than the longest hold of the HA agent, which
+/// is one hour. The script therefore renews that operation's hold on all masters, whichever of them
+/// does the work, and the hold expires by itself when the operator is gone. A repair also renews
+/// the hold that the operator was advised to set on the second of two active masters
+/// (`two-masters`), which the repair leaves in place.
 ///
-/// An administrator on the master can end the script with SIGUSR1, after which the run does not get the lock back. The marker for finding
-/// the process is on the second line, because old versions of `pkill` see only the beginning of a command line.
+/// An administrator on the master can end the script with SIGUSR1, after which the run does not get
+/// the lock back. The marker for finding the process is on the second line, because old versions of
+/// `pkill` see only the beginning of a command line.
 const LOCK_SCRIPT: &str = r#"umask 077
 # mfsctl-lock
 lock=$1 holder=$2 journal=$3
@@ -79,7 +84,8 @@ while IFS= read -r -t 30 line; do
 done
 "#;
 
-/// The reason why the operator lock could not be taken. A `holder` states who holds the lock, for which command, and since when.
+/// The reason why the operator lock could not be taken. A `holder` states who holds the lock, for
+/// which command, and since when.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another operator holds the lock.
@@ -95,35 +101,52 @@ pub enum LockError {
     UnexpectedResponse { node: String, answer: String },
 }
 
-/// Takes the operator lock on one master for as long as the connection lives, and returns for how long nobody else has held it. With
-/// `is_reacquire`, it fails if another operator held the lock last.
-pub fn acquire_lock(node: &str, transport: &mut dyn Transport, holder: &str, is_reacquire: bool) -> Result<Duration, LockError> {
+/// Takes the operator lock on one master for as long as the connection lives, and returns for how
+/// long nobody else has held it. With `is_reacquire`, it fails if another operator held the lock
+/// last.
+pub fn acquire_lock(
+    node: &str,
+    transport: &mut dyn Transport,
+    holder: &str,
+    is_reacquire: bool,
+) -> Result<Duration, LockError> {
     let holder = holder.replace('\n', " ");
-    let argv =
-        ["bash", "-c", LOCK_SCRIPT, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE].into_iter().chain(is_reacquire.then_some("again"));
-    let answer = transport.start_held_command(&CommandRequest::new(argv).with_timeout(Duration::from_secs(20)))?;
+    let argv = ["bash", "-c", LOCK_SCRIPT, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE]
+        .into_iter()
+        .chain(is_reacquire.then_some("again"));
+    let answer = transport
+        .start_held_command(&CommandRequest::new(argv).with_timeout(Duration::from_secs(20)))?;
     tracing::debug!(target: "lock", node, is_reacquire, answer, "requested the operator lock");
     match answer.trim_end().split_once(' ').unwrap_or((answer.trim_end(), "")) {
         // The value is a difference of two whole seconds, so only one second less is certain.
-        ("held", free) => Ok(Duration::from_secs(free.parse::<u64>().unwrap_or_default().saturating_sub(1))),
+        ("held", free) => {
+            Ok(Duration::from_secs(free.parse::<u64>().unwrap_or_default().saturating_sub(1)))
+        }
         ("busy", holder) => {
             let holder = if holder.is_empty() { "somebody who has just started" } else { holder };
             Err(LockError::Busy { node: node.to_owned(), holder: holder.to_owned() })
         }
-        ("passed", holder) => Err(LockError::TakenMeanwhile { node: node.to_owned(), holder: holder.to_owned() }),
+        ("passed", holder) => {
+            Err(LockError::TakenMeanwhile { node: node.to_owned(), holder: holder.to_owned() })
+        }
         _ => Err(LockError::UnexpectedResponse { node: node.to_owned(), answer }),
     }
 }
 
-/// Takes the operator lock on a connection that replaces a lost one, waiting for the old connection's lock to expire. Fails if another
-/// operator has held the lock in between.
-fn reacquire_lock(node: &str, transport: &mut dyn Transport, holder: &str) -> Result<(), RemoteError> {
+/// Takes the operator lock on a connection that replaces a lost one, waiting for the old
+/// connection's lock to expire. Fails if another operator has held the lock in between.
+fn reacquire_lock(
+    node: &str,
+    transport: &mut dyn Transport,
+    holder: &str,
+) -> Result<(), RemoteError> {
     let until = Instant::now() + STALE_LOCK_TIMEOUT;
     loop {
         match acquire_lock(node, transport, holder, true) {
             Ok(_) => return Ok(()),
             Err(LockError::Remote(error)) => return Err(error),
-            Err(LockError::Busy { holder: still, .. }) if still == holder && Instant::now() < until => {}
+            Err(LockError::Busy { holder: still, .. })
+                if still == holder && Instant::now() < until => {}
             Err(error) => {
                 return Err(RemoteError::Lost {
                     node: node.to_owned(),
@@ -134,8 +157,9 @@ fn reacquire_lock(node: &str, transport: &mut dyn Transport, holder: &str) -> Re
     }
 }
 
-/// Coordinates the threads that take the operator lock on the masters, so that the locks are always taken one after the other in the same
-/// order. Two operators who start at once thus meet at the first master, and only one continues.
+/// Coordinates the threads that take the operator lock on the masters, so that the locks are always
+/// taken one after the other in the same order. Two operators who start at once thus meet at the
+/// first master, and only one continues.
 pub struct OperatorLocks<'a> {
     began: Instant,
     holder: &'a str,
@@ -160,20 +184,29 @@ pub struct LockProgress {
 }
 
 impl<'a> OperatorLocks<'a> {
-    /// Prepares locking without taking any lock. [`OperatorLocks::acquire_in_order`] must be called for every node in `order`, or the nodes
-    /// after it wait forever.
+    /// Prepares locking without taking any lock. [`OperatorLocks::acquire_in_order`] must be called
+    /// for every node in `order`, or the nodes after it wait forever.
     pub fn new(holder: &'a str, order: Vec<&'a str>) -> Self {
-        Self { began: Instant::now(), holder, order, progress: Mutex::default(), advanced: Condvar::new() }
+        Self {
+            began: Instant::now(),
+            holder,
+            order,
+            progress: Mutex::default(),
+            advanced: Condvar::new(),
+        }
     }
 
-    /// Waits for a master's turn and takes its lock; a master without a connection is skipped. Any other node only waits for the first
-    /// master, which decides between operators, and must not be observed before that. Fails if this or an earlier lock was refused.
+    /// Waits for a master's turn and takes its lock; a master without a connection is skipped. Any
+    /// other node only waits for the first master, which decides between operators, and must not be
+    /// observed before that. Fails if this or an earlier lock was refused.
     pub fn acquire_in_order(&self, node: &str, slot: &mut ConnectionSlot) -> Result<(), String> {
         let position = self.order.iter().position(|n| *n == node);
         let before = position.unwrap_or(1).min(self.order.len());
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut progress =
-            self.advanced.wait_while(progress, |progress| progress.attempted < before).unwrap_or_else(PoisonError::into_inner);
+        let mut progress = self
+            .advanced
+            .wait_while(progress, |progress| progress.attempted < before)
+            .unwrap_or_else(PoisonError::into_inner);
         if position.is_none() {
             return progress.refused.as_ref().map_or(Ok(()), |refused| Err(refused.to_string()));
         }
@@ -183,7 +216,9 @@ impl<'a> OperatorLocks<'a> {
             (None, Some(transport)) => match acquire_lock(node, transport, self.holder, false) {
                 Ok(free) => {
                     let holder = self.holder.to_owned();
-                    slot.set_relock(Box::new(move |node, transport| reacquire_lock(node, transport, &holder)));
+                    slot.set_relock(Box::new(move |node, transport| {
+                        reacquire_lock(node, transport, &holder)
+                    }));
                     progress.held.push(node.to_owned());
                     progress.contended |= free <= self.began.elapsed();
                     Ok(())
@@ -191,8 +226,11 @@ impl<'a> OperatorLocks<'a> {
                 Err(error) => {
                     let reason = error.to_string();
                     match error {
-                        // An unreachable master is skipped. If only the lock is refused, the master would otherwise be changed without it.
-                        LockError::Remote(error) if !matches!(error, RemoteError::Settings { .. }) => {
+                        // An unreachable master is skipped. If only the lock is refused, the master
+                        // would otherwise be changed without it.
+                        LockError::Remote(error)
+                            if !matches!(error, RemoteError::Settings { .. }) =>
+                        {
                             slot.close();
                             progress.unreachable.push(error);
                         }
@@ -223,8 +261,12 @@ impl<'a> OperatorLocks<'a> {
     }
 }
 
-/// Appends a JSON line to the journal on a master, through the process that holds the lock on this connection.
-pub fn append_to_master_journal(transport: &mut dyn Transport, line: &str) -> Result<(), RemoteError> {
+/// Appends a JSON line to the journal on a master, through the process that holds the lock on this
+/// connection.
+pub fn append_to_master_journal(
+    transport: &mut dyn Transport,
+    line: &str,
+) -> Result<(), RemoteError> {
     transport.send_line(&format!("journal {line}"))
 }
 
@@ -236,14 +278,24 @@ mod tests {
 
     use super::*;
     use crate::inventory::layout::high_availability::HA_SCRIPT;
-    use crate::step::ha_agent::split_brain::{HOLD_REASON as REPAIR_HOLD_REASON, TWO_MASTERS_HOLD_REASON};
+    use crate::step::ha_agent::split_brain::{
+        HOLD_REASON as REPAIR_HOLD_REASON, TWO_MASTERS_HOLD_REASON,
+    };
     use crate::step::lifecycle::restore::HOLD_REASON;
 
     /// Starts a lock script with its files in `dir` and returns its first line.
-    fn start_lock_script(transport: &mut LocalTransport, script: &str, dir: &Path, holder: &str, again: &str) -> String {
+    fn start_lock_script(
+        transport: &mut LocalTransport,
+        script: &str,
+        dir: &Path,
+        holder: &str,
+        again: &str,
+    ) -> String {
         let [lock, log] = ["lock", "history"].map(|name| dir.join(name).display().to_string());
         let words = ["bash", "-c", script, "test", &lock, holder, &log, again];
-        transport.start_held_command(&CommandRequest::new(words).with_timeout(Duration::from_secs(20))).unwrap()
+        transport
+            .start_held_command(&CommandRequest::new(words).with_timeout(Duration::from_secs(20)))
+            .unwrap()
     }
 
     /// Sends the final command to the lock script and waits until it has ended.
@@ -258,7 +310,11 @@ mod tests {
     fn lock_is_free_after_release_and_reports_its_idle_time() {
         let dir = tempfile::tempdir().unwrap();
         let age = |transport: &mut LocalTransport, holder: &str| {
-            start_lock_script(transport, LOCK_SCRIPT, dir.path(), holder, "").strip_prefix("held ").unwrap().parse::<u64>().unwrap()
+            start_lock_script(transport, LOCK_SCRIPT, dir.path(), holder, "")
+                .strip_prefix("held ")
+                .unwrap()
+                .parse::<u64>()
+                .unwrap()
         };
         let mut idle = LocalTransport::new("a");
         assert!(age(&mut idle, "anna") > 1_000_000, "nobody had it before");
@@ -293,7 +349,11 @@ mod tests {
             assert!(answer.starts_with(expected), "{holder} {again}: {answer}");
         }
         std::fs::write(dir.path().join("lock.holder"), "eve@desk, grow\n").unwrap();
-        assert_eq!(take("ben@desk, provision", "again", "end"), "passed eve@desk, grow", "killed, and so without an end");
+        assert_eq!(
+            take("ben@desk, provision", "again", "end"),
+            "passed eve@desk, grow",
+            "killed, and so without an end"
+        );
     }
 
     /// The operator's computer may be out of reach while the run continues for hours.
@@ -303,13 +363,30 @@ mod tests {
         let pid = dir.path().join("pid");
         let script = format!("echo $$ >{}\n{LOCK_SCRIPT}", pid.display());
         let mut transport = LocalTransport::new("a");
-        assert!(start_lock_script(&mut transport, &script, dir.path(), "ben@desk, upgrade", "").starts_with("held "));
+        assert!(
+            start_lock_script(&mut transport, &script, dir.path(), "ben@desk, upgrade", "")
+                .starts_with("held ")
+        );
         let pid = std::fs::read_to_string(pid).unwrap();
-        assert!(std::process::Command::new("sh").args(["-c", &format!("kill -USR1 {pid}")]).status().unwrap().success());
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-c", &format!("kill -USR1 {pid}")])
+                .status()
+                .unwrap()
+                .success()
+        );
         while transport.keep_alive().is_ok() {
             std::thread::sleep(Duration::from_millis(5));
         }
-        let answer = |again: &str| start_lock_script(&mut LocalTransport::new("a"), LOCK_SCRIPT, dir.path(), "ben@desk, upgrade", again);
+        let answer = |again: &str| {
+            start_lock_script(
+                &mut LocalTransport::new("a"),
+                LOCK_SCRIPT,
+                dir.path(),
+                "ben@desk, upgrade",
+                again,
+            )
+        };
         assert!(answer("again").starts_with("passed "));
         assert!(answer("").starts_with("held "), "a new run may");
         assert_eq!(LOCK_SCRIPT.lines().nth(1), Some("# mfsctl-lock"), "for `pkill -f`");
@@ -320,7 +397,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name).display().to_string();
         std::fs::write(file("mfs-ha"), format!("echo \"$*\" >>{}\n", file("asked"))).unwrap();
-        let script = LOCK_SCRIPT.replace("/run/mfs-ha/hold", &file("hold")).replace(HA_SCRIPT, &format!("sh {}", file("mfs-ha")));
+        let script = LOCK_SCRIPT
+            .replace("/run/mfs-ha/hold", &file("hold"))
+            .replace(HA_SCRIPT, &format!("sh {}", file("mfs-ha")));
         let up = std::fs::read_to_string("/proc/uptime").unwrap();
         let up: u64 = up.split('.').next().unwrap().parse().unwrap();
         let renewed = |holder: &str, left: u64, hold: &str| {
@@ -345,7 +424,11 @@ mod tests {
         }
         assert_eq!(renewed(restore, 3500, &own), "", "there is time");
         assert_eq!(renewed(restore, 1800, "new switch\nann@desk"), "");
-        assert_eq!(renewed(restore, 1800, "restore-meta\nbob@desk"), "", "left behind by another one");
+        assert_eq!(
+            renewed(restore, 1800, "restore-meta\nbob@desk"),
+            "",
+            "left behind by another one"
+        );
         assert_eq!(renewed("ann@desk, provision, since 2026", 1800, &own), "");
     }
 }

@@ -1,6 +1,8 @@
-//! Writes what passes over a connection to the debug log. [`LoggedTransport`] wraps every connection that the engine opens.
+//! Writes what passes over a connection to the debug log. [`LoggedTransport`] wraps every
+//! connection that the engine opens.
 //!
-//! Standard input is never logged, and standard output only where the request allows it ([`LogDetail`]). Their sizes always are.
+//! Standard input is never logged, and standard output only where the request allows it
+//! ([`LogDetail`]). Their sizes always are.
 
 mod protocol;
 
@@ -8,7 +10,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use remote::{
-    CommandExit, CommandOutput, CommandRequest, LogDetail, OutputSink, RemoteError, StreamOutcome, Transport, TunnelStream, shell,
+    CommandExit, CommandOutput, CommandRequest, LogDetail, OutputSink, RemoteError, StreamOutcome,
+    Transport, TunnelStream, shell,
 };
 use tracing::{debug, trace};
 
@@ -16,7 +19,8 @@ use self::protocol::LoggedStream;
 
 /// An argument with more bytes, usually a script, is logged only at the level `trace`.
 const ARGUMENT_LIMIT: usize = 400;
-/// Longer output is logged by its size. Cutting it before it is masked could separate a secret from the key that identifies it.
+/// Longer output is logged by its size. Cutting it before it is masked could separate a secret from
+/// the key that identifies it.
 const OUTPUT_LIMIT: usize = 64 << 10;
 
 /// Numbers the commands of this process, so that the start and the end of one can be matched.
@@ -48,14 +52,31 @@ impl<'a> LoggedCommand<'a> {
         let id = NEXT_COMMAND_ID.fetch_add(1, Ordering::Relaxed);
         let stdin_bytes = request.stdin.len();
         let timeout_s = request.timeout.as_secs();
-        debug!(target: "command", node, id, argv = summarize_argv(request), stdin_bytes, timeout_s, "started");
-        if request.log_detail != LogDetail::SizesOnly && request.argv.iter().any(|argument| argument.len() > ARGUMENT_LIMIT) {
-            trace!(target: "command", node, id, argv = shell::shell_join(&request.argv), "full command line");
+        debug!(
+            target: "command",
+            node,
+            id,
+            argv = summarize_argv(request),
+            stdin_bytes,
+            timeout_s,
+            "started"
+        );
+        if request.log_detail != LogDetail::SizesOnly
+            && request.argv.iter().any(|argument| argument.len() > ARGUMENT_LIMIT)
+        {
+            trace!(
+                target: "command",
+                node,
+                id,
+                argv = shell::shell_join(&request.argv),
+                "full command line"
+            );
         }
         Self { node, request, id, started: Instant::now() }
     }
 
-    /// Logs the end of the command. `stdout_bytes` includes what was streamed to the caller and is not in `output`.
+    /// Logs the end of the command. `stdout_bytes` includes what was streamed to the caller and is
+    /// not in `output`.
     fn log_exit(&self, output: &CommandOutput, stdout_bytes: usize) {
         let detail = self.request.log_detail;
         debug!(
@@ -82,7 +103,14 @@ impl<'a> LoggedCommand<'a> {
             RemoteError::TooMuchOutput { .. } => &"too much output",
             other => other,
         };
-        debug!(target: "command", node = self.node, id = self.id, elapsed_ms = self.started.elapsed().as_millis(), %error, "failed");
+        debug!(
+            target: "command",
+            node = self.node,
+            id = self.id,
+            elapsed_ms = self.started.elapsed().as_millis(),
+            %error,
+            "failed"
+        );
     }
 }
 
@@ -91,11 +119,18 @@ fn summarize_argv(request: &CommandRequest) -> String {
     if request.log_detail == LogDetail::SizesOnly {
         return format!("<{} words>", request.argv.len());
     }
-    let summarize = |word: &String| if word.len() > ARGUMENT_LIMIT { format!("<{} bytes>", word.len()) } else { shell::shell_quote(word) };
+    let summarize = |word: &String| {
+        if word.len() > ARGUMENT_LIMIT {
+            format!("<{} bytes>", word.len())
+        } else {
+            shell::shell_quote(word)
+        }
+    };
     request.argv.iter().map(summarize).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns output as text, or `None` if it is empty, too long or not UTF-8: masking cannot find secrets in binary data.
+/// Returns output as text, or `None` if it is empty, too long or not UTF-8: masking cannot find
+/// secrets in binary data.
 fn loggable_text(output: &[u8]) -> Option<&str> {
     Some(output)
         .filter(|bytes| (1..=OUTPUT_LIMIT).contains(&bytes.len()) && !bytes.contains(&0))
@@ -113,11 +148,21 @@ impl Transport for LoggedTransport {
 
     fn start_in_background(&mut self, request: &CommandRequest) -> Result<(), RemoteError> {
         let result = self.inner.start_in_background(request);
-        debug!(target: "command", node = self.node, argv = summarize_argv(request), error = result.as_ref().err().map(display), "sent ahead");
+        debug!(
+            target: "command",
+            node = self.node,
+            argv = summarize_argv(request),
+            error = result.as_ref().err().map(display),
+            "sent ahead"
+        );
         result
     }
 
-    fn stream(&mut self, request: &CommandRequest, take: OutputSink) -> Result<StreamOutcome, RemoteError> {
+    fn stream(
+        &mut self,
+        request: &CommandRequest,
+        take: OutputSink,
+    ) -> Result<StreamOutcome, RemoteError> {
         let command = LoggedCommand::log_start(&self.node, request);
         let mut stdout_bytes = 0;
         let result = self.inner.stream(request, &mut |piece| {
@@ -128,7 +173,14 @@ impl Transport for LoggedTransport {
             Ok(StreamOutcome::Ended(output)) => command.log_exit(output, stdout_bytes),
             Ok(StreamOutcome::Stopped) => {
                 let elapsed_ms = command.started.elapsed().as_millis();
-                debug!(target: "command", node = self.node, id = command.id, elapsed_ms, stdout_bytes, "stopped by mfsctl");
+                debug!(
+                    target: "command",
+                    node = self.node,
+                    id = command.id,
+                    elapsed_ms,
+                    stdout_bytes,
+                    "stopped by mfsctl"
+                );
             }
             Err(error) => command.log_error(error),
         }
@@ -137,20 +189,41 @@ impl Transport for LoggedTransport {
 
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
         let command = LoggedCommand::log_start(&self.node, request);
-        let line = self.inner.start_held_command(request).inspect_err(|error| command.log_error(error))?;
+        let line =
+            self.inner.start_held_command(request).inspect_err(|error| command.log_error(error))?;
         let elapsed_ms = command.started.elapsed().as_millis();
-        debug!(target: "command", node = self.node, id = command.id, elapsed_ms, stdout_bytes = line.len(), "keeps running");
+        debug!(
+            target: "command",
+            node = self.node,
+            id = command.id,
+            elapsed_ms,
+            stdout_bytes = line.len(),
+            "keeps running"
+        );
         Ok(line)
     }
 
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
         let result = self.inner.send_line(line);
-        trace!(target: "command", node = self.node, stdin_bytes = line.len(), error = result.as_ref().err().map(display), "sent a line");
+        trace!(
+            target: "command",
+            node = self.node,
+            stdin_bytes = line.len(),
+            error = result.as_ref().err().map(display),
+            "sent a line"
+        );
         result
     }
 
     fn keep_alive(&mut self) -> Result<(), RemoteError> {
-        self.inner.keep_alive().inspect_err(|error| debug!(target: "ssh", node = self.node, %error, "connection or held command ended"))
+        self.inner.keep_alive().inspect_err(|error| {
+            debug!(
+                target: "ssh",
+                node = self.node,
+                %error,
+                "connection or held command ended"
+            )
+        })
     }
 
     fn attach_terminal(&mut self, command: Option<&str>) -> Result<CommandExit, RemoteError> {
@@ -161,13 +234,27 @@ impl Transport for LoggedTransport {
         self.inner.needs_reconnect()
     }
 
-    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+    fn open_tcp<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        deadline: Duration,
+    ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         let node = self.node.as_str();
         let address = format!("{host}:{port}");
         let started = Instant::now();
         let result = self.inner.open_tcp(host, port, deadline);
         let elapsed_ms = started.elapsed().as_millis();
-        let stream = result.inspect_err(|error| debug!(target: "protocol", node, address, elapsed_ms, %error, "connection failed"))?;
+        let stream = result.inspect_err(|error| {
+            debug!(
+                target: "protocol",
+                node,
+                address,
+                elapsed_ms,
+                %error,
+                "connection failed"
+            )
+        })?;
         debug!(target: "protocol", node, address, elapsed_ms, "connected");
         Ok(Box::new(LoggedStream::new(node, stream)))
     }

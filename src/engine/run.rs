@@ -1,5 +1,5 @@
-//! Executes a plan once. Each host runs its stages in order and waits only for the stages that they depend on. The entry point is
-//! [`execute_plan`].
+//! Executes a plan once. Each host runs its stages in order and waits only for the stages that they
+//! depend on. The entry point is [`execute_plan`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -43,7 +43,10 @@ impl HostResult {
 
     /// Returns a result that failed in `stage` without any executed action.
     pub fn failed(stage: &str, reason: String) -> Self {
-        Self { stopped: Some(HostStop::in_stage(stage, StopKind::Failed, reason)), ..Self::default() }
+        Self {
+            stopped: Some(HostStop::in_stage(stage, StopKind::Failed, reason)),
+            ..Self::default()
+        }
     }
 }
 
@@ -69,9 +72,11 @@ pub fn all_succeeded(results: &HostResults) -> bool {
     results.values().all(|r| r.stopped.is_none())
 }
 
-/// Returns one line for each host that stopped, with the stage, action and reason. Hosts that were merely blocked by another host are
-/// omitted.
-pub fn format_stop_reasons<'a>(results: impl IntoIterator<Item = (&'a String, &'a HostResult)>) -> Vec<String> {
+/// Returns one line for each host that stopped, with the stage, action and reason. Hosts that were
+/// merely blocked by another host are omitted.
+pub fn format_stop_reasons<'a>(
+    results: impl IntoIterator<Item = (&'a String, &'a HostResult)>,
+) -> Vec<String> {
     let line = |(node, r): (&String, &HostResult)| {
         let s = r.stopped.as_ref().filter(|s| s.kind != StopKind::Blocked)?;
         let action = s.action.as_deref().map(|a| format!(" ({a})")).unwrap_or_default();
@@ -80,7 +85,8 @@ pub fn format_stop_reasons<'a>(results: impl IntoIterator<Item = (&'a String, &'
     results.into_iter().filter_map(line).collect()
 }
 
-/// Merges the results of one run into `total`. Actions accumulate, whereas a host's stop is replaced by that of the latest run.
+/// Merges the results of one run into `total`. Actions accumulate, whereas a host's stop is
+/// replaced by that of the latest run.
 pub fn merge_results(total: &mut HostResults, results: HostResults) {
     for (node, result) in results {
         let sum = total.entry(node).or_default();
@@ -123,7 +129,8 @@ struct StageBoard<'a> {
 
 /// Whether a host may begin a stage.
 enum StageReadiness {
-    /// The stage may begin. Holds an earlier host's failure in this stage, if the host may continue despite it.
+    /// The stage may begin. Holds an earlier host's failure in this stage, if the host may continue
+    /// despite it.
     Ready(Option<String>),
     /// The described dependency has not finished yet.
     Waiting(String),
@@ -139,23 +146,34 @@ impl<'a> StageBoard<'a> {
 
     /// Records the result of a stage on a node and wakes the waiting workers.
     fn finish_stage(&self, node: &str, stage: &str, result: Result<(), String>) {
-        self.ended.lock().unwrap_or_else(PoisonError::into_inner).insert((node.to_owned(), stage.to_owned()), result);
+        self.ended
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert((node.to_owned(), stage.to_owned()), result);
         self.changed.notify_all();
     }
 
-    /// Decides whether `host` may begin `stage`, given the stages that have ended. It considers `after`, `after_any` and the order of hosts
-    /// that take turns.
-    fn readiness(&self, ended: &StageResults, stage: &'a PlaybookStage, host: &HostPlan) -> StageReadiness {
-        // An action on something that clients use waits for all other hosts in its stage, because the only other copy of a chunk may be on
-        // a host that is being restarted.
+    /// Decides whether `host` may begin `stage`, given the stages that have ended. It considers
+    /// `after`, `after_any` and the order of hosts that take turns.
+    fn readiness(
+        &self,
+        ended: &StageResults,
+        stage: &'a PlaybookStage,
+        host: &HostPlan,
+    ) -> StageReadiness {
+        // An action on something that clients use waits for all other hosts in its stage, because
+        // the only other copy of a chunk may be on a host that is being restarted.
         let in_turn = !stage.one_by_one && host.has_exclusive_commands_in(&stage.id);
-        let tolerates_failures = in_turn && host.exclusive_commands_in(&stage.id).all(|run| !run.continue_condition.is_empty());
+        let tolerates_failures = in_turn
+            && host.exclusive_commands_in(&stage.id).all(|run| !run.continue_condition.is_empty());
         let mut failed = None;
         let mut earlier = true;
-        let before = self.hosts_of(&stage.id).take_while(|_| stage.one_by_one || in_turn).filter(|other| {
-            earlier &= other.node != host.node;
-            (earlier || (in_turn && !other.has_exclusive_commands_in(&stage.id))) && other.has_work_in_stage(&stage.id)
-        });
+        let before =
+            self.hosts_of(&stage.id).take_while(|_| stage.one_by_one || in_turn).filter(|other| {
+                earlier &= other.node != host.node;
+                (earlier || (in_turn && !other.has_exclusive_commands_in(&stage.id)))
+                    && other.has_work_in_stage(&stage.id)
+            });
         let before = before.map(|host| (&stage.id, host));
         let after = stage.after.iter().flat_map(|id| self.hosts_of(id).map(move |host| (id, host)));
         for (id, host) in before.chain(after) {
@@ -188,17 +206,23 @@ impl<'a> StageBoard<'a> {
         StageReadiness::Ready(failed)
     }
 
-    /// Waits up to [`SHORT_WAIT`] and returns whether the stage is still waiting. Filling a shorter wait is not worthwhile: other work
-    /// takes seconds, and other hosts may wait for this one.
+    /// Waits up to [`SHORT_WAIT`] and returns whether the stage is still waiting. Filling a shorter
+    /// wait is not worthwhile: other work takes seconds, and other hosts may wait for this one.
     fn is_long_wait(&self, stage: &'a PlaybookStage, host: &HostPlan) -> bool {
-        let waits = |ended: &mut StageResults| matches!(self.readiness(ended, stage, host), StageReadiness::Waiting(_));
+        let waits = |ended: &mut StageResults| {
+            matches!(self.readiness(ended, stage, host), StageReadiness::Waiting(_))
+        };
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
-        let ended = self.changed.wait_timeout_while(ended, SHORT_WAIT, waits).unwrap_or_else(PoisonError::into_inner);
+        let ended = self
+            .changed
+            .wait_timeout_while(ended, SHORT_WAIT, waits)
+            .unwrap_or_else(PoisonError::into_inner);
         ended.1.timed_out()
     }
 
-    /// Blocks until a stage may begin, keeping the connection alive and calling `on_waiting` for each new dependency. Returns a tolerated
-    /// failure of another host, if any. An error means that the stage is blocked, the operator interrupted, or the connection was lost.
+    /// Blocks until a stage may begin, keeping the connection alive and calling `on_waiting` for
+    /// each new dependency. Returns a tolerated failure of another host, if any. An error means
+    /// that the stage is blocked, the operator interrupted, or the connection was lost.
     fn wait_until_ready(
         &self,
         stage: &'a PlaybookStage,
@@ -222,7 +246,10 @@ impl<'a> StageBoard<'a> {
             if interrupt.is_requested() {
                 return Err((StopKind::Interrupted, "stopped by the operator".to_owned()));
             }
-            let waited = self.changed.wait_timeout(ended, Duration::from_secs(1)).unwrap_or_else(PoisonError::into_inner);
+            let waited = self
+                .changed
+                .wait_timeout(ended, Duration::from_secs(1))
+                .unwrap_or_else(PoisonError::into_inner);
             drop(waited);
             slot.keep_alive().map_err(|error| (StopKind::Unclear, error.to_string()))?;
         }
@@ -230,30 +257,44 @@ impl<'a> StageBoard<'a> {
 }
 
 /// Executes a plan once on all its hosts in parallel and returns the result of each host.
-pub fn execute_plan(plan: &ClusterPlan, fleet: &mut Fleet, interrupt: &InterruptFlag, sink: EventSink) -> HostResults {
+pub fn execute_plan(
+    plan: &ClusterPlan,
+    fleet: &mut Fleet,
+    interrupt: &InterruptFlag,
+    sink: EventSink,
+) -> HostResults {
     let hosts: BTreeSet<String> = plan.hosts.iter().map(|h| h.node.clone()).collect();
     let board = StageBoard { plan, ended: Mutex::default(), changed: Condvar::new() };
     let connector = fleet.connector();
     fleet.for_each_host(&hosts, |node, slot, semaphore| {
         let Some(host) = plan.host(&node.name) else { return HostResult::default() };
-        let worker = HostWorker { board: &board, node, host, connector, semaphore, interrupt, sink };
+        let worker =
+            HostWorker { board: &board, node, host, connector, semaphore, interrupt, sink };
         let result = worker.run_stages(slot);
         sink(EngineEvent { node: node.name.clone(), kind: EngineEventKind::Finished });
         result
     })
 }
 
-/// Runs the undo steps of every stage that `results` show as begun, last stage first. Each stage ends, successfully or not, before the
-/// preceding one is undone. Must not be called for a run that has passed its point of no return.
-pub fn roll_back_plan(plan: &ClusterPlan, results: &HostResults, fleet: &mut Fleet, sink: EventSink) -> HostResults {
+/// Runs the undo steps of every stage that `results` show as begun, last stage first. Each stage
+/// ends, successfully or not, before the preceding one is undone. Must not be called for a run that
+/// has passed its point of no return.
+pub fn roll_back_plan(
+    plan: &ClusterPlan,
+    results: &HostResults,
+    fleet: &mut Fleet,
+    sink: EventSink,
+) -> HostResults {
     let begun = |node: &str, stage: &str| {
         results.get(node).is_some_and(|r| {
             r.done.iter().any(|(s, _)| s == stage)
-                || r.stopped.as_ref().is_some_and(|s| s.stage == stage && s.action.is_some() && s.kind != StopKind::Refused)
+                || r.stopped.as_ref().is_some_and(|s| {
+                    s.stage == stage && s.action.is_some() && s.kind != StopKind::Refused
+                })
         })
     };
-    // A lost connection or an expired lock must not prevent the rollback. Dead connections are dropped here, and a new one takes the lock
-    // again.
+    // A lost connection or an expired lock must not prevent the rollback. Dead connections are
+    // dropped here, and a new one takes the lock again.
     for host in &plan.hosts {
         let _ = fleet.slot(&host.node).keep_alive();
     }
@@ -270,8 +311,18 @@ pub fn roll_back_plan(plan: &ClusterPlan, results: &HostResults, fleet: &mut Fle
         };
         let hosts = plan.hosts.iter().filter_map(back).collect();
         debug!(target: "stage", stage = stage.id, "rolling back on the hosts that began it");
-        let alone = PlaybookStage { id: id.clone(), title: stage.title.clone(), on: stage.on, ..PlaybookStage::default() };
-        let back = ClusterPlan { playbook: plan.playbook.clone(), stages: vec![alone], hosts, notes: Vec::new() };
+        let alone = PlaybookStage {
+            id: id.clone(),
+            title: stage.title.clone(),
+            on: stage.on,
+            ..PlaybookStage::default()
+        };
+        let back = ClusterPlan {
+            playbook: plan.playbook.clone(),
+            stages: vec![alone],
+            hosts,
+            notes: Vec::new(),
+        };
         // An interrupt that stopped the run must not stop the rollback halfway.
         for (node, result) in execute_plan(&back, fleet, &InterruptFlag::default(), sink) {
             let sum = total.entry(node).or_default();
@@ -282,17 +333,28 @@ pub fn roll_back_plan(plan: &ClusterPlan, results: &HostResults, fleet: &mut Fle
     total
 }
 
-/// The results of stages that ran early, by stage id. A result only counts when the stage's turn comes, so that its failure does not stop
-/// the stages before it.
+/// The results of stages that ran early, by stage id. A result only counts when the stage's turn
+/// comes, so that its failure does not stop the stages before it.
 type EarlyStageResults = BTreeMap<String, Result<(), HostStop>>;
 
 /// Writes the progress of a host's stages to the debug log.
 fn log_event(node: &str, event: &EngineEventKind) {
     match event {
-        EngineEventKind::Waiting { stage, dependency: for_ } => debug!(target: "stage", node, stage, waits_for = for_, "waiting"),
-        EngineEventKind::Started { stage, title } => debug!(target: "stage", node, stage, action = title, "action started"),
+        EngineEventKind::Waiting { stage, dependency: for_ } => {
+            debug!(target: "stage", node, stage, waits_for = for_, "waiting")
+        }
+        EngineEventKind::Started { stage, title } => {
+            debug!(target: "stage", node, stage, action = title, "action started")
+        }
         EngineEventKind::Done { stage, title, skipped: None, elapsed } => {
-            debug!(target: "stage", node, stage, action = title, elapsed_ms = elapsed.as_millis(), "action done");
+            debug!(
+                target: "stage",
+                node,
+                stage,
+                action = title,
+                elapsed_ms = elapsed.as_millis(),
+                "action done"
+            );
         }
         EngineEventKind::Done { stage, title, skipped: Some(guard), .. } => {
             debug!(target: "stage", node, stage, action = title, guard, "action skipped")
@@ -300,8 +362,12 @@ fn log_event(node: &str, event: &EngineEventKind) {
         EngineEventKind::Failed { stage, title, reason } => {
             debug!(target: "stage", node, stage, action = title, failure = reason, "failed")
         }
-        EngineEventKind::Blocked { stage, by } => debug!(target: "stage", node, stage, by, "blocked"),
-        EngineEventKind::Unknown(reason) => debug!(target: "stage", node, reason, "not started: the host's state is not known"),
+        EngineEventKind::Blocked { stage, by } => {
+            debug!(target: "stage", node, stage, by, "blocked")
+        }
+        EngineEventKind::Unknown(reason) => {
+            debug!(target: "stage", node, reason, "not started: the host's state is not known")
+        }
         _ => {}
     }
 }
@@ -329,12 +395,19 @@ impl HostWorker<'_> {
         let mut result = HostResult::default();
         let mut ahead = EarlyStageResults::new();
         for (index, planned) in self.host.stages.iter().enumerate() {
-            let ended = ahead.remove(&planned.id).unwrap_or_else(|| self.run_stage(index, &mut ahead, slot, &mut result));
+            let ended = ahead
+                .remove(&planned.id)
+                .unwrap_or_else(|| self.run_stage(index, &mut ahead, slot, &mut result));
             if let Err(stopped) = ended {
                 self.report_stop(&stopped);
-                // Fail this stage and all later ones on the board, so that other hosts do not wait for them forever.
+                // Fail this stage and all later ones on the board, so that other hosts do not wait
+                // for them forever.
                 for stage in self.host.stages.iter().skip(index) {
-                    self.board.finish_stage(&self.node.name, &stage.id, Err(stopped.reason.lines().next().unwrap_or_default().to_owned()));
+                    self.board.finish_stage(
+                        &self.node.name,
+                        &stage.id,
+                        Err(stopped.reason.lines().next().unwrap_or_default().to_owned()),
+                    );
                 }
                 result.stopped = Some(stopped);
                 break;
@@ -351,7 +424,11 @@ impl HostWorker<'_> {
         self.emit(match stopped.kind {
             StopKind::Blocked => EngineEventKind::Blocked { stage, by: stopped.reason.clone() },
             StopKind::Unknown => EngineEventKind::Unknown(stopped.reason.clone()),
-            _ => EngineEventKind::Failed { stage, title: stopped.action.clone().unwrap_or_default(), reason: stopped.reason.clone() },
+            _ => EngineEventKind::Failed {
+                stage,
+                title: stopped.action.clone().unwrap_or_default(),
+                reason: stopped.reason.clone(),
+            },
         });
     }
 
@@ -360,8 +437,8 @@ impl HostWorker<'_> {
         self.board.plan.stages.iter().find(|s| s.id == stage)
     }
 
-    /// Runs the host's stage at `index`: first the steps before `wait_before`, then the wait for its dependencies, then the remaining
-    /// steps.
+    /// Runs the host's stage at `index`: first the steps before `wait_before`, then the wait for
+    /// its dependencies, then the remaining steps.
     fn run_stage(
         &self,
         index: usize,
@@ -374,16 +451,19 @@ impl HostWorker<'_> {
             return Err(HostStop::in_stage(&planned.id, StopKind::Unknown, reason));
         }
         debug!(target: "stage", node = self.node.name, stage = planned.id, "started");
-        let waits_at = self.stage_definition(&planned.id).and_then(|stage| stage.wait_before.as_deref());
-        let waits_at = planned.steps.iter().position(|step| waits_at == Some(step.name)).unwrap_or_default();
+        let waits_at =
+            self.stage_definition(&planned.id).and_then(|stage| stage.wait_before.as_deref());
+        let waits_at =
+            planned.steps.iter().position(|step| waits_at == Some(step.name)).unwrap_or_default();
         let (before, after) = planned.steps.split_at(waits_at);
         self.run_steps(planned, before, slot, result)?;
         self.wait_for_dependencies(index, ahead, slot, result)?;
         self.run_steps(planned, after, slot, result)
     }
 
-    /// Waits for the dependencies of the stage at `index`, and meanwhile runs later stages that are marked `aside`. If another host's
-    /// failure is tolerated, it checks the conditions for continuing.
+    /// Waits for the dependencies of the stage at `index`, and meanwhile runs later stages that are
+    /// marked `aside`. If another host's failure is tolerated, it checks the conditions for
+    /// continuing.
     fn wait_for_dependencies(
         &self,
         index: usize,
@@ -391,16 +471,29 @@ impl HostWorker<'_> {
         slot: &mut ConnectionSlot,
         result: &mut HostResult,
     ) -> Result<(), HostStop> {
-        let Some((planned, later)) = self.host.stages.get(index..).and_then(<[HostStage]>::split_first) else { return Ok(()) };
+        let Some((planned, later)) =
+            self.host.stages.get(index..).and_then(<[HostStage]>::split_first)
+        else {
+            return Ok(());
+        };
         let Some(stage) = self.stage_definition(&planned.id) else { return Ok(()) };
-        for other in later.iter().filter(|other| self.stage_definition(&other.id).is_some_and(|stage| stage.aside)) {
+        for other in later
+            .iter()
+            .filter(|other| self.stage_definition(&other.id).is_some_and(|stage| stage.aside))
+        {
             if ahead.contains_key(&other.id) {
                 continue;
             }
             if !self.board.is_long_wait(stage, self.host) {
                 break;
             }
-            debug!(target: "stage", node = self.node.name, stage = other.id, waiting = planned.id, "started ahead of its turn");
+            debug!(
+                target: "stage",
+                node = self.node.name,
+                stage = other.id,
+                waiting = planned.id,
+                "started ahead of its turn"
+            );
             let ended = self.run_steps(other, &other.steps, slot, result);
             // On a new connection, a master would continue without the operator lock.
             if ended.is_err() && (slot.transport().is_none() || self.interrupt.is_requested()) {
@@ -408,23 +501,42 @@ impl HostWorker<'_> {
             }
             ahead.insert(other.id.clone(), ended);
         }
-        let waiting = |dependency: String| self.emit(EngineEventKind::Waiting { stage: planned.id.clone(), dependency });
-        let stop = |(kind, reason): (StopKind, String)| HostStop::in_stage(&planned.id, kind, reason);
-        let Some(by) = self.board.wait_until_ready(stage, self.host, slot, self.interrupt, waiting).map_err(stop)? else { return Ok(()) };
-        let conditions: BTreeSet<&[String]> =
-            self.host.exclusive_commands_in(&planned.id).map(|run| run.continue_condition.as_slice()).collect();
+        let waiting = |dependency: String| {
+            self.emit(EngineEventKind::Waiting { stage: planned.id.clone(), dependency })
+        };
+        let stop =
+            |(kind, reason): (StopKind, String)| HostStop::in_stage(&planned.id, kind, reason);
+        let Some(by) = self
+            .board
+            .wait_until_ready(stage, self.host, slot, self.interrupt, waiting)
+            .map_err(stop)?
+        else {
+            return Ok(());
+        };
+        let conditions: BTreeSet<&[String]> = self
+            .host
+            .exclusive_commands_in(&planned.id)
+            .map(|run| run.continue_condition.as_slice())
+            .collect();
         for condition in conditions {
-            let check = [HostAction::run("check whether this stage can run although another host has failed", condition.iter().cloned())];
-            self.run_batch(&planned.id, &check, slot, result).map_err(|stopped| match stopped.kind {
-                StopKind::Failed => stop((StopKind::Blocked, format!("{by}; {}", stopped.reason))),
-                _ => stopped,
+            let check = [HostAction::run(
+                "check whether this stage can run although another host has failed",
+                condition.iter().cloned(),
+            )];
+            self.run_batch(&planned.id, &check, slot, result).map_err(|stopped| {
+                match stopped.kind {
+                    StopKind::Failed => {
+                        stop((StopKind::Blocked, format!("{by}; {}", stopped.reason)))
+                    }
+                    _ => stopped,
+                }
             })?;
         }
         Ok(())
     }
 
-    /// Executes the actions of the given steps in batches, and records when the point of no return is passed. Stops at the first refusal or
-    /// failure.
+    /// Executes the actions of the given steps in batches, and records when the point of no return
+    /// is passed. Stops at the first refusal or failure.
     fn run_steps(
         &self,
         planned: &HostStage,
@@ -437,7 +549,8 @@ impl HostWorker<'_> {
             match &step.outcome {
                 StepOutcome::Unchanged(_) => {}
                 StepOutcome::Refused(refusal) => {
-                    let reason = format!("{}: {}\n    fix: {}", step.name, refusal.found, refusal.fix);
+                    let reason =
+                        format!("{}: {}\n    fix: {}", step.name, refusal.found, refusal.fix);
                     return Err(HostStop::in_stage(&planned.id, StopKind::Refused, reason));
                 }
                 StepOutcome::Actions(actions) => {
@@ -450,35 +563,64 @@ impl HostWorker<'_> {
                 }
             }
             if commit == Some(step.name) {
-                debug!(target: "stage", node = self.node.name, stage = planned.id, step = step.name, "passed the point of no return");
+                debug!(
+                    target: "stage",
+                    node = self.node.name,
+                    stage = planned.id,
+                    step = step.name,
+                    "passed the point of no return"
+                );
                 result.committed = true;
             }
         }
         Ok(())
     }
 
-    /// Executes one action, or several that share one remote command, and records and reports their outcomes.
-    fn run_batch(&self, stage: &str, actions: &[HostAction], slot: &mut ConnectionSlot, result: &mut HostResult) -> Result<(), HostStop> {
-        let title = |index: usize| actions.get(index).map(|action| action.title.clone()).unwrap_or_default();
-        let stop = |index: usize, kind, reason: String| HostStop { stage: stage.to_owned(), action: Some(title(index)), reason, kind };
-        // The connection is checked even if there was no wait: while mfsctl is suspended (Ctrl-Z) or its computer sleeps, the operator lock
-        // expires although the connection survives.
-        let permit = self.semaphore.acquire(|| slot.keep_alive()).and_then(|permit| slot.keep_alive().map(|()| permit));
+    /// Executes one action, or several that share one remote command, and records and reports their
+    /// outcomes.
+    fn run_batch(
+        &self,
+        stage: &str,
+        actions: &[HostAction],
+        slot: &mut ConnectionSlot,
+        result: &mut HostResult,
+    ) -> Result<(), HostStop> {
+        let title = |index: usize| {
+            actions.get(index).map(|action| action.title.clone()).unwrap_or_default()
+        };
+        let stop = |index: usize, kind, reason: String| HostStop {
+            stage: stage.to_owned(),
+            action: Some(title(index)),
+            reason,
+            kind,
+        };
+        // The connection is checked even if there was no wait: while mfsctl is suspended (Ctrl-Z)
+        // or its computer sleeps, the operator lock expires although the connection survives.
+        let permit = self
+            .semaphore
+            .acquire(|| slot.keep_alive())
+            .and_then(|permit| slot.keep_alive().map(|()| permit));
         let permit = permit.map_err(|error| stop(0, StopKind::Unclear, error.to_string()))?;
         if self.interrupt.is_requested() {
-            return Err(stop(0, StopKind::Interrupted, "stopped by the operator before this action".to_owned()));
+            return Err(stop(
+                0,
+                StopKind::Interrupted,
+                "stopped by the operator before this action".to_owned(),
+            ));
         }
         let begin = Instant::now();
         self.emit(EngineEventKind::Started { stage: stage.to_owned(), title: title(0) });
         let (done, error) = match slot.connect(self.connector, self.node) {
             Ok(transport) => {
-                let progress = |progress| self.emit(EngineEventKind::Progress { title: title(0), progress });
+                let progress =
+                    |progress| self.emit(EngineEventKind::Progress { title: title(0), progress });
                 act::execute_batch(actions, transport, self.interrupt, &progress)
             }
             Err(error) => (Vec::new(), Some(error.into())),
         };
         drop(permit);
-        let time_per_action = begin.elapsed() / u32::try_from(done.len()).unwrap_or(u32::MAX).max(1);
+        let time_per_action =
+            begin.elapsed() / u32::try_from(done.len()).unwrap_or(u32::MAX).max(1);
         let count = done.len();
         for (index, done) in done.into_iter().enumerate() {
             let (list, skipped) = match done {
@@ -486,12 +628,19 @@ impl HostWorker<'_> {
                 ActionOutcome::Skipped(because) => (&mut result.skipped, Some(because)),
             };
             list.push((stage.to_owned(), title(index)));
-            self.emit(EngineEventKind::Done { stage: stage.to_owned(), title: title(index), skipped, elapsed: time_per_action });
+            self.emit(EngineEventKind::Done {
+                stage: stage.to_owned(),
+                title: title(index),
+                skipped,
+                elapsed: time_per_action,
+            });
         }
         let Some(error) = error else { return Ok(()) };
         let kind = match &error {
             ActionError::Interrupted => StopKind::Interrupted,
-            ActionError::Remote(RemoteError::Timeout { .. } | RemoteError::Lost { .. }) => StopKind::Unclear,
+            ActionError::Remote(RemoteError::Timeout { .. } | RemoteError::Lost { .. }) => {
+                StopKind::Unclear
+            }
             _ => StopKind::Failed,
         };
         if matches!(error, ActionError::Remote(_)) {

@@ -1,5 +1,5 @@
-//! Turns an action into one remote command that contains its guard, its change and the handling of its markers. The entry point is
-//! [`build_request`].
+//! Turns an action into one remote command that contains its guard, its change and the handling of
+//! its markers. The entry point is [`build_request`].
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -13,23 +13,27 @@ use crate::inventory::layout::PENDING_DIR;
 use crate::step::config::file::ManagedFile;
 use crate::step::{ActionKind, HostAction};
 
-/// The line on standard error that distinguishes a failed guard from a failure of the command itself.
+/// The line on standard error that distinguishes a failed guard from a failure of the command
+/// itself.
 pub const GUARD_FAILED: &str = "mfsctl: the guard says no";
 /// The line on standard error which reports that a file has changed since the plan was made.
 pub const FILE_CHANGED: &str = "mfsctl: the file changed since it was read";
 
-/// The prefix of the line on standard error which reports how many files a failed command had already written.
+/// The prefix of the line on standard error which reports how many files a failed command had
+/// already written.
 const FILES_WRITTEN_PREFIX: &str = "mfsctl: files in place before that: ";
 
 /// The script that installs files, one after the other.
 ///
-/// The first argument is the directory of pending markers. For each file follow its path, mode, owner and group, the length and sha256 of
-/// the new content, the sha256 of the old content (`-` for none), the number of markers to set, and those markers. Standard input holds the
+/// The first argument is the directory of pending markers. For each file follow its path, mode,
+/// owner and group, the length and sha256 of the new content, the sha256 of the old content (`-`
+/// for none), the number of markers to set, and those markers. Standard input holds the
 /// concatenated contents.
 ///
-/// MooseFS packages copy the sample file to a missing `.cfg`, so a copy of the sample that appeared since planning may be replaced.
-/// Hand-written files are often world-readable and their secrets stay in use, so the backup of a file with secrets is closed to everyone
-/// but its owner and the group of the new file.
+/// MooseFS packages copy the sample file to a missing `.cfg`, so a copy of the sample that appeared
+/// since planning may be replaced. Hand-written files are often world-readable and their secrets
+/// stay in use, so the backup of a file with secrets is closed to everyone but its owner and the
+/// group of the new file.
 const WRITE_FILES_SCRIPT: &str = concat!(
     "set -eu\n",
     include_str!("../../playbooks/files/replace.sh"),
@@ -74,19 +78,29 @@ trap - EXIT
 "#
 );
 
-/// Builds the remote request that executes an action, including its guard and the removal of its markers.
+/// Builds the remote request that executes an action, including its guard and the removal of its
+/// markers.
 pub fn build_request(action: &HostAction) -> CommandRequest {
     let mut request = match &action.kind {
         // An action prints messages, which the operator also sees when it fails.
         ActionKind::Run(run) => {
             let argv = node_program::resolve_command(&run.argv);
-            let request = CommandRequest { argv, stdin: run.stdin.clone(), timeout: run.timeout, log_detail: LogDetail::Full };
+            let request = CommandRequest {
+                argv,
+                stdin: run.stdin.clone(),
+                timeout: run.timeout,
+                log_detail: LogDetail::Full,
+            };
             if run.compresses_stdin { compress_stdin(request) } else { request }
         }
         ActionKind::Write(write) => build_write_request([write]),
     };
     if action.is_guarded() || !action.cleared_markers.is_empty() {
-        request.argv = vec!["sh".to_owned(), "-c".to_owned(), wrap_with_guard_and_markers(action, &shell::shell_join(&request.argv))];
+        request.argv = vec![
+            "sh".to_owned(),
+            "-c".to_owned(),
+            wrap_with_guard_and_markers(action, &shell::shell_join(&request.argv)),
+        ];
     }
     request
 }
@@ -99,25 +113,47 @@ pub fn success_codes(action: &HostAction) -> &[i32] {
     }
 }
 
-/// Returns the file of an action that only writes a file, without a guard or markers to clear. Several such actions can share one command.
+/// Returns the file of an action that only writes a file, without a guard or markers to clear.
+/// Several such actions can share one command.
 pub fn as_plain_write(action: &HostAction) -> Option<&ManagedFile> {
     match &action.kind {
-        ActionKind::Write(write) if !action.is_guarded() && action.cleared_markers.is_empty() => Some(write),
+        ActionKind::Write(write) if !action.is_guarded() && action.cleared_markers.is_empty() => {
+            Some(write)
+        }
         _ => None,
     }
 }
 
-/// Builds the request that writes the given files in order. If it fails, [`take_written_count`] returns how many were written.
+/// Builds the request that writes the given files in order. If it fails, [`take_written_count`]
+/// returns how many were written.
 pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>) -> CommandRequest {
-    let script = WRITE_FILES_SCRIPT.replace("$CHANGED", FILE_CHANGED).replace("$IN_PLACE", FILES_WRITTEN_PREFIX);
-    let mut argv = vec!["sh".to_owned(), "-c".to_owned(), script, "mfsctl-write".to_owned(), PENDING_DIR.to_owned()];
+    let script = WRITE_FILES_SCRIPT
+        .replace("$CHANGED", FILE_CHANGED)
+        .replace("$IN_PLACE", FILES_WRITTEN_PREFIX);
+    let mut argv = vec![
+        "sh".to_owned(),
+        "-c".to_owned(),
+        script,
+        "mfsctl-write".to_owned(),
+        PENDING_DIR.to_owned(),
+    ];
     let mut stdin = Vec::new();
     let mut deadline = Duration::from_secs(50);
     for write in files {
         let content = fact::unescape_bytes(&write.content);
-        argv.extend([write.path.clone(), format!("{:04o}", write.mode), write.owner.clone(), write.group.clone()]);
+        argv.extend([
+            write.path.clone(),
+            format!("{:04o}", write.mode),
+            write.owner.clone(),
+            write.group.clone(),
+        ]);
         argv.extend([content.len().to_string(), sha256_hex(&content)]);
-        argv.push(write.previous_content.as_deref().map_or_else(|| "-".to_owned(), |text| sha256_hex(&fact::unescape_bytes(text))));
+        argv.push(
+            write
+                .previous_content
+                .as_deref()
+                .map_or_else(|| "-".to_owned(), |text| sha256_hex(&fact::unescape_bytes(text))),
+        );
         argv.push(write.markers.len().to_string());
         argv.extend(write.markers.iter().cloned());
         stdin.extend(content);
@@ -126,8 +162,8 @@ pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>)
     CommandRequest { argv, stdin, timeout: deadline, log_detail: LogDetail::Full }
 }
 
-/// Removes the line with the number of written files from a failed command's standard error, and returns that number, or 0 if there is no
-/// such line.
+/// Removes the line with the number of written files from a failed command's standard error, and
+/// returns that number, or 0 if there is no such line.
 pub fn take_written_count(stderr: &mut Vec<u8>) -> usize {
     let text = String::from_utf8_lossy(stderr).into_owned();
     let count = text.lines().find_map(|line| line.strip_prefix(FILES_WRITTEN_PREFIX)?.parse().ok());
@@ -138,25 +174,33 @@ pub fn take_written_count(stderr: &mut Vec<u8>) -> usize {
     count.unwrap_or_default()
 }
 
-/// Returns the line on standard error that reports the failure of the guard at this index of [`HostAction::guards`].
+/// Returns the line on standard error that reports the failure of the guard at this index of
+/// [`HostAction::guards`].
 pub fn guard_failure_marker(index: usize) -> String {
     if index == 0 { GUARD_FAILED.to_owned() } else { format!("{GUARD_FAILED} ({index})") }
 }
 
-/// Returns a script that runs `command` only if all of the action's guards succeed, and removes the action's markers after a successful
-/// exit.
+/// Returns a script that runs `command` only if all of the action's guards succeed, and removes the
+/// action's markers after a successful exit.
 fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
     let mut script = String::new();
     for (index, guard) in action.guards.iter().enumerate() {
         let marker = guard_failure_marker(index);
         let condition = shell::shell_join(&node_program::resolve_command(&guard.argv));
-        let _ = writeln!(script, "{condition} </dev/null >&2 || {{ echo '{marker}' >&2; exit 1; }}");
+        let _ =
+            writeln!(script, "{condition} </dev/null >&2 || {{ echo '{marker}' >&2; exit 1; }}");
     }
     let _ = writeln!(script, "{command}\nstatus=$?");
     if !action.cleared_markers.is_empty() {
-        let markers: Vec<String> = action.cleared_markers.iter().map(|mark| format!("{PENDING_DIR}/{mark}")).collect();
+        let markers: Vec<String> =
+            action.cleared_markers.iter().map(|mark| format!("{PENDING_DIR}/{mark}")).collect();
         let codes: Vec<String> = success_codes(action).iter().map(ToString::to_string).collect();
-        let _ = writeln!(script, "case $status in {}) rm -f -- {} ;; esac", codes.join("|"), shell::shell_join(&markers));
+        let _ = writeln!(
+            script,
+            "case $status in {}) rm -f -- {} ;; esac",
+            codes.join("|"),
+            shell::shell_join(&markers)
+        );
     }
     script.push_str("exit $status\n");
     script
@@ -188,7 +232,12 @@ mod tests {
     fn write_action(path: &std::path::Path, content: &str, before: Option<&str>) -> HostAction {
         let mut write = ManagedFile::new(path.display().to_string(), content).with_mode(0o640);
         write.previous_content = before.map(str::to_owned);
-        HostAction { title: "write".to_owned(), kind: ActionKind::Write(write), guards: Vec::new(), cleared_markers: Vec::new() }
+        HostAction {
+            title: "write".to_owned(),
+            kind: ActionKind::Write(write),
+            guards: Vec::new(),
+            cleared_markers: Vec::new(),
+        }
     }
 
     fn run_locally(action: &HostAction) -> CommandOutput {
@@ -203,8 +252,15 @@ mod tests {
         assert!(run_locally(&write_action(&path, "two\n", Some("one\n"))).success());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "two\n");
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o640);
-        assert_eq!(std::fs::read_to_string(dir.path().join("sub dir/it's.conf.mfsctl-previous")).unwrap(), "one\n");
-        assert_eq!(std::fs::read_dir(dir.path().join("sub dir")).unwrap().count(), 2, "no temporary file stays");
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join("sub dir/it's.conf.mfsctl-previous")).unwrap(),
+            "one\n"
+        );
+        assert_eq!(
+            std::fs::read_dir(dir.path().join("sub dir")).unwrap().count(),
+            2,
+            "no temporary file stays"
+        );
     }
 
     #[test]
@@ -217,8 +273,13 @@ mod tests {
         }
         std::fs::write(&real, "old\n").unwrap();
         // An extended attribute, as SELinux or an administrator may set it.
-        let label =
-            |words: &[&str]| std::process::Command::new("setfattr").args(words).arg(&real).status().is_ok_and(|ended| ended.success());
+        let label = |words: &[&str]| {
+            std::process::Command::new("setfattr")
+                .args(words)
+                .arg(&real)
+                .status()
+                .is_ok_and(|ended| ended.success())
+        };
         let is_labelled = label(&["-n", "user.note", "-v", "keep"]);
         symlink("../data/hosts", &path).unwrap();
         assert!(run_locally(&write_action(&path, "new\n", Some("old\n"))).success());
@@ -226,7 +287,10 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&real).unwrap(), "new\n");
         assert_eq!(std::fs::metadata(&real).unwrap().permissions().mode() & 0o7777, 0o640);
         assert!(!is_labelled || label(&["-x", "user.note"]), "the label is gone");
-        assert_eq!(std::fs::read_to_string(dir.path().join("etc/hosts.mfsctl-previous")).unwrap(), "old\n");
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join("etc/hosts.mfsctl-previous")).unwrap(),
+            "old\n"
+        );
         assert_eq!(std::fs::read_dir(real.parent().unwrap()).unwrap().count(), 1);
         // An owner without a name, as on files that came from another machine.
         if std::fs::metadata(&real).unwrap().uid() == 0 {
@@ -240,7 +304,11 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         symlink("/dev/null", &path).unwrap();
         let output = run_locally(&write_action(&path, "x", None));
-        assert!(!output.success() && output.stderr_text().contains("is no file"), "{}", output.stderr_text());
+        assert!(
+            !output.success() && output.stderr_text().contains("is no file"),
+            "{}",
+            output.stderr_text()
+        );
     }
 
     #[test]
@@ -248,13 +316,29 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fstab");
         std::fs::write(&path, "old\n").unwrap();
-        let chattr = |change: &str| std::process::Command::new("chattr").arg(change).arg(&path).status().is_ok_and(|ended| ended.success());
+        let chattr = |change: &str| {
+            std::process::Command::new("chattr")
+                .arg(change)
+                .arg(&path)
+                .status()
+                .is_ok_and(|ended| ended.success())
+        };
         // Not every file system supports this attribute, and not every container may set it.
         if chattr("+i") {
             let output = run_locally(&write_action(&path, "new\n", Some("old\n")));
             assert!(chattr("-i") && !output.success());
-            assert!(output.stderr_text().contains(&format!("`chattr -ia {}` allows them", path.display())), "{}", output.stderr_text());
-            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2, "the file and its earlier version");
+            assert!(
+                output
+                    .stderr_text()
+                    .contains(&format!("`chattr -ia {}` allows them", path.display())),
+                "{}",
+                output.stderr_text()
+            );
+            assert_eq!(
+                std::fs::read_dir(dir.path()).unwrap().count(),
+                2,
+                "the file and its earlier version"
+            );
         }
     }
 
@@ -266,10 +350,20 @@ mod tests {
             std::fs::write(&path, old_content).unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
             assert!(run_locally(&write_action(&path, "new\n", Some(old_content))).success());
-            std::fs::metadata(dir.path().join(format!("{name}.mfsctl-previous"))).unwrap().permissions().mode() & 0o7777
+            std::fs::metadata(dir.path().join(format!("{name}.mfsctl-previous")))
+                .unwrap()
+                .permissions()
+                .mode()
+                & 0o7777
         };
-        assert_eq!(backup_mode("fstab", "mfsmount /data fuse mfsmaster=m,mfspassword=x 0 0\n"), 0o640);
-        assert_eq!(backup_mode("global_common.conf", "common {\n  net { shared-secret \"x\"; }\n}\n"), 0o640);
+        assert_eq!(
+            backup_mode("fstab", "mfsmount /data fuse mfsmaster=m,mfspassword=x 0 0\n"),
+            0o640
+        );
+        assert_eq!(
+            backup_mode("global_common.conf", "common {\n  net { shared-secret \"x\"; }\n}\n"),
+            0o640
+        );
         assert_eq!(backup_mode("hosts", "# no secret\n127.0.0.1 localhost\n"), 0o644);
     }
 
@@ -280,7 +374,8 @@ mod tests {
         let old_content = b"# \xd6\xf7\xbb\xfa\n127.0.0.1 localhost\n";
         std::fs::write(&path, old_content).unwrap();
         let before = fact::escape_bytes(old_content);
-        let output = run_locally(&write_action(&path, &format!("{before}10.0.0.1 node1\n"), Some(&before)));
+        let output =
+            run_locally(&write_action(&path, &format!("{before}10.0.0.1 node1\n"), Some(&before)));
         assert!(output.success(), "{}", output.stderr_text());
         assert_eq!(std::fs::read(&path).unwrap(), [&old_content[..], b"10.0.0.1 node1\n"].concat());
     }
@@ -291,7 +386,9 @@ mod tests {
         std::fs::write(dir.path().join(".mfsctl.aB3xYz"), "half").unwrap();
         std::fs::write(dir.path().join(".mfsctl-site"), "not ours").unwrap();
         assert!(run_locally(&write_action(&dir.path().join("f"), "whole\n", None)).success());
-        assert!(!dir.path().join(".mfsctl.aB3xYz").exists() && dir.path().join(".mfsctl-site").exists());
+        assert!(
+            !dir.path().join(".mfsctl.aB3xYz").exists() && dir.path().join(".mfsctl-site").exists()
+        );
     }
 
     #[test]
@@ -302,7 +399,10 @@ mod tests {
         let output = run_locally(&write_action(&path, "mine\n", Some("what was read\n")));
         assert!(!output.success() && output.stderr_text().contains(FILE_CHANGED));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "somebody else's\n");
-        assert!(!run_locally(&write_action(&path, "mine\n", None)).success(), "a file that appeared meanwhile too");
+        assert!(
+            !run_locally(&write_action(&path, "mine\n", None)).success(),
+            "a file that appeared meanwhile too"
+        );
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
@@ -312,32 +412,59 @@ mod tests {
         let at = |name: &str| dir.path().join(name);
         let files = |before: Option<&str>| {
             let binary = write_action(&at("one"), &fact::escape_bytes(b"\xd6\0\n"), None);
-            [binary, write_action(&at("sub/two"), "no newline", before), write_action(&at("three"), "", None)]
+            [
+                binary,
+                write_action(&at("sub/two"), "no newline", before),
+                write_action(&at("three"), "", None),
+            ]
         };
         let put = |actions: &[HostAction]| {
-            LocalTransport::new("here").run(&build_write_request(actions.iter().filter_map(as_plain_write))).unwrap()
+            LocalTransport::new("here")
+                .run(&build_write_request(actions.iter().filter_map(as_plain_write)))
+                .unwrap()
         };
         let mut output = put(&files(Some("what was read")));
         assert!(!output.success());
         assert_eq!(take_written_count(&mut output.stderr), 1);
         assert_eq!(output.stderr_text(), format!("{FILE_CHANGED}\n"));
-        assert_eq!((std::fs::read(at("one")).unwrap(), at("sub/two").exists(), at("three").exists()), (vec![0xd6, 0, b'\n'], false, false));
+        assert_eq!(
+            (std::fs::read(at("one")).unwrap(), at("sub/two").exists(), at("three").exists()),
+            (vec![0xd6, 0, b'\n'], false, false)
+        );
         let output = put(&files(None));
-        assert!(output.success() && output.stdout.is_empty() && output.stderr.is_empty(), "{}", output.stderr_text());
-        assert_eq!((std::fs::read(at("sub/two")).unwrap(), std::fs::read(at("three")).unwrap()), (b"no newline".to_vec(), Vec::new()));
+        assert!(
+            output.success() && output.stdout.is_empty() && output.stderr.is_empty(),
+            "{}",
+            output.stderr_text()
+        );
+        assert_eq!(
+            (std::fs::read(at("sub/two")).unwrap(), std::fs::read(at("three")).unwrap()),
+            (b"no newline".to_vec(), Vec::new())
+        );
         let guarded = write_action(&at("four"), "x", None).only_if("always", ["true"]);
-        assert!(as_plain_write(&guarded).is_none() && run_locally(&guarded).success() && at("four").exists());
+        assert!(
+            as_plain_write(&guarded).is_none()
+                && run_locally(&guarded).success()
+                && at("four").exists()
+        );
     }
 
     #[test]
     fn failed_guard_prevents_the_command() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("made").display().to_string();
-        let guarded = HostAction::run("make", ["touch", &file]).only_if("never", ["sh", "-c", "echo found this; exit 2"]);
+        let guarded = HostAction::run("make", ["touch", &file])
+            .only_if("never", ["sh", "-c", "echo found this; exit 2"]);
         let output = run_locally(&guarded);
-        assert!(output.stderr_text().contains(GUARD_FAILED) && output.stderr_text().contains("found this"));
+        assert!(
+            output.stderr_text().contains(GUARD_FAILED)
+                && output.stderr_text().contains("found this")
+        );
         assert!(!std::path::Path::new(&file).exists());
-        assert!(run_locally(&HostAction::run("make", ["touch", &file]).only_if("always", ["true"])).success());
+        assert!(
+            run_locally(&HostAction::run("make", ["touch", &file]).only_if("always", ["true"]))
+                .success()
+        );
         assert!(std::path::Path::new(&file).exists());
     }
 

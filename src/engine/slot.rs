@@ -5,7 +5,8 @@ use remote::{ConnectionTarget, Connector, RemoteError, Transport};
 use super::logged_transport::LoggedTransport;
 use crate::inventory::model::Node;
 
-/// A callback that takes the operator lock on a connection that replaces a lost one. It receives the node's name.
+/// A callback that takes the operator lock on a connection that replaces a lost one. It receives
+/// the node's name.
 pub type RelockFn = Box<dyn Fn(&str, &mut dyn Transport) -> Result<(), RemoteError> + Send>;
 
 /// Holds the connection to one host, if there is one, and what is needed to replace it.
@@ -14,35 +15,54 @@ pub struct ConnectionSlot {
     transport: Option<Box<dyn Transport>>,
     /// The reason why no new connection may be opened, if any.
     abandoned: Option<String>,
-    /// Takes the operator lock again, because the lock ends with the connection on which it was taken.
+    /// Takes the operator lock again, because the lock ends with the connection on which it was
+    /// taken.
     relock: Option<RelockFn>,
 }
 
 impl ConnectionSlot {
-    /// Returns the connection, opening one if there is none or if a tunnel has broken it. If the lost connection held the operator lock,
-    /// the new one must obtain it too, or the call fails.
-    pub fn connect(&mut self, connector: &dyn Connector, node: &Node) -> Result<&mut (dyn Transport + 'static), RemoteError> {
-        let transport = match (self.transport.take().filter(|open| !open.needs_reconnect()), &self.abandoned) {
-            (Some(open), _) => open,
-            (None, Some(reason)) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
-            (None, None) => {
-                let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(&node.name, connector.connect(&ssh_target(node))?));
-                if let Some(lock) = &self.relock {
-                    lock(&node.name, new.as_mut())?;
+    /// Returns the connection, opening one if there is none or if a tunnel has broken it. If the
+    /// lost connection held the operator lock, the new one must obtain it too, or the call fails.
+    pub fn connect(
+        &mut self,
+        connector: &dyn Connector,
+        node: &Node,
+    ) -> Result<&mut (dyn Transport + 'static), RemoteError> {
+        let transport =
+            match (self.transport.take().filter(|open| !open.needs_reconnect()), &self.abandoned) {
+                (Some(open), _) => open,
+                (None, Some(reason)) => {
+                    return Err(RemoteError::Unreachable {
+                        node: node.name.clone(),
+                        reason: reason.clone(),
+                    });
                 }
-                new
-            }
-        };
+                (None, None) => {
+                    let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(
+                        &node.name,
+                        connector.connect(&ssh_target(node))?,
+                    ));
+                    if let Some(lock) = &self.relock {
+                        lock(&node.name, new.as_mut())?;
+                    }
+                    new
+                }
+            };
         Ok(self.transport.insert(transport).as_mut())
     }
 
-    /// Replaces a connection that a timed-out tunnel has broken, so that its next user does not take the node for unreachable. The slot is
-    /// left empty if that fails.
+    /// Replaces a connection that a timed-out tunnel has broken, so that its next user does not
+    /// take the node for unreachable. The slot is left empty if that fails.
     pub(super) fn reconnect_if_needed(&mut self, connector: &dyn Connector, node: &Node) {
         if self.transport.as_ref().is_some_and(|open| open.needs_reconnect())
             && let Err(error) = self.connect(connector, node)
         {
-            tracing::debug!(target: "ssh", node = node.name, %error, "cannot reconnect after a tunnel timed out");
+            tracing::debug!(
+                target: "ssh",
+                node = node.name,
+                %error,
+                "cannot reconnect after a tunnel timed out"
+            );
         }
     }
 
@@ -51,13 +71,14 @@ impl ConnectionSlot {
         self.transport.as_deref_mut()
     }
 
-    /// Records that this connection holds the operator lock. `relock` takes it on any later connection.
+    /// Records that this connection holds the operator lock. `relock` takes it on any later
+    /// connection.
     pub fn set_relock(&mut self, relock: RelockFn) {
         self.relock = Some(relock);
     }
 
-    /// Makes all further connection attempts fail at once with `reason`. A host that is switched off would otherwise delay every
-    /// observation by the connection timeout.
+    /// Makes all further connection attempts fail at once with `reason`. A host that is switched
+    /// off would otherwise delay every observation by the connection timeout.
     pub fn abandon(&mut self, reason: &str) {
         self.abandoned = Some(reason.to_owned());
     }

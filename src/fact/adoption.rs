@@ -1,4 +1,5 @@
-//! Progress of the adoption of an unmanaged master, derived from files on that master. The entry point is [`adoption_stage`].
+//! Progress of the adoption of an unmanaged master, derived from files on that master. The entry
+//! point is [`adoption_stage`].
 
 use super::HostFacts;
 use crate::inventory::layout::{SIGNATURE, high_availability as ha_layout};
@@ -26,8 +27,9 @@ pub fn adoption_stage(facts: &HostFacts) -> AdoptionStage {
     }
 }
 
-/// Returns whether the node has a keepalived configuration that mfsctl did not write, and which therefore does not drive the HA agent. Only
-/// the signature in the file's first line is reliable, because operators also name their own clusters and scripts `mfs-ha`.
+/// Returns whether the node has a keepalived configuration that mfsctl did not write, and which
+/// therefore does not drive the HA agent. Only the signature in the file's first line is reliable,
+/// because operators also name their own clusters and scripts `mfs-ha`.
 pub fn has_unmanaged_keepalived(facts: &HostFacts) -> bool {
     facts.files.content(ha_layout::KEEPALIVED_CONF).is_some_and(|text| !text.contains(SIGNATURE))
 }

@@ -1,4 +1,5 @@
-//! Results of `mfs-alert test` on a master, which prints one JSON line per alert channel. The entry point is [`parse_alert_test`].
+//! Results of `mfs-alert test` on a master, which prints one JSON line per alert channel. The entry
+//! point is [`parse_alert_test`].
 
 use serde::{Deserialize, Serialize};
 
@@ -36,34 +37,54 @@ pub fn parse_alert_test(output: &str) -> Result<Vec<AlertTestResult>, FactError>
 }
 
 impl AlertTestResult {
-    /// Returns advice for the operator on how to fix a failed channel, or `None` if it works or the cause is unknown.
+    /// Returns advice for the operator on how to fix a failed channel, or `None` if it works or the
+    /// cause is unknown.
     pub fn hint(&self) -> Option<&'static str> {
         if self.ok {
             return None;
         }
         match (self.channel.as_str(), self.curl_status) {
-            ("worker", _) => Some("run `mfsctl provision`; on the node: systemctl status mfs-alert.path"),
+            ("worker", _) => {
+                Some("run `mfsctl provision`; on the node: systemctl status mfs-alert.path")
+            }
             (_, -1) => Some("check the free space under /run on the node"),
             (_, 127) => Some("curl is missing on the node: run `mfsctl provision`"),
-            (_, 6) => Some("the node cannot resolve that name: check its /etc/resolv.conf, or use an IP address"),
-            (_, 7) => Some("nothing listens on that port, or a firewall blocks it: check host and port"),
-            (_, 28 | 124 | 137) => {
-                Some("timed out: check for a firewall, a wrong port, or `security: tls` where the server wants starttls")
+            (_, 6) => Some(
+                "the node cannot resolve that name: check its /etc/resolv.conf, or use an IP \
+                 address",
+            ),
+            (_, 7) => {
+                Some("nothing listens on that port, or a firewall blocks it: check host and port")
             }
-            (_, 35) => Some("TLS does not start: check whether the port needs `security: tls` (465) or `starttls` (587)"),
+            (_, 28 | 124 | 137) => Some(
+                "timed out: check for a firewall, a wrong port, or `security: tls` where the \
+                 server wants starttls",
+            ),
+            (_, 35) => Some(
+                "TLS does not start: check whether the port needs `security: tls` (465) or \
+                 `starttls` (587)",
+            ),
             // Until curl 7.62, status 51 means that the host name does not match the certificate.
-            (_, 51 | 58 | 60 | 77 | 83) => {
-                Some("the certificate is not trusted: set its CA certificate as `notify.ca`, and use the name in the certificate as host")
+            (_, 51 | 58 | 60 | 77 | 83) => Some(
+                "the certificate is not trusted: set its CA certificate as `notify.ca`, and use \
+                 the name in the certificate as host",
+            ),
+            ("mail", 1) => {
+                Some("curl cannot send mail: run `dnf swap -y libcurl-minimal libcurl` on the node")
             }
-            ("mail", 1) => Some("curl cannot send mail: run `dnf swap -y libcurl-minimal libcurl` on the node"),
-            ("mail", 64) => {
-                Some("the server does not offer STARTTLS: use `security: tls` if the server supports it, or `none` on a network you trust")
-            }
+            ("mail", 64) => Some(
+                "the server does not offer STARTTLS: use `security: tls` if the server supports \
+                 it, or `none` on a network you trust",
+            ),
             // Microsoft 365 (5.7.30, 5.7.139).
-            ("mail", 67) if self.response.to_lowercase().contains("basic authentication") => {
-                Some("the server no longer accepts passwords, only OAuth, which mfsctl does not support: use a relay that needs no login")
-            }
-            ("mail", 67) => Some("check user and password; some providers require a special password for applications"),
+            ("mail", 67) if self.response.to_lowercase().contains("basic authentication") => Some(
+                "the server no longer accepts passwords, only OAuth, which mfsctl does not \
+                 support: use a relay that needs no login",
+            ),
+            ("mail", 67) => Some(
+                "check user and password; some providers require a special password for \
+                 applications",
+            ),
             ("mail", _) => self.hint_for_smtp_reply(),
             ("webhook", _) => self.hint_for_http_status(),
             _ => None,
@@ -73,14 +94,19 @@ impl AlertTestResult {
     /// Returns advice for the SMTP reply code at the beginning of the response.
     fn hint_for_smtp_reply(&self) -> Option<&'static str> {
         match self.response.split([' ', '-']).next().unwrap_or_default() {
-            "421" | "450" | "451" | "452" => {
-                Some("the server deferred the mail (greylisting?): alerts are retried automatically; repeat the test in a few minutes")
-            }
+            "421" | "450" | "451" | "452" => Some(
+                "the server deferred the mail (greylisting?): alerts are retried automatically; \
+                 repeat the test in a few minutes",
+            ),
             "530" => Some("the server requires a login: set `user` and `password`"),
-            "535" => Some("check user and password; some providers require a special password for applications"),
-            "550" | "551" | "553" | "554" => {
-                Some("the server rejected the mail: check sender and recipient, and whether this node may send mail through it")
-            }
+            "535" => Some(
+                "check user and password; some providers require a special password for \
+                 applications",
+            ),
+            "550" | "551" | "553" | "554" => Some(
+                "the server rejected the mail: check sender and recipient, and whether this node \
+                 may send mail through it",
+            ),
             _ => None,
         }
     }
@@ -88,16 +114,29 @@ impl AlertTestResult {
     /// Returns advice for the HTTP status code in the response.
     fn hint_for_http_status(&self) -> Option<&'static str> {
         match self.response.split(' ').nth(1).unwrap_or_default() {
-            "401" | "403" => Some("check the token, the headers, and the address itself: it may contain an expired key"),
-            "404" | "410" => Some("there is no such webhook: it was removed, or its address is mistyped"),
-            "400" | "422" => {
-                Some("the receiver does not understand this JSON (format: `mfsctl docs reference`): use a service that translates it")
+            "401" | "403" => Some(
+                "check the token, the headers, and the address itself: it may contain an expired \
+                 key",
+            ),
+            "404" | "410" => {
+                Some("there is no such webhook: it was removed, or its address is mistyped")
             }
+            "400" | "422" => Some(
+                "the receiver does not understand this JSON (format: `mfsctl docs reference`): use \
+                 a service that translates it",
+            ),
             // The response body reported an error, so the channel failed in spite of its status.
-            "200" => Some("the chat service refuses the message and says why: `mfsctl docs alerts` shows what its bot needs"),
+            "200" => Some(
+                "the chat service refuses the message and says why: `mfsctl docs alerts` shows \
+                 what its bot needs",
+            ),
             "429" => Some("too many requests: try again later"),
-            "301" | "302" | "307" | "308" => Some("redirections are not followed: use the final address"),
-            code if code.starts_with('5') => Some("the receiver has an internal error: alerts are retried automatically"),
+            "301" | "302" | "307" | "308" => {
+                Some("redirections are not followed: use the final address")
+            }
+            code if code.starts_with('5') => {
+                Some("the receiver has an internal error: alerts are retried automatically")
+            }
             _ => None,
         }
     }
@@ -123,22 +162,39 @@ mod tests {
     fn parses_result_lines_and_rejects_other_output() {
         let line = r#"{"way":"mail","account":"smtp://h:25, none","to":"a@b.c","ok":true,"curl":0,"words":"250 \"ok\"","seconds":1.05}"#;
         let rows = parse_alert_test(&format!("{line}\n{line}\n")).unwrap();
-        assert_eq!((rows.len(), rows[0].response.as_str(), rows[0].seconds), (2, "250 \"ok\"", 1.05));
+        assert_eq!(
+            (rows.len(), rows[0].response.as_str(), rows[0].seconds),
+            (2, "250 \"ok\"", 1.05)
+        );
         assert_eq!(rows[0].hint(), None);
-        assert!(parse_alert_test("").is_err() && parse_alert_test("mfs-alert: cannot read").is_err() && parse_alert_test("{}").is_err());
+        assert!(
+            parse_alert_test("").is_err()
+                && parse_alert_test("mfs-alert: cannot read").is_err()
+                && parse_alert_test("{}").is_err()
+        );
     }
 
     #[test]
     fn common_failures_have_a_hint() {
         let cases = [
             ("mail", 67, "535 5.7.8 authentication failed", "password"),
-            ("mail", 67, "535 5.7.139 Authentication unsuccessful, basic authentication is disabled.", "relay"),
+            (
+                "mail",
+                67,
+                "535 5.7.139 Authentication unsuccessful, basic authentication is disabled.",
+                "relay",
+            ),
             ("mail", 1, "Protocol \"smtp\" not supported", "dnf swap"),
             ("mail", 55, "550 5.1.1 no such user", "recipient"),
             ("mail", 55, "451 4.7.1 greylisted", "retried"),
             ("mail", 64, "Requested SSL level failed", "STARTTLS"),
             ("mail", 60, "SSL certificate problem", "notify.ca"),
-            ("mail", 51, "requested domain name does not match the server's certificate", "name in the certificate"),
+            (
+                "mail",
+                51,
+                "requested domain name does not match the server's certificate",
+                "name in the certificate",
+            ),
             ("webhook", 6, "Could not resolve host", "resolve"),
             ("webhook", 28, "timed out", "firewall"),
             ("webhook", 0, "HTTP/1.1 404 Not Found", "no such webhook"),

@@ -1,5 +1,6 @@
-//! Probes block devices: disks, partitions, signatures, users and LVM. These facts distinguish an empty device from one that mfsctl has set
-//! up and from one that holds other data. The entry points are [`block_device_probe`] and [`parse_block_devices`].
+//! Probes block devices: disks, partitions, signatures, users and LVM. These facts distinguish an
+//! empty device from one that mfsctl has set up and from one that holds other data. The entry
+//! points are [`block_device_probe`] and [`parse_block_devices`].
 
 mod lvm;
 
@@ -22,8 +23,9 @@ const TIMEOUT_OUTPUT: &str = "a disk hangs";
 /// Type of a GPT partition for Linux LVM (UEFI partition type registered for it).
 pub const GPT_LVM: &str = "e6d6d379-f507-44c2-a23c-238f2a3df928";
 
-/// Shell function `read_ends DEVICE`, which fails if the first or last 4 MiB of the device cannot be read. `blkid` and `wipefs` look for
-/// signatures there, stop at the first error, and then report that there are none (libblkid's probe.c, `read_buffer`).
+/// Shell function `read_ends DEVICE`, which fails if the first or last 4 MiB of the device cannot
+/// be read. `blkid` and `wipefs` look for signatures there, stop at the first error, and then
+/// report that there are none (libblkid's probe.c, `read_buffer`).
 pub const READ_ENDS_FUNCTION: &str = r#"read_ends() {
   bytes=$(blockdev --getsize64 "$1") && dd if="$1" of=/dev/null bs=1048576 count=4 || return
   [ "$bytes" -lt 4194304 ] || dd if="$1" of=/dev/null bs=1048576 skip=$((bytes / 1048576 - 4))
@@ -33,8 +35,9 @@ pub const READ_ENDS_FUNCTION: &str = r#"read_ends() {
 /// Shell functions that check a device for users and for data, before it is formatted.
 pub const DEVICE_CHECKS: &str = include_str!("../../playbooks/files/block-device.sh");
 
-/// Shell function `inspect DEVICE`, which prints `DEVICE user|data|unreadable TEXT` for a device that is not known to be in use. DRBD's
-/// device and its backing volume are not opened exclusively, because that could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and
+/// Shell function `inspect DEVICE`, which prints `DEVICE user|data|unreadable TEXT` for a device
+/// that is not known to be in use. DRBD's device and its backing volume are not opened exclusively,
+/// because that could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and
 /// [`IS_DRBD9_FUNCTION`].
 const INSPECT_FUNCTION: &str = r#"inspect() {
   case $1 in
@@ -78,22 +81,28 @@ pub struct DeviceScan {
     pub tags: BTreeMap<String, String>,
     /// Several signatures contradict each other (blkid's status 8).
     pub ambivalent: bool,
-    /// blkid's error message if the device could not be read. On a DRBD Secondary it is "Wrong medium type".
+    /// blkid's error message if the device could not be read. On a DRBD Secondary it is "Wrong
+    /// medium type".
     pub unreadable: Option<String>,
-    /// Types of all signatures `wipefs` lists; it sees more than blkid does (a lone backup GPT, remains of RAID).
+    /// Types of all signatures `wipefs` lists; it sees more than blkid does (a lone backup GPT,
+    /// remains of RAID).
     pub signatures: Vec<String>,
     /// First sector of a partition (512 bytes each); 0 for whole devices.
     pub start: u64,
     /// Sectors of 512 bytes; 0 when unknown.
     pub sectors: u64,
-    /// The disk's logical sector size in bytes, which is the unit of partitioning tools; 0 when unknown.
+    /// The disk's logical sector size in bytes, which is the unit of partitioning tools; 0 when
+    /// unknown.
     pub sector_size: u64,
-    /// The world-wide identifier, if a storage system (SAN, iSCSI) assigned one. Several hosts may see such a disk.
+    /// The world-wide identifier, if a storage system (SAN, iSCSI) assigned one. Several hosts may
+    /// see such a disk.
     pub wwid: Option<String>,
     pub partitions: Vec<DeviceScan>,
-    /// On a disk that looks empty: the type of a file system that would reappear as soon as a partition spanning the disk is created.
+    /// On a disk that looks empty: the type of a file system that would reappear as soon as a
+    /// partition spanning the disk is created.
     pub buried_fs: Option<String>,
-    /// Descriptions of users that `lsblk` does not show: processes, exclusive opens, loop devices, and checks that failed.
+    /// Descriptions of users that `lsblk` does not show: processes, exclusive opens, loop devices,
+    /// and checks that failed.
     pub users: Vec<String>,
     /// On a device without a signature: a description of sampled data that mfsctl did not write.
     pub foreign_data: Option<String>,
@@ -105,7 +114,8 @@ pub struct BlockDeviceFacts {
     pub devices: Vec<BlockDevice>,
     /// Scans of the requested devices that exist, by the requested name.
     pub scans: BTreeMap<String, DeviceScan>,
-    /// Whether LVM's tools are installed; without them the lists below are empty whatever the disks hold.
+    /// Whether LVM's tools are installed; without them the lists below are empty whatever the disks
+    /// hold.
     pub has_lvm_tools: bool,
     /// Whether `pvs` or `lvs` failed: the lists below may then be incomplete.
     pub lvm_failed: bool,
@@ -132,7 +142,8 @@ impl DeviceScan {
         self.tags.get("PTTYPE").map(String::as_str)
     }
 
-    /// Returns whether the device was readable and has no signature, no partitions and no foreign data.
+    /// Returns whether the device was readable and has no signature, no partitions and no foreign
+    /// data.
     pub fn is_empty(&self) -> bool {
         self.signature_type().is_none()
             && self.partition_table().is_none()
@@ -152,7 +163,8 @@ impl BlockDeviceFacts {
         self.devices.iter().find(|d| d.kname == name || d.name == mapped)
     }
 
-    /// Returns the device at `path`, followed by all devices stacked on it, such as partitions and volumes.
+    /// Returns the device at `path`, followed by all devices stacked on it, such as partitions and
+    /// volumes.
     pub fn device_tree(&self, path: &str) -> Vec<&BlockDevice> {
         let mut devices: Vec<&BlockDevice> = self.device(path).into_iter().collect();
         let mut at = 0;
@@ -169,46 +181,60 @@ impl BlockDeviceFacts {
 
     /// Returns the paths of all whole disks, for use in messages.
     pub fn disk_paths(&self) -> Vec<String> {
-        let mut disks: Vec<String> =
-            self.devices.iter().filter(|d| d.kind == "disk" && d.parent.is_empty()).map(|d| format!("/dev/{}", d.kname)).collect();
+        let mut disks: Vec<String> = self
+            .devices
+            .iter()
+            .filter(|d| d.kind == "disk" && d.parent.is_empty())
+            .map(|d| format!("/dev/{}", d.kname))
+            .collect();
         disks.dedup();
         disks
     }
 
-    /// Returns whether two paths name the same device. LVM and mount print `/dev/mapper/mpatha` where the kernel prints `dm-3`.
+    /// Returns whether two paths name the same device. LVM and mount print `/dev/mapper/mpatha`
+    /// where the kernel prints `dm-3`.
     pub fn is_same_device(&self, left: &str, right: &str) -> bool {
         left == right
-            || self
-                .device(left)
-                .zip(self.device(right))
-                .is_some_and(|(left, right)| self.canonical_kernel_name(left) == self.canonical_kernel_name(right))
+            || self.device(left).zip(self.device(right)).is_some_and(|(left, right)| {
+                self.canonical_kernel_name(left) == self.canonical_kernel_name(right)
+            })
     }
 
     /// Returns the kernel name of `device`, or that of its disk if it is a phantom partition.
     ///
-    /// A disk that holds a file system directly has no partitions, but some kernels see some: one XFS superblock in 256 has the checksum of
-    /// an Acorn partition table (block/partitions/acorn.c), and the disk is then mounted by the name of such a partition.
+    /// A disk that holds a file system directly has no partitions, but some kernels see some: one
+    /// XFS superblock in 256 has the checksum of an Acorn partition table
+    /// (block/partitions/acorn.c), and the disk is then mounted by the name of such a partition.
     fn canonical_kernel_name<'a>(&self, device: &'a BlockDevice) -> &'a str {
         let disk = format!("/dev/{}", device.parent);
         let is_phantom_partition = device.kind == "part"
-            && self.scans.values().any(|p| p.path == disk && p.signature_type().is_some() && p.partition_table().is_none());
+            && self.scans.values().any(|p| {
+                p.path == disk && p.signature_type().is_some() && p.partition_table().is_none()
+            });
         if is_phantom_partition { &device.parent } else { &device.kname }
     }
 }
 
-/// Builds the probe that scans `devices` (disks, partitions, volumes), and lists LVM's objects if `include_lvm` is set. With no devices and
-/// no LVM, the probe does nothing.
+/// Builds the probe that scans `devices` (disks, partitions, volumes), and lists LVM's objects if
+/// `include_lvm` is set. With no devices and no LVM, the probe does nothing.
 ///
-/// `blkid -p` and `wipefs` read the devices directly, because the caches of udev and blkid may be stale or absent. On a disk that hangs,
-/// neither they nor LVM return, LVM not even after SIGKILL. The probe does not wait for them, so the rest of the survey still arrives.
+/// `blkid -p` and `wipefs` read the devices directly, because the caches of udev and blkid may be
+/// stale or absent. On a disk that hangs, neither they nor LVM return, LVM not even after SIGKILL.
+/// The probe does not wait for them, so the rest of the survey still arrives.
 ///
-/// Each device is also checked for users and sampled for data, because it may be about to be formatted.
+/// Each device is also checked for users and sampled for data, because it may be about to be
+/// formatted.
 pub fn block_device_probe(devices: &[String], include_lvm: bool) -> ShellProbe {
     block_device_probe_inspecting(devices, devices, include_lvm)
 }
 
-/// Builds the same probe as [`block_device_probe`], but checks only the devices in `inspected` for users and data.
-pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], include_lvm: bool) -> ShellProbe {
+/// Builds the same probe as [`block_device_probe`], but checks only the devices in `inspected` for
+/// users and data.
+pub fn block_device_probe_inspecting(
+    devices: &[String],
+    inspected: &[String],
+    include_lvm: bool,
+) -> ShellProbe {
     let mut script = String::new();
     if !devices.is_empty() {
         script += "lsblk -P -b -o NAME,KNAME,PKNAME,TYPE,SIZE,RO,MOUNTPOINT 2>/dev/null\n";
@@ -223,13 +249,15 @@ pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], i
         script += "probe() {\n\
                    echo \"$1 $2\"\n\
                    blkid -p -o export \"$2\" 2>&1; s=$?; echo \"status $s\"\n\
-                   [ \"$1\" = volume ] || [ $s -eq 0 ] || wipefs -p \"$2\" 2>/dev/null || echo 'blkid: wipefs failed'\n\
+                   [ \"$1\" = volume ] || [ $s -eq 0 ] || wipefs -p \"$2\" 2>/dev/null || echo \
+                   'blkid: wipefs failed'\n\
                    [ \"$1\" != volume ] && [ $s -eq 2 ] || return 0\n\
                    read_ends \"$2\" || echo 'blkid: read errors at its beginning or end'\n\
-                   ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' || echo '0x0,,,ceph_bluestore'\n\
+                   ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' \
+                   || echo '0x0,,,ceph_bluestore'\n\
                    }\n";
-        // Identifiers that different disks may share are left out: tgtd's own, and those of VMware and Hyper-V disks, which their copies
-        // keep.
+        // Identifiers that different disks may share are left out: tgtd's own, and those of VMware
+        // and Hyper-V disks, which their copies keep.
         script += &format!(
             "for d in {}; do\n\
              [ -b \"$d\" ] || continue\n\
@@ -242,17 +270,21 @@ pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], i
              read -r n <\"$y/size\" && echo \"place 0 $n\"\n\
              [ ! -r \"$y/device/wwid\" ] || read -r u 2>/dev/null <\"$y/device/wwid\"\n\
              case $u in mpath-3*) u=naa.${{u#mpath-3}} ;; esac\n\
-             case $u in naa.60000000* | naa.6000c29* | naa.60022480*) ;; naa.6*) echo \"wwid $u\" ;; esac\n\
-             [ ! -r \"$y/queue/logical_block_size\" ] || {{ read -r u <\"$y/queue/logical_block_size\" && echo \"sector $u\"; }}\n\
+             case $u in naa.60000000* | naa.6000c29* | naa.60022480*) ;; naa.6*) echo \"wwid $u\" \
+             ;; esac\n\
+             [ ! -r \"$y/queue/logical_block_size\" ] || {{ read -r u \
+             <\"$y/queue/logical_block_size\" && echo \"sector $u\"; }}\n\
              if [ $s -eq 2 ] && [ \"$n\" -ge 16384 ]; then\n\
-             b=$(blkid -p -O 1048576 -S $(((n / 2048 - 2) * 1048576)) -o value -s TYPE \"$r\" 2>/dev/null)\n\
+             b=$(blkid -p -O 1048576 -S $(((n / 2048 - 2) * 1048576)) -o value -s TYPE \"$r\" \
+             2>/dev/null)\n\
              [ -z \"$b\" ] || echo \"buried $b\"\n\
              fi\n\
              for p in \"$y\"/*/partition; do\n\
              [ -e \"$p\" ] || continue\n\
              p=${{p%/partition}}\n\
              probe part \"/dev/${{p##*/}}\"\n\
-             while IFS='=' read -r k v; do [ \"$k\" != PARTNAME ] || echo \"name $v\"; done <\"$p/uevent\"\n\
+             while IFS='=' read -r k v; do [ \"$k\" != PARTNAME ] || echo \"name $v\"; done \
+             <\"$p/uevent\"\n\
              read -r b <\"$p/start\" && read -r n <\"$p/size\" && echo \"place $b $n\"\n\
              done\n\
              done\n",
@@ -263,15 +295,20 @@ pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], i
         // In parallel, because each hard disk needs half a second. The pipe keeps the lines whole.
         let list = shell::shell_join(inspected);
         script += &format!("{DEVICE_CHECKS}{IS_DRBD9_FUNCTION}{INSPECT_FUNCTION}echo '@ use'\n");
-        script += &format!("for d in {list}; do if [ -b \"$d\" ]; then inspect \"$d\" & fi; done 2>/dev/null | cat\n");
+        script += &format!(
+            "for d in {list}; do if [ -b \"$d\" ]; then inspect \"$d\" & fi; done 2>/dev/null | \
+             cat\n"
+        );
     }
     if include_lvm {
-        // LVM may name a device by a link to it, whereas scans have links resolved. Of a RAID, thin or cached volume, `pvs` lists only the
-        // hidden parts, in brackets.
+        // LVM may name a device by a link to it, whereas scans have links resolved. Of a RAID, thin
+        // or cached volume, `pvs` lists only the hidden parts, in brackets.
         script += "if command -v pvs >/dev/null 2>&1; then\n\
                    echo '@ lvm'\n\
                    set -- --noheadings --separator '|' --units b --nosuffix -o\n\
-                   lvm=$(pvs \"$@\" pv_name,vg_name,vg_attr,vg_free,vg_extent_size,lv_name,lv_size,lv_attr 2>/dev/null) || echo failed\n\
+                   lvm=$(pvs \"$@\" \
+                   pv_name,vg_name,vg_attr,vg_free,vg_extent_size,lv_name,lv_size,lv_attr \
+                   2>/dev/null) || echo failed\n\
                    while read -r line; do\n\
                    pv=${line%%|*}\n\
                    case $pv in /dev/*) pv=$(readlink -f \"$pv\") ;; '') continue ;; esac\n\
@@ -279,14 +316,16 @@ pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], i
                    done <<END\n\
                    $lvm\n\
                    END\n\
-                   case $lvm in *'|['*) lvs \"$@\" vg_name,lv_name,lv_size,lv_attr 2>/dev/null || echo failed ;; esac\n\
+                   case $lvm in *'|['*) lvs \"$@\" vg_name,lv_name,lv_size,lv_attr 2>/dev/null || \
+                   echo failed ;; esac\n\
                    fi\n";
     }
     if !script.is_empty() {
         // dash's built-in `echo` interprets backslashes, which names may contain.
         let all = shell::shell_quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
         script = format!(
-            "{BOUNDED_FUNCTION}if said=$(bounded {PROBE_TIMEOUT_SECS} sh -c {all}); then printf '%s\\n' \"$said\"; else echo '{TIMEOUT_OUTPUT}'; fi\n"
+            "{BOUNDED_FUNCTION}if said=$(bounded {PROBE_TIMEOUT_SECS} sh -c {all}); then printf \
+             '%s\\n' \"$said\"; else echo '{TIMEOUT_OUTPUT}'; fi\n"
         );
     }
     ShellProbe { name: NAME.to_owned(), script: script + ":\n" }
@@ -299,15 +338,20 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
     }
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
     let mut blocks = BlockDeviceFacts::default();
-    // A section marker counts only at the beginning of a line, because names and labels may contain the same characters.
+    // A section marker counts only at the beginning of a line, because names and labels may contain
+    // the same characters.
     let output = format!("\n{output}");
     let mut sections = output.split("\n@ ");
     // Without disks and LVM only a line end is left.
     for line in sections.next().unwrap_or_default().lines().filter(|line| !line.is_empty()) {
-        if let Some((kname, parent)) = line.strip_prefix("on ").and_then(|pair| pair.split_once(' ')) {
+        if let Some((kname, parent)) =
+            line.strip_prefix("on ").and_then(|pair| pair.split_once(' '))
+        {
             add_parent_link(&mut blocks.devices, kname, parent);
         } else {
-            blocks.devices.push(parse_lsblk_line(line).ok_or_else(|| error("a line of lsblk -P", line))?);
+            blocks
+                .devices
+                .push(parse_lsblk_line(line).ok_or_else(|| error("a line of lsblk -P", line))?);
         }
     }
     for section in sections {
@@ -319,7 +363,8 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
             }
         } else if name == "use" {
             for line in body.lines().filter(|line| !line.is_empty()) {
-                add_inspection(&mut blocks, line).ok_or_else(|| error("the use of a device", line))?;
+                add_inspection(&mut blocks, line)
+                    .ok_or_else(|| error("the use of a device", line))?;
             }
         } else {
             let scan = parse_device_scan(body).ok_or_else(|| error("a probe", section))?;
@@ -329,7 +374,8 @@ pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> 
     Ok(blocks)
 }
 
-/// Adds a line printed by [`INSPECT_FUNCTION`] to the scan of its device. Returns `None` if the line is malformed.
+/// Adds a line printed by [`INSPECT_FUNCTION`] to the scan of its device. Returns `None` if the
+/// line is malformed.
 fn add_inspection(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let (device, rest) = line.split_once(' ')?;
     let (kind, text) = rest.split_once(' ')?;
@@ -344,19 +390,28 @@ fn add_inspection(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     Some(())
 }
 
-/// Records that the device `kname` is stacked on `parent` by adding another entry for it, unless such an entry exists. Older versions of
-/// lsblk omit a RAID that was detected but not started: it has no size, but still holds its disks.
+/// Records that the device `kname` is stacked on `parent` by adding another entry for it, unless
+/// such an entry exists. Older versions of lsblk omit a RAID that was detected but not started: it
+/// has no size, but still holds its disks.
 fn add_parent_link(devices: &mut Vec<BlockDevice>, kname: &str, parent: &str) {
     let is_listed = devices.iter().any(|d| d.kname == kname && d.parent == parent);
-    let inactive_raid =
-        || BlockDevice { kname: kname.to_owned(), name: kname.to_owned(), kind: "raid".to_owned(), ..BlockDevice::default() };
-    let device_entry = devices.iter().find(|d| d.kname == kname).cloned().or_else(|| kname.starts_with("md").then(inactive_raid));
+    let inactive_raid = || BlockDevice {
+        kname: kname.to_owned(),
+        name: kname.to_owned(),
+        kind: "raid".to_owned(),
+        ..BlockDevice::default()
+    };
+    let device_entry = devices
+        .iter()
+        .find(|d| d.kname == kname)
+        .cloned()
+        .or_else(|| kname.starts_with("md").then(inactive_raid));
     let missing_entry = device_entry.filter(|_| !is_listed);
     devices.extend(missing_entry.map(|device| BlockDevice { parent: parent.to_owned(), ..device }));
 }
 
-/// Parses a line of `lsblk -P`, such as `NAME="sdb1" KNAME="sdb1" …`. Escapes like `\x20` in values are kept. Returns `None` if the line is
-/// malformed.
+/// Parses a line of `lsblk -P`, such as `NAME="sdb1" KNAME="sdb1" …`. Escapes like `\x20` in values
+/// are kept. Returns `None` if the line is malformed.
 fn parse_lsblk_line(line: &str) -> Option<BlockDevice> {
     let mut device = BlockDevice::default();
     let mut rest = line;
@@ -377,7 +432,8 @@ fn parse_lsblk_line(line: &str) -> Option<BlockDevice> {
     if device.kname.is_empty() { None } else { Some(device) }
 }
 
-/// Parses the output section of one requested device, including its partitions. Returns `None` if it is malformed.
+/// Parses the output section of one requested device, including its partitions. Returns `None` if
+/// it is malformed.
 fn parse_device_scan(body: &str) -> Option<DeviceScan> {
     let mut whole: Option<DeviceScan> = None;
     let mut reading_tags = false;
@@ -400,11 +456,13 @@ fn parse_device_scan(body: &str) -> Option<DeviceScan> {
                 scan.ambivalent = status == "8";
                 reading_tags = false;
                 if !["0", "2", "8"].contains(&status) {
-                    scan.unreadable.get_or_insert_with(|| format!("blkid failed with status {status}"));
+                    scan.unreadable
+                        .get_or_insert_with(|| format!("blkid failed with status {status}"));
                 }
             }
             Some(("buried", kind)) => scan.buried_fs = Some(kind.to_owned()),
-            // The name comes from the kernel, because blkid before 2.24 prints nothing for an empty partition.
+            // The name comes from the kernel, because blkid before 2.24 prints nothing for an empty
+            // partition.
             Some(("name", name)) => {
                 scan.tags.entry("PART_ENTRY_NAME".to_owned()).or_insert_with(|| name.to_owned());
             }
@@ -414,14 +472,20 @@ fn parse_device_scan(body: &str) -> Option<DeviceScan> {
             }
             Some(("wwid", wwid)) => scan.wwid = Some(wwid.to_owned()),
             Some(("sector", bytes)) => scan.sector_size = bytes.parse().ok()?,
-            // The blkid of Enterprise Linux 7 does not prefix messages with its name. An "ambivalent result" is recognized by the exit
-            // status; any other message means that the device cannot be read.
+            // The blkid of Enterprise Linux 7 does not prefix messages with its name. An
+            // "ambivalent result" is recognized by the exit status; any other message means that
+            // the device cannot be read.
             Some(("blkid:" | "error:", message)) if message.contains("ambivalent") => {}
-            // The first message is blkid's own, which is more specific than the later "read errors".
+            // The first message is blkid's own, which is more specific than the later "read
+            // errors".
             Some(("blkid:" | "error:", message)) => {
-                scan.unreadable.get_or_insert_with(|| message.trim_start_matches("error: ").to_owned());
+                scan.unreadable
+                    .get_or_insert_with(|| message.trim_start_matches("error: ").to_owned());
             }
-            _ if reading_tags => scan.tags.extend(line.split_once('=').map(|(key, value)| (key.to_owned(), value.replace("\\ ", " ")))),
+            _ if reading_tags => scan.tags.extend(
+                line.split_once('=')
+                    .map(|(key, value)| (key.to_owned(), value.replace("\\ ", " "))),
+            ),
             _ if line.starts_with('#') || line.is_empty() => {}
             // wipefs -p: offset,uuid,label,type
             _ => scan.signatures.extend(line.rsplit(',').next().map(str::to_owned)),
@@ -454,21 +518,31 @@ mod tests {
         let disk = &blocks.scans["/dev/ubdb"];
         assert_eq!((disk.partition_table(), disk.partitions.len()), (Some("gpt"), 1));
         let part = &disk.partitions[0];
-        assert_eq!((part.signature_type(), part.start, part.sectors), (Some("LVM2_member"), 2048, 6_287_360));
+        assert_eq!(
+            (part.signature_type(), part.start, part.sectors),
+            (Some("LVM2_member"), 2048, 6_287_360)
+        );
         assert_eq!(part.tags["PART_ENTRY_TYPE"], GPT_LVM);
         assert_eq!(blocks.physical_volume("/dev/ubdb1").unwrap().vg, "vgdrbr");
         assert_eq!(blocks.volume_group("vgdrbr").unwrap().extent, 4 << 20);
         let lv = blocks.logical_volume("vgdrbr", "mfs").unwrap();
         assert!(lv.is_active() && lv.size == 536_870_912);
         assert_eq!(blocks.scans["/dev/vgdrbr/mfs"].signature_type(), Some("drbd"));
-        assert_eq!(blocks.scans["/dev/drbd0"].unreadable.as_deref(), Some("/dev/drbd0: Wrong medium type"));
-        let names: Vec<&str> = blocks.device_tree("/dev/ubdb").iter().map(|d| d.name.as_str()).collect();
+        assert_eq!(
+            blocks.scans["/dev/drbd0"].unreadable.as_deref(),
+            Some("/dev/drbd0: Wrong medium type")
+        );
+        let names: Vec<&str> =
+            blocks.device_tree("/dev/ubdb").iter().map(|d| d.name.as_str()).collect();
         assert_eq!(names, ["ubdb", "ubdb1", "vgdrbr-mfs", "drbd0"]);
     }
 
     /// Formats a line of `lsblk -P`.
     fn lsblk_line(name: &str, parent: &str, kind: &str) -> String {
-        format!("NAME=\"{name}\" KNAME=\"{name}\" PKNAME=\"{parent}\" TYPE=\"{kind}\" SIZE=\"100\" RO=\"0\" MOUNTPOINT=\"\"\n")
+        format!(
+            "NAME=\"{name}\" KNAME=\"{name}\" PKNAME=\"{parent}\" TYPE=\"{kind}\" SIZE=\"100\" \
+             RO=\"0\" MOUNTPOINT=\"\"\n"
+        )
     }
 
     /// Returns the kernel names of a disk and of all devices stacked on it.
@@ -486,7 +560,8 @@ mod tests {
             lsblk_line("sdb", "", "disk"),
         ]
         .concat();
-        let blocks = parse_ok(&format!("{lines}on dm-0 sda\non dm-0 sdb\non dm-1 dm-0\non dm-9 sdb\n"));
+        let blocks =
+            parse_ok(&format!("{lines}on dm-0 sda\non dm-0 sdb\non dm-1 dm-0\non dm-9 sdb\n"));
         for disk in ["sda", "sdb"] {
             assert_eq!(stacked_names(&blocks, disk), [disk, "dm-0", "dm-1"]);
         }
@@ -496,7 +571,11 @@ mod tests {
     /// lsblk 2.32, of Enterprise Linux 8.
     #[test]
     fn a_raid_that_was_not_started_holds_its_disks() {
-        let blocks = parse_ok(&format!("{}{}on md127 sdb\non md127 sdc\n", lsblk_line("sdb", "", "disk"), lsblk_line("sdc", "", "disk")));
+        let blocks = parse_ok(&format!(
+            "{}{}on md127 sdb\non md127 sdc\n",
+            lsblk_line("sdb", "", "disk"),
+            lsblk_line("sdc", "", "disk")
+        ));
         for disk in ["sdb", "sdc"] {
             assert_eq!(stacked_names(&blocks, disk), [disk, "md127"]);
         }
@@ -512,10 +591,19 @@ mod tests {
             lsblk_line("sdc4", "sdc", "part"),
         ]
         .concat();
-        let blocks =
-            parse_ok(&format!("{lines}@ /dev/sdb\ndisk /dev/sdb\nTYPE=xfs\nstatus 0\n@ /dev/sdc\ndisk /dev/sdc\nPTTYPE=gpt\nstatus 0\n"));
+        let blocks = parse_ok(&format!(
+            "{lines}@ /dev/sdb\n\
+             disk /dev/sdb\n\
+             TYPE=xfs\n\
+             status 0\n\
+             @ /dev/sdc\n\
+             disk /dev/sdc\n\
+             PTTYPE=gpt\n\
+             status 0\n"
+        ));
         assert_eq!(
-            [("/dev/sdb", "/dev/sdb4"), ("/dev/sdc", "/dev/sdc4")].map(|(disk, part)| blocks.is_same_device(disk, part)),
+            [("/dev/sdb", "/dev/sdb4"), ("/dev/sdc", "/dev/sdc4")]
+                .map(|(disk, part)| blocks.is_same_device(disk, part)),
             [true, false]
         );
     }
@@ -523,40 +611,69 @@ mod tests {
     #[test]
     fn an_orphan_pv_and_an_ambivalent_disk() {
         let blocks = parse_ok(
-            "@ /dev/sdb\ndisk /dev/sdb\nblkid: /dev/sdb: ambivalent result (probably more filesystems on the device, use wipefs(8) to see more details)\nstatus 8\n\
-                         # offset,uuid,label,type\n0x218,abc,,LVM2_member\n0x438,,my label,ext4\nplace 0 204800\n\
-                         @ lvm\n  /dev/sdb|||0|0|||\n  /dev/sdb|||0|0|[pvmove0]|0|pwi\n",
+            "@ /dev/sdb\n\
+             disk /dev/sdb\n\
+             blkid: /dev/sdb: ambivalent result (probably more filesystems on the device, use \
+             wipefs(8) to see more details)\n\
+             status 8\n\
+             # offset,uuid,label,type\n\
+             0x218,abc,,LVM2_member\n\
+             0x438,,my label,ext4\n\
+             place 0 204800\n\
+             @ lvm\n  /dev/sdb|||0|0|||\n  /dev/sdb|||0|0|[pvmove0]|0|pwi\n",
         );
         let probe = &blocks.scans["/dev/sdb"];
         assert!(probe.ambivalent && probe.unreadable.is_none() && !probe.is_empty());
         assert_eq!(probe.signatures, ["LVM2_member", "ext4"]);
-        assert_eq!((blocks.physical_volume("/dev/sdb").unwrap().vg.as_str(), blocks.vgs.len(), blocks.lvs.len()), ("", 0, 0));
+        assert_eq!(
+            (
+                blocks.physical_volume("/dev/sdb").unwrap().vg.as_str(),
+                blocks.vgs.len(),
+                blocks.lvs.len()
+            ),
+            ("", 0, 0)
+        );
     }
 
     #[test]
     fn a_device_that_el7_cannot_open_is_not_empty() {
-        let blocks = parse_ok("@ /dev/drbd0\nvolume /dev/drbd0\nerror: /dev/drbd0: Wrong medium type\nstatus 2\n");
+        let blocks = parse_ok(
+            "@ /dev/drbd0\n\
+             volume /dev/drbd0\n\
+             error: /dev/drbd0: Wrong medium type\n\
+             status 2\n",
+        );
         let probe = &blocks.scans["/dev/drbd0"];
-        assert_eq!((probe.unreadable.as_deref(), probe.is_empty()), (Some("/dev/drbd0: Wrong medium type"), false));
+        assert_eq!(
+            (probe.unreadable.as_deref(), probe.is_empty()),
+            (Some("/dev/drbd0: Wrong medium type"), false)
+        );
     }
 
     #[test]
     fn a_volume_whose_parts_are_hidden_is_seen() {
         let blocks = parse_ok(
-            "@ lvm\n/dev/sdb|vg|wz--n-|0|4194304|[mfs_rimage_0]|83886080|iwi-aor---\n\
-                         /dev/sdb|vg|wz--n-|0|4194304|plain|4194304|-wi-a-----\n\
-                         \x20 vg|mfs|83886080|rwi-aor---\n  vg|plain|4194304|-wi-a-----\n",
+            "@ lvm\n\
+             /dev/sdb|vg|wz--n-|0|4194304|[mfs_rimage_0]|83886080|iwi-aor---\n\
+             /dev/sdb|vg|wz--n-|0|4194304|plain|4194304|-wi-a-----\n\x20 \
+             vg|mfs|83886080|rwi-aor---\n  vg|plain|4194304|-wi-a-----\n",
         );
         let names: Vec<&str> = blocks.lvs.iter().map(|lv| lv.name.as_str()).collect();
         assert_eq!(names, ["plain", "mfs"]);
-        assert!(blocks.logical_volume("vg", "mfs").is_some_and(|lv| lv.is_active() && lv.size == 83_886_080));
+        assert!(
+            blocks
+                .logical_volume("vg", "mfs")
+                .is_some_and(|lv| lv.is_active() && lv.size == 83_886_080)
+        );
     }
 
     #[test]
     fn section_marker_inside_a_name_starts_no_section() {
-        let head = lsblk_line("sdb", "", "disk").replace("MOUNTPOINT=\"\"", "MOUNTPOINT=\"/data@ x\"");
+        let head =
+            lsblk_line("sdb", "", "disk").replace("MOUNTPOINT=\"\"", "MOUNTPOINT=\"/data@ x\"");
         let blocks = parse_ok(&format!(
-            "{head}@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\npart /dev/sdb1\nstatus 2\nname data@ x\nplace 2048 4096\n@ lvm\n"
+            "{head}@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\npart /dev/sdb1\n\
+             status 2\nname data@ x\nplace 2048 4096\n@ lvm\n"
         ));
         assert_eq!(blocks.scans["/dev/sdb"].partitions[0].tags["PART_ENTRY_NAME"], "data@ x");
         assert!(blocks.has_lvm_tools && blocks.devices[0].mountpoint == "/data@ x");
@@ -574,22 +691,28 @@ mod tests {
 
     #[test]
     fn probe_is_valid_shell_and_skips_missing_devices() {
-        let probe = block_device_probe(&["/dev/no-such-disk".to_owned(), "/etc/passwd".to_owned()], true);
+        let probe =
+            block_device_probe(&["/dev/no-such-disk".to_owned(), "/etc/passwd".to_owned()], true);
         assert!(parse_ok(&run_shell(&probe.script)).scans.is_empty());
         assert_eq!(block_device_probe(&[], false).script, ":\n");
     }
 
-    /// Creates a plain file `disk` that stands in for a device, and returns the script that probes it. `blkid` is the body of a fake blkid.
+    /// Creates a plain file `disk` that stands in for a device, and returns the script that probes
+    /// it. `blkid` is the body of a fake blkid.
     fn probe_for_fake_disk(blkid: &str) -> (FakeNodeDir, String) {
         let dir = FakeNodeDir::with_programs(&[("lsblk", ":"), ("blkid", blkid), ("wipefs", ":")]);
         dir.write("disk", [0; 1024]);
-        let script = format!("PATH={dir}:$PATH\n{}", block_device_probe(&[dir.path_of("disk")], false).script.replace("[ -b ", "[ -f "));
+        let script = format!(
+            "PATH={dir}:$PATH\n{}",
+            block_device_probe(&[dir.path_of("disk")], false).script.replace("[ -b ", "[ -f ")
+        );
         (dir, script)
     }
 
     #[test]
     fn hanging_disk_does_not_block_the_survey() {
-        // A child outside the killed process group keeps stdout open, like a process that is stuck in the kernel.
+        // A child outside the killed process group keeps stdout open, like a process that is stuck
+        // in the kernel.
         let (_dir, script) = probe_for_fake_disk("echo TYPE=xfs; setsid sleep 60 & sleep 60");
         assert_eq!(
             parse_ok(&run_shell_promptly(&script.replace("bounded 40", "bounded 1"))),
@@ -604,8 +727,13 @@ mod tests {
             dir.write("disk", content);
             run_shell(&script).lines().any(|line| line == "0x0,,,ceph_bluestore")
         };
-        assert!(holds(b"bluestore block device\n0a1b\0") && !holds(&[0; 1024]) && !holds(b"a bluestore block device"));
-        let blocks = parse_ok("@ /dev/sdb\ndisk /dev/sdb\nstatus 2\n0x0,,,ceph_bluestore\nplace 0 8192\n");
+        assert!(
+            holds(b"bluestore block device\n0a1b\0")
+                && !holds(&[0; 1024])
+                && !holds(b"a bluestore block device")
+        );
+        let blocks =
+            parse_ok("@ /dev/sdb\ndisk /dev/sdb\nstatus 2\n0x0,,,ceph_bluestore\nplace 0 8192\n");
         assert!(!blocks.scans["/dev/sdb"].is_empty());
     }
 
@@ -613,11 +741,15 @@ mod tests {
     fn a_disk_with_read_errors_is_not_empty() {
         let probe = |blkid: &str, dd: &str| {
             let (dir, script) = probe_for_fake_disk(blkid);
-            parse_ok(&run_shell(&script.replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd))).scans[&dir.path_of("disk")]
+            parse_ok(&run_shell(
+                &script.replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd),
+            ))
+            .scans[&dir.path_of("disk")]
                 .clone()
         };
         assert!(probe("exit 2", "dd if=").is_empty() && !probe("exit 2", "false if=").is_empty());
-        let without_card = probe("echo 'blkid: error: /dev/sdc: No medium found' >&2; exit 2", "false if=");
+        let without_card =
+            probe("echo 'blkid: error: /dev/sdc: No medium found' >&2; exit 2", "false if=");
         assert_eq!(without_card.unreadable.as_deref(), Some("/dev/sdc: No medium found"));
     }
 
@@ -625,7 +757,13 @@ mod tests {
     fn a_probe_that_fails_does_not_make_a_disk_empty() {
         assert!(!parse_ok("@ /dev/sdb\ndisk /dev/sdb\nstatus 137\n").scans["/dev/sdb"].is_empty());
         let dir = FakeNodeDir::with_programs(&[("pvs", "exit 5")]);
-        assert!(parse_ok(&run_shell(&format!("PATH={dir}:$PATH\n{}", block_device_probe(&[], true).script))).lvm_failed);
+        assert!(
+            parse_ok(&run_shell(&format!(
+                "PATH={dir}:$PATH\n{}",
+                block_device_probe(&[], true).script
+            )))
+            .lvm_failed
+        );
     }
 
     #[test]
@@ -633,12 +771,20 @@ mod tests {
         let wwid = |file: &str, text: &str| {
             let (dir, script) = probe_for_fake_disk("exit 2");
             dir.write(&format!("class/disk/{file}"), text);
-            parse_ok(&run_shell(&script.replace("/sys/class/block", &dir.path_of("class")))).scans[&dir.path_of("disk")].wwid.clone()
+            parse_ok(&run_shell(&script.replace("/sys/class/block", &dir.path_of("class")))).scans
+                [&dir.path_of("disk")]
+                .wwid
+                .clone()
         };
         let known = Some("naa.600a098038303634".to_owned());
         assert_eq!(wwid("device/wwid", "naa.600a098038303634\n"), known);
         assert_eq!(wwid("dm/uuid", "mpath-3600a098038303634\n"), known);
-        for other in ["naa.5000c500a1b2c3d4\n", "naa.6000c2912345678\n", "t10.ATA     QEMU HARDDISK   QM00001\n", ""] {
+        for other in [
+            "naa.5000c500a1b2c3d4\n",
+            "naa.6000c2912345678\n",
+            "t10.ATA     QEMU HARDDISK   QM00001\n",
+            "",
+        ] {
             assert_eq!(wwid("device/wwid", other), None, "{other}");
         }
     }
@@ -646,8 +792,16 @@ mod tests {
     #[test]
     fn an_empty_partition_has_its_name_from_the_kernel() {
         let blocks = parse_ok(
-            "@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\nsector 4096\n\
-                         part /dev/sdb1\nstatus 2\nname mfsctl\nplace 2048 4096\n",
+            "@ /dev/sdb\n\
+             disk /dev/sdb\n\
+             PTTYPE=gpt\n\
+             status 0\n\
+             place 0 8192\n\
+             sector 4096\n\
+             part /dev/sdb1\n\
+             status 2\n\
+             name mfsctl\n\
+             place 2048 4096\n",
         );
         let part = &blocks.scans["/dev/sdb"].partitions[0];
         assert!(part.is_empty() && part.tags["PART_ENTRY_NAME"] == "mfsctl");

@@ -1,12 +1,15 @@
-//! The current and the next boot of a node, for `mfsctl reboot`. The entry points are [`boot_script`] and [`BootFacts::parse`].
+//! The current and the next boot of a node, for `mfsctl reboot`. The entry points are
+//! [`boot_script`] and [`BootFacts::parse`].
 
 /// The file with the random id that the kernel chooses at each boot.
 pub const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Prints the boot id, the kernel of the next boot and its DRBD version. Without grubby, as on Debian, GRUB starts the highest version. A
-/// machine without kernel images gets its kernel from outside.
+/// Prints the boot id, the kernel of the next boot and its DRBD version. Without grubby, as on
+/// Debian, GRUB starts the highest version. A machine without kernel images gets its kernel from
+/// outside.
 ///
-/// If `$1` is `true`, it also prints why the node needs a reboot. On Enterprise Linux, a check that fails or is missing counts as a reason.
+/// If `$1` is `true`, it also prints why the node needs a reboot. On Enterprise Linux, a check that
+/// fails or is missing counts as a reason.
 const BOOT_SCRIPT: &str = r#"read -r running </proc/sys/kernel/osrelease || exit
 image=$(grubby --default-kernel 2>/dev/null)
 [ -f "$image" ] || image=$(printf '%s\n' /boot/vmlinuz-[1-9]* | sort -V | tail -n 1)
@@ -38,7 +41,8 @@ pub struct BootFacts {
     pub reboot_reason: Option<String>,
 }
 
-/// Returns the script whose output [`BootFacts::parse`] reads. Finding the reason for a reboot can take several seconds, so it is optional.
+/// Returns the script whose output [`BootFacts::parse`] reads. Finding the reason for a reboot can
+/// take several seconds, so it is optional.
 pub fn boot_script(with_reboot_reason: bool) -> String {
     format!("set -- {with_reboot_reason}\n{BOOT_SCRIPT}")
 }
@@ -46,7 +50,13 @@ pub fn boot_script(with_reboot_reason: bool) -> String {
 impl BootFacts {
     /// Parses the output of [`boot_script`]. Returns `None` if it lacks the boot id or the kernel.
     pub fn parse(output: &str) -> Option<Self> {
-        let value = |key: &str| output.lines().find_map(|line| line.strip_prefix(key)).filter(|value| !value.is_empty()).map(str::to_owned);
+        let value = |key: &str| {
+            output
+                .lines()
+                .find_map(|line| line.strip_prefix(key))
+                .filter(|value| !value.is_empty())
+                .map(str::to_owned)
+        };
         Some(Self {
             boot_id: value("id=")?,
             next_kernel: value("next=")?,
@@ -61,12 +71,16 @@ mod tests {
     use super::*;
     use crate::fact::testing::{run_shell, write_shell_program};
 
-    /// Runs the script on a machine with `files` and `programs`. It runs kernel 6.1.0-9, which alone has DRBD, and booted after all files
-    /// were written.
+    /// Runs the script on a machine with `files` and `programs`. It runs kernel 6.1.0-9, which
+    /// alone has DRBD, and booted after all files were written.
     fn observe(files: &[(&str, &str)], programs: &[(&str, &str)]) -> BootFacts {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().display();
-        let kernel_files = [(BOOT_ID_FILE, "abc\n"), ("/proc/sys/kernel/osrelease", "6.1.0-9\n"), ("/proc/stat", "btime 99999999999\n")];
+        let kernel_files = [
+            (BOOT_ID_FILE, "abc\n"),
+            ("/proc/sys/kernel/osrelease", "6.1.0-9\n"),
+            ("/proc/stat", "btime 99999999999\n"),
+        ];
         for (path, content) in kernel_files.iter().chain(files) {
             let path = dir.path().join(&path[1..]);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -77,17 +91,39 @@ mod tests {
                 .iter()
                 .fold(script.to_owned(), |script, top| script.replace(top, &format!("{root}{top}")))
         };
-        let defaults =
-            [("modinfo", "[ $2 = 6.1.0-9 ] && echo 8.4.11"), ("grubby", "exit 127"), ("needs-restarting", "exit 127"), ("dnf", "exit 1")];
-        defaults.iter().chain(programs).for_each(|(name, body)| write_shell_program(dir.path(), name, &relocate(body)));
-        BootFacts::parse(&run_shell(&format!("PATH={root}:$PATH\n{}", relocate(&boot_script(true))))).unwrap()
+        let defaults = [
+            ("modinfo", "[ $2 = 6.1.0-9 ] && echo 8.4.11"),
+            ("grubby", "exit 127"),
+            ("needs-restarting", "exit 127"),
+            ("dnf", "exit 1"),
+        ];
+        defaults
+            .iter()
+            .chain(programs)
+            .for_each(|(name, body)| write_shell_program(dir.path(), name, &relocate(body)));
+        BootFacts::parse(&run_shell(&format!(
+            "PATH={root}:$PATH\n{}",
+            relocate(&boot_script(true))
+        )))
+        .unwrap()
     }
 
     #[test]
     fn the_next_kernel_is_the_default_of_grubby_or_else_the_highest() {
-        let images = [("/boot/vmlinuz-6.1.0-10", ""), ("/boot/vmlinuz-6.1.0-9", ""), ("/boot/vmlinuz-0-rescue", "")];
+        let images = [
+            ("/boot/vmlinuz-6.1.0-10", ""),
+            ("/boot/vmlinuz-6.1.0-9", ""),
+            ("/boot/vmlinuz-0-rescue", ""),
+        ];
         let highest = observe(&images, &[]);
-        assert_eq!((highest.next_kernel.as_str(), highest.next_drbd_version, highest.reboot_reason.is_some()), ("6.1.0-10", None, true));
+        assert_eq!(
+            (
+                highest.next_kernel.as_str(),
+                highest.next_drbd_version,
+                highest.reboot_reason.is_some()
+            ),
+            ("6.1.0-10", None, true)
+        );
         let current = BootFacts::parse("id=abc\nnext=6.1.0-9\ndrbd=8.4.11\n").unwrap();
         assert_eq!(observe(&images, &[("grubby", "echo /boot/vmlinuz-6.1.0-9")]), current);
         assert_eq!(observe(&[], &[]), current);
@@ -96,8 +132,11 @@ mod tests {
     #[test]
     fn a_reboot_is_needed_on_request_after_a_kernel_update_and_in_doubt() {
         let enterprise_linux = [("/etc/redhat-release", "")];
-        for files in [&[("/run/reboot-required", "")][..], &[("/boot/vmlinuz-6.1.0-9", ""), ("/proc/stat", "btime 1\n")], &enterprise_linux]
-        {
+        for files in [
+            &[("/run/reboot-required", "")][..],
+            &[("/boot/vmlinuz-6.1.0-9", ""), ("/proc/stat", "btime 1\n")],
+            &enterprise_linux,
+        ] {
             assert!(observe(files, &[]).reboot_reason.is_some(), "{files:?}");
         }
         for program in ["needs-restarting", "dnf"] {

@@ -1,8 +1,10 @@
-//! The table of features that only some versions of MooseFS, keepalived and mount.fuse have, and the known defects of certain releases.
-//! Start with [`Capability`] and [`HostFacts::has_capability`].
+//! The table of features that only some versions of MooseFS, keepalived and mount.fuse have, and
+//! the known defects of certain releases. Start with [`Capability`] and
+//! [`HostFacts::has_capability`].
 //!
-//! Steps, findings and the documentation all use this table; nothing else compares versions to decide what a program can do. The exception
-//! is the master's protocol in `protocol`, which goes by the version that the master reports.
+//! Steps, findings and the documentation all use this table; nothing else compares versions to
+//! decide what a program can do. The exception is the master's protocol in `protocol`, which goes
+//! by the version that the master reports.
 
 use std::fmt;
 use std::ops::Range;
@@ -23,19 +25,22 @@ pub enum ExternalProgram {
     /// mfsmount and the client tools.
     Client,
     Keepalived,
-    /// mount(8)'s helper for FUSE from libfuse 2. Its successor is a different package, which has all capabilities.
+    /// mount(8)'s helper for FUSE from libfuse 2. Its successor is a different package, which has
+    /// all capabilities.
     MountFuse,
 }
 
 /// A feature that a program has had since a certain version.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Capability {
-    /// Describes the feature as a phrase that follows "can": `flush every change before it answers`.
+    /// Describes the feature as a phrase that follows "can":
+    /// `flush every change before it answers`.
     pub can: &'static str,
     pub program: ExternalProgram,
     /// The first version that has the feature.
     pub since: ReleaseVersion,
-    /// A clause that describes what mfsctl does without the feature, or what the cluster then lacks: `the standby …`.
+    /// A clause that describes what mfsctl does without the feature, or what the cluster then
+    /// lacks: `the standby …`.
     pub without: &'static str,
 }
 
@@ -59,7 +64,8 @@ macro_rules! capabilities {
 capabilities! {
     SYNCED_CHANGES: Master 3 . 0 . 104,
         "flush every change to the disk before it answers (CHANGELOG_SAVE_MODE)",
-        "a power cut of the active master may lose the last acknowledged changes, up to half a minute, unless group commit is active";
+        "a power cut of the active master may lose the last acknowledged changes, up to half a \
+         minute, unless group commit is active";
     AUTH_CODE_CHECK: Master 3 . 0 . 65,
         "refuse chunkservers without the AUTH_CODE",
         "any machine that reaches the master can join as a chunkserver";
@@ -75,7 +81,8 @@ capabilities! {
     SNAPSHOT_TIMES: Master 3 . 0 . 117,
         "give a snapshot the timestamps of its original",
         "a snapshot gets the time of its creation, which `snapshot list` shows";
-    // Earlier versions read past the end of the file's chunk table (mfsmaster/filesystem.c, `fsnodes_append_slice_of_chunks`).
+    // Earlier versions read past the end of the file's chunk table (mfsmaster/filesystem.c,
+    // `fsnodes_append_slice_of_chunks`).
     APPEND_UNWRITTEN: Master 3 . 0 . 112,
         "append a file that ends in a hole without crashing",
         "such a file is refused by `append-chunks`";
@@ -87,7 +94,8 @@ capabilities! {
         "such a chunkserver is not reloaded until it has been restarted";
     INVALID_DISKS: Chunkserver 3 . 0 . 109,
         "start without one of its disks (ALLOW_STARTING_WITH_INVALID_DISKS)",
-        "a chunkserver with a dead disk does not start until `mfsctl doctor --fix` removes the disk from mfshdd.cfg";
+        "a chunkserver with a dead disk does not start until `mfsctl doctor --fix` removes the \
+         disk from mfshdd.cfg";
     RELOAD_KEEPS_CONNECTION: Chunkserver 3 . 0 . 113,
         "reload its settings without disconnecting from the master",
         "new settings are applied to one chunkserver at a time";
@@ -133,19 +141,23 @@ impl ExternalProgram {
         }
     }
 
-    /// Returns the version that the distribution would install, or `None` if every version on offer today has all capabilities.
+    /// Returns the version that the distribution would install, or `None` if every version on offer
+    /// today has all capabilities.
     fn distribution_version(self, system: &SystemFacts) -> Option<ReleaseVersion> {
         match self {
-            Self::Keepalived => match (system.os.family()?, system.os.id.as_str(), system.os.major()) {
-                (PackageFamily::Yum, ..) => Some(ReleaseVersion::new(1, 3, 5)),
-                (PackageFamily::Apt, "debian", 10) => Some(ReleaseVersion::new(2, 0, 10)),
-                (PackageFamily::Apt, "ubuntu", 18) => Some(ReleaseVersion::new(1, 3, 9)),
-                (PackageFamily::Apt, "ubuntu", 20) => Some(ReleaseVersion::new(2, 0, 19)),
-                (PackageFamily::Apt, "ubuntu", 22) => Some(ReleaseVersion::new(2, 2, 4)),
-                _ => None,
-            },
+            Self::Keepalived => {
+                match (system.os.family()?, system.os.id.as_str(), system.os.major()) {
+                    (PackageFamily::Yum, ..) => Some(ReleaseVersion::new(1, 3, 5)),
+                    (PackageFamily::Apt, "debian", 10) => Some(ReleaseVersion::new(2, 0, 10)),
+                    (PackageFamily::Apt, "ubuntu", 18) => Some(ReleaseVersion::new(1, 3, 9)),
+                    (PackageFamily::Apt, "ubuntu", 20) => Some(ReleaseVersion::new(2, 0, 19)),
+                    (PackageFamily::Apt, "ubuntu", 22) => Some(ReleaseVersion::new(2, 2, 4)),
+                    _ => None,
+                }
+            }
             Self::MountFuse => {
-                let successor = system.os.family()? == PackageFamily::Apt && system.os.major() >= 12;
+                let successor =
+                    system.os.family()? == PackageFamily::Apt && system.os.major() >= 12;
                 (!successor).then_some(ReleaseVersion::new(2, 9, 2))
             }
             Self::Master | Self::Metalogger | Self::Chunkserver | Self::Client => None,
@@ -165,7 +177,8 @@ impl Capability {
     }
 }
 
-/// A capability that a certain version lacks. It is displayed as `MooseFS 3.0.97 cannot …; 3.0.104 can`.
+/// A capability that a certain version lacks. It is displayed as
+/// `MooseFS 3.0.97 cannot …; 3.0.104 can`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MissingCapability {
     pub capability: &'static Capability,
@@ -180,68 +193,85 @@ impl fmt::Display for MissingCapability {
 }
 
 impl HostFacts {
-    /// Returns the installed version of `program` on this node, or else the version that its distribution would install, if known.
+    /// Returns the installed version of `program` on this node, or else the version that its
+    /// distribution would install, if known.
     pub fn version_of(&self, program: ExternalProgram) -> Option<ReleaseVersion> {
         let installed = self.packages.version(program.package()).and_then(parse_package_version);
         installed.or_else(|| program.distribution_version(&self.system))
     }
 
-    /// Returns a printable record if this node's version lacks `capability`. Returns `None` if it has it or if the version is unknown.
+    /// Returns a printable record if this node's version lacks `capability`. Returns `None` if it
+    /// has it or if the version is unknown.
     pub fn missing_capability(&self, capability: &'static Capability) -> Option<MissingCapability> {
         capability.missing_in(self.version_of(capability.program)?)
     }
 
-    /// Returns whether this node's version has `capability`. A program of unknown version is assumed to have it.
+    /// Returns whether this node's version has `capability`. A program of unknown version is
+    /// assumed to have it.
     pub fn has_capability(&self, capability: &'static Capability) -> bool {
         self.missing_capability(capability).is_none()
     }
 
-    /// Returns whether this node's keepalived sends VRRP 3 adverts with wrong checksums. The peer drops such adverts, so both masters are
-    /// elected. Versions 2.2.0 to 2.2.7 do this when built with GCC's `-flto`, which Ubuntu and Enterprise Linux 9 use and Debian does not.
+    /// Returns whether this node's keepalived sends VRRP 3 adverts with wrong checksums. The peer
+    /// drops such adverts, so both masters are elected. Versions 2.2.0 to 2.2.7 do this when built
+    /// with GCC's `-flto`, which Ubuntu and Enterprise Linux 9 use and Debian does not.
     pub fn sends_bad_vrrp_checksums(&self) -> bool {
         let affected = ReleaseVersion::new(2, 2, 0)..ReleaseVersion::new(2, 2, 8);
-        self.system.os.id != "debian" && self.version_of(ExternalProgram::Keepalived).is_some_and(|version| affected.contains(&version))
+        self.system.os.id != "debian"
+            && self
+                .version_of(ExternalProgram::Keepalived)
+                .is_some_and(|version| affected.contains(&version))
     }
 }
 
-/// Returns the mfsctl command line that upgrades MooseFS to releases with all capabilities. Without `--to`, an upgrade stays within the
-/// inventory's version line.
+/// Returns the mfsctl command line that upgrades MooseFS to releases with all capabilities. Without
+/// `--to`, an upgrade stays within the inventory's version line.
 pub fn upgrade_command(line: VersionLine) -> &'static str {
     if line == VersionLine::V2 { "mfsctl upgrade all --to 3.0" } else { "mfsctl upgrade all" }
 }
 
-/// Returns whether this DRBD version loses its activity log in a resize and writes a new one only later. A Primary that loses power in
-/// between cannot attach its disk again (see the ChangeLog of 9.2.15).
+/// Returns whether this DRBD version loses its activity log in a resize and writes a new one only
+/// later. A Primary that loses power in between cannot attach its disk again (see the ChangeLog of
+/// 9.2.15).
 pub fn drbd_resize_loses_activity_log(version: &str) -> bool {
     is_in_version_ranges(
         version,
-        &[ReleaseVersion::new(9, 1, 19)..ReleaseVersion::new(9, 2, 0), ReleaseVersion::new(9, 2, 8)..ReleaseVersion::new(9, 2, 15)],
+        &[
+            ReleaseVersion::new(9, 1, 19)..ReleaseVersion::new(9, 2, 0),
+            ReleaseVersion::new(9, 2, 8)..ReleaseVersion::new(9, 2, 15),
+        ],
     )
 }
 
-/// Returns whether, in this DRBD version, a resize and a write on the Primary can deadlock (see the ChangeLog of 9.2.19). Before 9.2.16
-/// such a wait ended after ten seconds (`drbd_md_get_buffer`).
+/// Returns whether, in this DRBD version, a resize and a write on the Primary can deadlock (see the
+/// ChangeLog of 9.2.19). Before 9.2.16 such a wait ended after ten seconds (`drbd_md_get_buffer`).
 pub fn drbd_resize_may_deadlock(version: &str) -> bool {
     is_in_version_ranges(
         version,
-        &[ReleaseVersion::new(9, 2, 16)..ReleaseVersion::new(9, 2, 19), ReleaseVersion::new(9, 3, 0)..ReleaseVersion::new(9, 3, 3)],
+        &[
+            ReleaseVersion::new(9, 2, 16)..ReleaseVersion::new(9, 2, 19),
+            ReleaseVersion::new(9, 3, 0)..ReleaseVersion::new(9, 3, 3),
+        ],
     )
 }
 
 /// Returns whether `package_version` can be parsed and lies in one of the ranges.
 fn is_in_version_ranges(package_version: &str, releases: &[Range<ReleaseVersion>]) -> bool {
-    parse_package_version(package_version).is_some_and(|version| releases.iter().any(|range| range.contains(&version)))
+    parse_package_version(package_version)
+        .is_some_and(|version| releases.iter().any(|range| range.contains(&version)))
 }
 
-/// Returns whether changelogs grow without limit under this mfsmaster version. Until 4.57.0 a master starts a new changelog only when it
-/// stops, and until 4.57.4 it does not instruct metaloggers to do so (metadata.c, `meta_store_task`). No source is available for 4.x
-/// releases before 4.56.5.
+/// Returns whether changelogs grow without limit under this mfsmaster version. Until 4.57.0 a
+/// master starts a new changelog only when it stops, and until 4.57.4 it does not instruct
+/// metaloggers to do so (metadata.c, `meta_store_task`). No source is available for 4.x releases
+/// before 4.56.5.
 pub fn master_never_rotates_changelogs(version: ReleaseVersion) -> bool {
     (ReleaseVersion::new(4, 56, 5)..ReleaseVersion::new(4, 57, 5)).contains(&version)
 }
 
-/// Returns whether this mfschunkserver version tests chunks for corruption only if `HDD_MIN_TEST_INTERVAL` is 0. Before 4.59.2 it mistakes
-/// the start of a test for the chunk's last test (mfschunkserver/hddspacemgr.c, `hdd_int_chunk_testmove` and `hdd_int_test`). No source is
+/// Returns whether this mfschunkserver version tests chunks for corruption only if
+/// `HDD_MIN_TEST_INTERVAL` is 0. Before 4.59.2 it mistakes the start of a test for the chunk's last
+/// test (mfschunkserver/hddspacemgr.c, `hdd_int_chunk_testmove` and `hdd_int_test`). No source is
 /// available for 4.x releases before 4.56.5.
 pub fn chunkserver_never_tests_chunks(version: ReleaseVersion) -> bool {
     (ReleaseVersion::new(4, 56, 5)..ReleaseVersion::new(4, 59, 2)).contains(&version)
@@ -252,10 +282,12 @@ mod tests {
     use super::*;
     use crate::fact::system::OsRelease;
 
-    /// Returns the facts of a node with this distribution and, unless `installed` is empty, that version of `package`.
+    /// Returns the facts of a node with this distribution and, unless `installed` is empty, that
+    /// version of `package`.
     fn facts_with_package(os: &str, version: &str, package: &str, installed: &str) -> HostFacts {
         let mut facts = HostFacts::default();
-        facts.system.os = OsRelease { id: os.into(), version: version.into(), ..OsRelease::default() };
+        facts.system.os =
+            OsRelease { id: os.into(), version: version.into(), ..OsRelease::default() };
         if !installed.is_empty() {
             facts.packages.installed.insert(package.into(), installed.into());
         }
@@ -268,8 +300,14 @@ mod tests {
         let lack = old.missing_capability(&SYNCED_CHANGES).unwrap();
         assert!(lack.to_string().starts_with("MooseFS 3.0.97 cannot flush every change"), "{lack}");
         assert!(lack.to_string().ends_with("; 3.0.104 can"), "{lack}");
-        assert!(facts_with_package("debian", "12", "moosefs-master", "3.0.104-1").has_capability(&SYNCED_CHANGES));
-        assert!(facts_with_package("debian", "12", "moosefs-master", "1:4.59.2-1+b1").has_capability(&RESTORE_COMMAND));
+        assert!(
+            facts_with_package("debian", "12", "moosefs-master", "3.0.104-1")
+                .has_capability(&SYNCED_CHANGES)
+        );
+        assert!(
+            facts_with_package("debian", "12", "moosefs-master", "1:4.59.2-1+b1")
+                .has_capability(&RESTORE_COMMAND)
+        );
         assert!(old.has_capability(&INVALID_DISKS), "no chunkserver is installed there");
     }
 
@@ -280,7 +318,10 @@ mod tests {
             facts_with_package("rocky", "9.3", "", "").has_capability(&TRACK_FILE)
                 && facts_with_package("debian", "12", "", "").has_capability(&TRACK_FILE)
         );
-        assert!(!facts_with_package("debian", "12", "keepalived", "1:1.3.5-1").has_capability(&TRACK_FILE));
+        assert!(
+            !facts_with_package("debian", "12", "keepalived", "1:1.3.5-1")
+                .has_capability(&TRACK_FILE)
+        );
         let focal = facts_with_package("ubuntu", "20.04", "", "");
         assert!(
             !focal.has_capability(&TRACK_FILE)
@@ -295,8 +336,17 @@ mod tests {
                 && !buster.has_capability(&TRACK_FILE)
                 && buster.has_capability(&LOOPBACK_ADDRESS)
         );
-        for (os, version, can) in [("rhel", "9.3", false), ("debian", "11", false), ("debian", "12", true), ("ubuntu", "20.04", true)] {
-            assert_eq!(facts_with_package(os, version, "", "").has_capability(&NOFAIL_OPTION), can, "{os} {version}");
+        for (os, version, can) in [
+            ("rhel", "9.3", false),
+            ("debian", "11", false),
+            ("debian", "12", true),
+            ("ubuntu", "20.04", true),
+        ] {
+            assert_eq!(
+                facts_with_package(os, version, "", "").has_capability(&NOFAIL_OPTION),
+                can,
+                "{os} {version}"
+            );
         }
     }
 
@@ -331,18 +381,36 @@ mod tests {
 
     #[test]
     fn releases_of_moosefs_that_neglect_changelogs_or_chunks() {
-        let of = |all: [&str; 4], fault: fn(ReleaseVersion) -> bool| all.map(|text| fault(parse_package_version(text).unwrap()));
-        assert_eq!(of(["3.0.118", "4.56.5", "4.57.4", "4.57.5"], master_never_rotates_changelogs), [false, true, true, false]);
-        assert_eq!(of(["3.0.118", "4.56.5", "4.59.1", "4.59.2"], chunkserver_never_tests_chunks), [false, true, true, false]);
+        let of = |all: [&str; 4], fault: fn(ReleaseVersion) -> bool| {
+            all.map(|text| fault(parse_package_version(text).unwrap()))
+        };
+        assert_eq!(
+            of(["3.0.118", "4.56.5", "4.57.4", "4.57.5"], master_never_rotates_changelogs),
+            [false, true, true, false]
+        );
+        assert_eq!(
+            of(["3.0.118", "4.56.5", "4.59.1", "4.59.2"], chunkserver_never_tests_chunks),
+            [false, true, true, false]
+        );
     }
 
     #[test]
     fn releases_of_drbd_that_fail_in_a_resize() {
-        let of = |all: [&'static str; 9], fault: fn(&str) -> bool| all.into_iter().filter(|version| fault(version)).collect::<Vec<_>>();
-        let all = ["8.4.11", "9.1.18", "9.1.19", "9.1.23", "9.2.7", "9.2.8", "9.2.14", "9.2.15", "9.3.0"];
-        assert_eq!(of(all, drbd_resize_loses_activity_log), ["9.1.19", "9.1.23", "9.2.8", "9.2.14"]);
-        let all = ["8.4.11", "9.1.23", "9.2.15", "9.2.16", "9.2.18", "9.2.19", "9.3.0", "9.3.2", "9.3.3"];
+        let of = |all: [&'static str; 9], fault: fn(&str) -> bool| {
+            all.into_iter().filter(|version| fault(version)).collect::<Vec<_>>()
+        };
+        let all =
+            ["8.4.11", "9.1.18", "9.1.19", "9.1.23", "9.2.7", "9.2.8", "9.2.14", "9.2.15", "9.3.0"];
+        assert_eq!(
+            of(all, drbd_resize_loses_activity_log),
+            ["9.1.19", "9.1.23", "9.2.8", "9.2.14"]
+        );
+        let all =
+            ["8.4.11", "9.1.23", "9.2.15", "9.2.16", "9.2.18", "9.2.19", "9.3.0", "9.3.2", "9.3.3"];
         assert_eq!(of(all, drbd_resize_may_deadlock), ["9.2.16", "9.2.18", "9.3.0", "9.3.2"]);
-        assert!(!drbd_resize_loses_activity_log("9.2.19") && !drbd_resize_may_deadlock("9.2.19"), "the release that is advised");
+        assert!(
+            !drbd_resize_loses_activity_log("9.2.19") && !drbd_resize_may_deadlock("9.2.19"),
+            "the release that is advised"
+        );
     }
 }

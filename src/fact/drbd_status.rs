@@ -1,8 +1,10 @@
-//! DRBD's status in one representation for versions 8.4 and 9. The entry point is [`parse_drbd_status`].
+//! DRBD's status in one representation for versions 8.4 and 9. The entry point is
+//! [`parse_drbd_status`].
 //!
-//! DRBD 8.4 reports its status in `/proc/drbd`. DRBD 9 keeps only its version there and reports the rest through `drbdsetup status --json`.
-//! The state names are those of 8.4: DRBD 9's `Connecting` becomes [`DrbdConnectionState::WFConnection`], and its replication state (such
-//! as `SyncSource`) replaces `Connected`, as in 8.4.
+//! DRBD 8.4 reports its status in `/proc/drbd`. DRBD 9 keeps only its version there and reports the
+//! rest through `drbdsetup status --json`. The state names are those of 8.4: DRBD 9's `Connecting`
+//! becomes [`DrbdConnectionState::WFConnection`], and its replication state (such as `SyncSource`)
+//! replaces `Connected`, as in 8.4.
 
 mod json;
 mod proc;
@@ -60,7 +62,8 @@ drbd_state_enum! {
         /// The minor exists but nothing is attached or connected.
         #[default]
         Unconfigured,
-        /// No connection, and none is tried: after `disconnect`, a refused handshake, or a split brain.
+        /// No connection, and none is tried: after `disconnect`, a refused handshake, or a split
+        /// brain.
         StandAlone,
         /// Leaving the connection on purpose.
         Disconnecting,
@@ -183,7 +186,8 @@ pub struct DrbdResource {
     pub flags: String,
     /// Whether I/O is frozen (fencing under way, or no quorum on DRBD 9).
     pub suspended: bool,
-    /// Why I/O is suspended or fails, if the cause is not the loss of the peer. Only DRBD 9 reports it.
+    /// Why I/O is suspended or fails, if the cause is not the loss of the peer. Only DRBD 9 reports
+    /// it.
     #[serde(skip)]
     pub frozen_by: Option<IoSuspendReason>,
     /// What pauses the current or the next resync.
@@ -210,11 +214,13 @@ pub enum IoSuspendReason {
     NoData,
     /// DRBD's own quorum is lost.
     Quorum,
-    /// `drbdadm secondary --force`: requests fail, and it cannot become Primary, until nobody has the device open.
+    /// `drbdadm secondary --force`: requests fail, and it cannot become Primary, until nobody has
+    /// the device open.
     Forced,
 }
 
-/// The reason why a resync is paused. If several apply, the first variant counts, because ending the others does not resume the resync.
+/// The reason why a resync is paused. If several apply, the first variant counts, because ending
+/// the others does not resume the resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResyncPauseReason {
     /// `drbdadm pause-sync` on this side.
@@ -262,7 +268,8 @@ pub struct SyncProgress {
 }
 
 impl DrbdStatus {
-    /// Returns the resource called `name`, or else the one with this `minor` among those whose name DRBD does not report.
+    /// Returns the resource called `name`, or else the one with this `minor` among those whose name
+    /// DRBD does not report.
     pub fn resource(&self, name: &str, minor: u32) -> Option<&DrbdResource> {
         let named = self.resources.iter().find(|r| r.name.as_deref() == Some(name));
         named.or_else(|| self.resources.iter().find(|r| r.name.is_none() && r.minor == Some(minor)))
@@ -270,27 +277,34 @@ impl DrbdStatus {
 }
 
 impl DrbdResource {
-    /// Returns whether the peers are connected and both disks are UpToDate, which is the only healthy state. An online verification may be
-    /// running.
+    /// Returns whether the peers are connected and both disks are UpToDate, which is the only
+    /// healthy state. An online verification may be running.
     pub fn is_in_sync(&self) -> bool {
-        matches!(self.connection, DrbdConnectionState::Connected | DrbdConnectionState::VerifyS | DrbdConnectionState::VerifyT)
-            && self.disk == DrbdDataState::UpToDate
+        matches!(
+            self.connection,
+            DrbdConnectionState::Connected
+                | DrbdConnectionState::VerifyS
+                | DrbdConnectionState::VerifyT
+        ) && self.disk == DrbdDataState::UpToDate
             && self.peer_disk == DrbdDataState::UpToDate
     }
 }
 
 impl DrbdConnectionState {
-    /// Returns whether the peers are connected. In 8.4's order that is `Connected` and every later state.
+    /// Returns whether the peers are connected. In 8.4's order that is `Connected` and every later
+    /// state.
     pub fn is_connected(&self) -> bool {
         *self >= Self::Connected && !matches!(self, Self::Other(_))
     }
 
-    /// Combines DRBD 9's connection state and replication state into the single state that 8.4 would report.
+    /// Combines DRBD 9's connection state and replication state into the single state that 8.4
+    /// would report.
     fn from_drbd9_states(connection: &str, replication: Option<&str>) -> Self {
         match (connection, replication) {
             ("Connecting", _) => Self::WFConnection,
             ("Connected", Some("Established")) => Self::Connected,
-            // The nodes have completed their handshake but the volumes have not, so no write is replicated yet.
+            // The nodes have completed their handshake but the volumes have not, so no write is
+            // replicated yet.
             ("Connected", None | Some("Off")) => Self::WFReportParams,
             ("Connected", Some(replication)) => Self::from_drbd_name(replication),
             (other, _) => Self::from_drbd_name(other),
@@ -300,12 +314,12 @@ impl DrbdConnectionState {
 
 /// Parses the DRBD status of one node.
 ///
-/// `proc_drbd` is the content of `/proc/drbd`, which is empty without the module. `status_json` is the output of `drbdsetup status --json`
-/// on DRBD 9; it is empty on 8.4 or if the command failed.
+/// `proc_drbd` is the content of `/proc/drbd`, which is empty without the module. `status_json` is
+/// the output of `drbdsetup status --json` on DRBD 9; it is empty on 8.4 or if the command failed.
 pub fn parse_drbd_status(proc_drbd: &str, status_json: &str) -> Result<DrbdStatus, FactError> {
     let mut status = proc::parse_proc_drbd(proc_drbd)?;
-    // drbdsetup prints a comment if there is no resource. In `/proc/drbd`, 9.3 shows only the resources that were created with the 8.4
-    // utilities.
+    // drbdsetup prints a comment if there is no resource. In `/proc/drbd`, 9.3 shows only the
+    // resources that were created with the 8.4 utilities.
     if !status_json.is_empty() && !status_json.starts_with('#') {
         status.resources = json::parse_status_json(status_json)?;
     }
@@ -325,8 +339,10 @@ mod tests {
     }
 
     fn fixture_names(dir: &str) -> Vec<String> {
-        let mut names: Vec<String> =
-            std::fs::read_dir(format!("{FIXTURES}/{dir}")).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<String> = std::fs::read_dir(format!("{FIXTURES}/{dir}"))
+            .unwrap()
+            .map(|e| e.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         names
     }
@@ -379,9 +395,15 @@ mod tests {
         assert_eq!(status.version.as_deref(), Some("9.1.16"));
         let r = status.resource("mfs", 0).unwrap();
         assert_eq!(r.peer_name.as_deref(), Some("node2"));
-        assert_eq!((&r.connection, &r.peer_disk, r.quorum), (&DrbdConnectionState::SyncSource, &DrbdDataState::Inconsistent, Some(true)));
+        assert_eq!(
+            (&r.connection, &r.peer_disk, r.quorum),
+            (&DrbdConnectionState::SyncSource, &DrbdDataState::Inconsistent, Some(true))
+        );
         assert_eq!(r.other_peers.len(), 1);
-        assert_eq!((r.other_peers[0].name.as_str(), &r.other_peers[0].disk), ("node3", &DrbdDataState::Diskless));
+        assert_eq!(
+            (r.other_peers[0].name.as_str(), &r.other_peers[0].disk),
+            ("node3", &DrbdDataState::Diskless)
+        );
         let sync = r.sync.clone().unwrap();
         assert_eq!(
             sync,
@@ -401,7 +423,10 @@ mod tests {
     fn parses_drbd9_json_without_peer_or_statistics() {
         let waiting = parse_drbd_status("", &read_fixture("json/connecting.json")).unwrap();
         let r = &waiting.resources[0];
-        assert_eq!((&r.connection, r.suspended, r.quorum, r.out_of_sync_kib), (&DrbdConnectionState::WFConnection, true, Some(false), 40));
+        assert_eq!(
+            (&r.connection, r.suspended, r.quorum, r.out_of_sync_kib),
+            (&DrbdConnectionState::WFConnection, true, Some(false), 40)
+        );
         assert_eq!(r.sync, None);
 
         let healthy = parse_drbd_status("", &read_fixture("json/connected.json")).unwrap();
@@ -410,16 +435,27 @@ mod tests {
 
     #[test]
     fn drbd9_resource_in_proc_does_not_hide_those_in_json() {
-        let proc =
-            "version: 9.3.3 (api:2/proto:118-124) (compat 8.4)\n\n 7: cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown C r-----\n";
-        assert!(parse_drbd_status(proc, &read_fixture("json/connected.json")).unwrap().resource("mfs", 0).unwrap().is_in_sync());
-        assert_eq!(parse_drbd_status(proc, "").unwrap().resource("mfs", 7).unwrap().connection, DrbdConnectionState::StandAlone);
+        let proc = "version: 9.3.3 (api:2/proto:118-124) (compat 8.4)\n\n 7: cs:StandAlone \
+                    ro:Primary/Unknown ds:UpToDate/DUnknown C r-----\n";
+        assert!(
+            parse_drbd_status(proc, &read_fixture("json/connected.json"))
+                .unwrap()
+                .resource("mfs", 0)
+                .unwrap()
+                .is_in_sync()
+        );
+        assert_eq!(
+            parse_drbd_status(proc, "").unwrap().resource("mfs", 7).unwrap().connection,
+            DrbdConnectionState::StandAlone
+        );
     }
 
     #[test]
     fn parses_progress_in_mib_for_large_volumes() {
-        let text = "version: 8.4.11\n 0: cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C s-----\n    \
-            oos:25165824\n\t[=>..] sync'ed: 12.5% (24576/28086)M\n\tfinish: 1:02:03 speed: 1,234,567 (9) want: 0 K/sec (stalled)\n";
+        let text = "version: 8.4.11\n 0: cs:SyncTarget ro:Secondary/Primary \
+                    ds:Inconsistent/UpToDate C s-----\n    oos:25165824\n\t[=>..] sync'ed: 12.5% \
+                    (24576/28086)M\n\tfinish: 1:02:03 speed: 1,234,567 (9) want: 0 K/sec \
+                    (stalled)\n";
         let r = parse_drbd_status(text, "").unwrap().resources.remove(0);
         let sync = r.sync.unwrap();
         assert!(r.suspended);
@@ -431,16 +467,21 @@ mod tests {
     fn nothing_loaded_is_an_empty_status() {
         assert_eq!(parse_drbd_status("", "").unwrap(), DrbdStatus::default());
         assert!(
-            parse_drbd_status("version: 8.4.11 (api:1/proto:86-101)\n", "# No currently configured DRBD found.\n")
-                .unwrap()
-                .resources
-                .is_empty()
+            parse_drbd_status(
+                "version: 8.4.11 (api:1/proto:86-101)\n",
+                "# No currently configured DRBD found.\n"
+            )
+            .unwrap()
+            .resources
+            .is_empty()
         );
     }
 
     #[test]
     fn malformed_output_is_quoted_in_the_error() {
-        for (proc, setup) in [("", "[{]"), ("", "drbdsetup: not found"), (" 0: cs:X ro:Primary", "")] {
+        for (proc, setup) in
+            [("", "[{]"), ("", "drbdsetup: not found"), (" 0: cs:X ro:Primary", "")]
+        {
             let error = parse_drbd_status(proc, setup).unwrap_err();
             assert!(!error.found.is_empty(), "{error}");
         }

@@ -1,5 +1,5 @@
-//! Probes the files that steps manage: type, mode, owner and content. All files together take three processes on the node. The entry points
-//! are [`file_probe`] and [`parse_file_facts`].
+//! Probes the files that steps manage: type, mode, owner and content. All files together take three
+//! processes on the node. The entry points are [`file_probe`] and [`parse_file_facts`].
 
 use std::collections::BTreeMap;
 
@@ -68,7 +68,8 @@ pub fn file_probe(paths: &[String]) -> ShellProbe {
     let script = format!(
         "{IS_LISTED_FUNCTION}set -- {}\n\
          stat -L -c '%F|%a|%U|%G|%s|%n' -- \"$@\" 2>/dev/null\n\
-         for f do [ -e \"$f\" ] || [ -L \"$f\" ] || ! listed \"$f\" || printf 'unreadable|0|||0|%s\\n' \"$f\"; done\n\
+         for f do [ -e \"$f\" ] || [ -L \"$f\" ] || ! listed \"$f\" || printf \
+         'unreadable|0|||0|%s\\n' \"$f\"; done\n\
          echo ---\n\
          for f do shift; [ -f \"$f\" ] && set -- \"$@\" \"$f\"; done\n\
          [ $# -eq 0 ] || cat -- \"$@\"\n",
@@ -77,8 +78,8 @@ pub fn file_probe(paths: &[String]) -> ShellProbe {
     ShellProbe { name: NAME.to_owned(), script }
 }
 
-/// Parses the output of [`file_probe`] for the same `paths`. The output must hold one character per byte. Fails if the content does not
-/// match the sizes, as when a file changed during the probe.
+/// Parses the output of [`file_probe`] for the same `paths`. The output must hold one character per
+/// byte. Fails if the content does not match the sizes, as when a file changed during the probe.
 pub fn parse_file_facts(paths: &[String], output: &str) -> Result<FileFacts, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
     let [stats, contents] = super::split_parts(NAME, output)?;
@@ -87,7 +88,9 @@ pub fn parse_file_facts(paths: &[String], output: &str) -> Result<FileFacts, Fac
     let mut rest = bytes.as_slice();
     for line in stats.lines() {
         let fields: Vec<&str> = line.splitn(6, '|').collect();
-        let [kind, mode, owner, group, size, path] = fields[..] else { return Err(error("a stat line", line)) };
+        let [kind, mode, owner, group, size, path] = fields[..] else {
+            return Err(error("a stat line", line));
+        };
         let mode = u32::from_str_radix(mode, 8).map_err(|_| error("an octal mode", line))?;
         let meta = FileAttributes { mode, owner: owner.to_owned(), group: group.to_owned() };
         let size: u64 = size.parse().map_err(|_| error("a size", line))?;
@@ -95,7 +98,9 @@ pub fn parse_file_facts(paths: &[String], output: &str) -> Result<FileFacts, Fac
             "directory" => FileFact::Directory(meta),
             "regular file" | "regular empty file" => {
                 let take = usize::try_from(size).map_err(|_| error("a size", line))?;
-                let (content, left) = rest.split_at_checked(take).ok_or_else(|| error("a file that changed while it was read", line))?;
+                let (content, left) = rest
+                    .split_at_checked(take)
+                    .ok_or_else(|| error("a file that changed while it was read", line))?;
                 rest = left;
                 FileFact::Regular { content: super::escape_bytes(content), meta }
             }
@@ -116,15 +121,33 @@ mod tests {
 
     #[test]
     fn real_files_come_back_byte_for_byte() {
-        let dir = FakeNodeDir::with_files(&[("a b'c", "one\ntwo\n\n"), ("empty", ""), ("no newline", "x---\ny"), ("dir/file", "")]);
+        let dir = FakeNodeDir::with_files(&[
+            ("a b'c", "one\ntwo\n\n"),
+            ("empty", ""),
+            ("no newline", "x---\ny"),
+            ("dir/file", ""),
+        ]);
         dir.write("bytes", b"\xff\0Z\xc3\xbc");
-        let paths = ["missing", "a b'c", "dir", "bytes", "empty", "no newline"].map(|name| dir.path_of(name));
-        let out = std::process::Command::new("sh").arg("-c").arg(file_probe(&paths).script).output().unwrap();
-        let files = parse_file_facts(&paths, &out.stdout.iter().map(|b| char::from(*b)).collect::<String>()).unwrap();
+        let paths = ["missing", "a b'c", "dir", "bytes", "empty", "no newline"]
+            .map(|name| dir.path_of(name));
+        let out = std::process::Command::new("sh")
+            .arg("-c")
+            .arg(file_probe(&paths).script)
+            .output()
+            .unwrap();
+        let files = parse_file_facts(
+            &paths,
+            &out.stdout.iter().map(|b| char::from(*b)).collect::<String>(),
+        )
+        .unwrap();
         let content = |name: &str| files.content(&dir.path_of(name)).map(str::to_owned);
         assert_eq!(content("a b'c").as_deref(), Some("one\ntwo\n\n"));
         assert_eq!(content("empty").as_deref(), Some(""));
-        assert_eq!(content("bytes").as_deref(), Some(super::super::escape_bytes(b"\xff\0Z\xc3\xbc").as_str()), "sizes count bytes");
+        assert_eq!(
+            content("bytes").as_deref(),
+            Some(super::super::escape_bytes(b"\xff\0Z\xc3\xbc").as_str()),
+            "sizes count bytes"
+        );
         assert_eq!(content("no newline").as_deref(), Some("x---\ny"));
         assert_eq!(files.get(&dir.path_of("missing")), Some(&FileFact::Missing));
         assert!(matches!(files.get(&dir.path_of("dir")), Some(FileFact::Directory(_))));
@@ -136,7 +159,9 @@ mod tests {
         use std::os::unix::{fs::PermissionsExt, process::CommandExt};
         let dir = FakeNodeDir::with_files(&[("etc/fstab", "")]);
         let paths = ["etc/fstab", "etc/absent"].map(|name| dir.path_of(name));
-        let set_mode = |name: &str, mode| std::fs::set_permissions(dir.path_of(name), PermissionsExt::from_mode(mode)).unwrap();
+        let set_mode = |name: &str, mode| {
+            std::fs::set_permissions(dir.path_of(name), PermissionsExt::from_mode(mode)).unwrap()
+        };
         // The directory can be listed, but only root can examine what is in it.
         set_mode("", 0o755);
         set_mode("etc", 0o444);

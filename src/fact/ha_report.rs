@@ -1,5 +1,5 @@
-//! Parses the output of `mfs-ha report`, which describes every layer of a master's HA stack as its HA agent sees it. The entry point is
-//! [`parse_ha_report`].
+//! Parses the output of `mfs-ha report`, which describes every layer of a master's HA stack as its
+//! HA agent sees it. The entry point is [`parse_ha_report`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,7 +16,8 @@ const NAME: &str = "mfs-ha report";
 pub struct HaReport {
     /// Node name, as its own settings have it.
     pub node: String,
-    /// The role that keepalived requested last: `master`, `backup`, `fault`, `stop`, `undecided`, `none`.
+    /// The role that keepalived requested last: `master`, `backup`, `fault`, `stop`, `undecided`,
+    /// `none`.
     #[serde(rename = "wish")]
     pub requested_role: String,
     /// DRBD role: `Primary`, `Secondary`, `unknown`.
@@ -41,7 +42,8 @@ pub struct HaReport {
     /// Why the node is not healthy.
     #[serde(rename = "why")]
     pub unhealthy_reason: String,
-    /// The status codes of the messages in this report; empty if the agent is of a released version.
+    /// The status codes of the messages in this report; empty if the agent is of a released
+    /// version.
     #[serde(skip)]
     pub codes: MessageCodes,
     pub fault: Option<TimedSuspension>,
@@ -63,15 +65,17 @@ pub struct HaReport {
     pub lost_seconds: Option<u64>,
     /// Space on the metadata volume of the active node; `None` if the agent has not measured it.
     pub space: Option<MetadataVolumeSpace>,
-    /// Whether a change of the witnesses is unfinished, so that a majority of the previous witnesses is needed too.
+    /// Whether a change of the witnesses is unfinished, so that a majority of the previous
+    /// witnesses is needed too.
     #[serde(rename = "witnesses_change")]
     pub witness_change_pending: bool,
-    /// The sets of witnesses in each of which a majority is needed: the current set, and during a change also the previous one. Empty sets
-    /// are omitted. An older script does not report any.
+    /// The sets of witnesses in each of which a majority is needed: the current set, and during a
+    /// change also the previous one. Empty sets are omitted. An older script does not report any.
     pub witness_lists: Vec<Vec<Ipv4Addr>>,
-    /// Why a start of mfsmaster on this node would not learn which new chunks are on no chunkserver, although all chunkservers are queried.
-    /// A write in progress might then fail. `None` if it would learn that, if not all chunkservers are witnesses, or if the script does not
-    /// report it.
+    /// Why a start of mfsmaster on this node would not learn which new chunks are on no
+    /// chunkserver, although all chunkservers are queried. A write in progress might then fail.
+    /// `None` if it would learn that, if not all chunkservers are witnesses, or if the script does
+    /// not report it.
     #[serde(rename = "new_chunks_untold")]
     pub new_chunks_unknown_reason: Option<String>,
     /// On a standby: what would obstruct a promotion. `None` if the script does not report it.
@@ -79,7 +83,8 @@ pub struct HaReport {
     pub readiness: Option<StandbyReadiness>,
     /// The answer of each witness; `None` if another query was in progress.
     pub votes: Option<BTreeMap<Ipv4Addr, WitnessVoteState>>,
-    /// What was rolled back to an older state. `None` if nothing was, or if the agent does not report it.
+    /// What was rolled back to an older state. `None` if nothing was, or if the agent does not
+    /// report it.
     pub rolled_back: Option<RollbackExtent>,
     /// Whether another node knows a later set of witnesses than this master's settings have.
     pub witness_list_outdated: bool,
@@ -157,8 +162,8 @@ pub struct MetadataVolumeSpace {
     pub total_mib: u64,
     /// MiB in reserve; 0 if the reserve was released or has not been created yet.
     pub reserve_mib: u64,
-    /// MiB that mfsmaster needs to save its metadata, if less than that is free. mfsmaster then exits at the next full hour. `mfs-ha
-    /// report` does not include this value.
+    /// MiB that mfsmaster needs to save its metadata, if less than that is free. mfsmaster then
+    /// exits at the next full hour. `mfs-ha report` does not include this value.
     #[serde(skip)]
     pub needed_mib: Option<u64>,
 }
@@ -181,12 +186,22 @@ impl MetadataVolumeSpace {
         let mut fields = line.split(' ');
         let state = parse_enum_variant(fields.next()?)?;
         let mut number = || fields.next()?.parse().ok();
-        Some(Self { state, free_mib: number()?, total_mib: number()?, reserve_mib: number()?, needed_mib: None })
+        Some(Self {
+            state,
+            free_mib: number()?,
+            total_mib: number()?,
+            reserve_mib: number()?,
+            needed_mib: None,
+        })
     }
 
     /// Formats the space as `512 of 20460 MiB free, 1023 MiB in reserve`.
     pub fn describe(&self) -> String {
-        let reserve = if self.reserve_mib == 0 { "no reserve".to_owned() } else { format!("{} MiB in reserve", self.reserve_mib) };
+        let reserve = if self.reserve_mib == 0 {
+            "no reserve".to_owned()
+        } else {
+            format!("{} MiB in reserve", self.reserve_mib)
+        };
         format!("{} of {} MiB free, {reserve}", self.free_mib, self.total_mib)
     }
 }
@@ -200,7 +215,8 @@ pub struct StandbyReadiness {
     pub obstacles: Vec<PromotionObstacle>,
 }
 
-/// The result of a trial start of mfsmaster with the node's own configuration on an empty file system.
+/// The result of a trial start of mfsmaster with the node's own configuration on an empty file
+/// system.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MasterTrialResult {
     /// Why the trial could not run. Nothing is proven in that case.
@@ -213,17 +229,23 @@ impl MasterTrialResult {
     /// Parses `starts`, `fails` or `untried REASON`. The caller adds the rejections.
     pub fn from_outcome(outcome: &str) -> Self {
         match TrialOutcome::parse(outcome) {
-            Some(TrialOutcome::NotRun(reason)) => Self { skipped_reason: Some(reason), rejections: Vec::new() },
+            Some(TrialOutcome::NotRun(reason)) => {
+                Self { skipped_reason: Some(reason), rejections: Vec::new() }
+            }
             _ => Self::default(),
         }
     }
 
-    /// Interprets the exit status and output of `mfs-ha trial`: 0 is a success, and 1 comes with one rejection per line. Returns `None` for
-    /// any other status, in which case the previous result remains valid.
+    /// Interprets the exit status and output of `mfs-ha trial`: 0 is a success, and 1 comes with
+    /// one rejection per line. Returns `None` for any other status, in which case the previous
+    /// result remains valid.
     pub fn from_command_output(status: i32, output: &str) -> Option<Self> {
         match status {
             0 => Some(Self::default()),
-            1 => Some(Self { skipped_reason: None, rejections: output.lines().map(str::to_owned).collect() }),
+            1 => Some(Self {
+                skipped_reason: None,
+                rejections: output.lines().map(str::to_owned).collect(),
+            }),
             _ => None,
         }
     }
@@ -232,8 +254,8 @@ impl MasterTrialResult {
 /// A problem on a standby that would make its promotion fail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PromotionObstacle {
-    /// One word: `worker`, `keepalived`, `configuration`, `account`, `settings`, `program`, `port`, `room`, `volume`, `mount`, `votes`,
-    /// `fence`, `address`.
+    /// One word: `worker`, `keepalived`, `configuration`, `account`, `settings`, `program`, `port`,
+    /// `room`, `volume`, `mount`, `votes`, `fence`, `address`.
     pub kind: String,
     /// What was found.
     #[serde(rename = "why")]
@@ -252,14 +274,18 @@ impl PromotionObstacle {
         Self { kind: kind.to_owned(), reason: why, volume_problem: None }
     }
 
-    /// Parses `KIND REASON`, and classifies it by the accompanying status codes. Returns `None` if the line has no space.
+    /// Parses `KIND REASON`, and classifies it by the accompanying status codes. Returns `None` if
+    /// the line has no space.
     pub fn parse(line: &str, codes: &MessageCodes) -> Option<Self> {
         let (kind, reason) = line.split_once(' ')?;
-        Some(Self { volume_problem: (kind == "volume").then(|| codes.classify(reason)), ..Self::new(kind, reason.to_owned()) })
+        Some(Self {
+            volume_problem: (kind == "volume").then(|| codes.classify(reason)),
+            ..Self::new(kind, reason.to_owned())
+        })
     }
 
-    /// Returns whether this obstacle also blocks a switchover. The votes and the fence handler are needed only when the peer is
-    /// lost. Rejected settings have their own preflight check.
+    /// Returns whether this obstacle also blocks a switchover. The votes and the fence handler are
+    /// needed only when the peer is lost. Rejected settings have their own preflight check.
     pub fn blocks_switchover(&self) -> bool {
         !["votes", "fence", REJECTED_SETTINGS_KIND].contains(&self.kind.as_str())
     }
@@ -275,7 +301,8 @@ pub enum WitnessVoteState {
     Held(String),
     /// The witness did not answer.
     Silent,
-    /// The witness answered, but has lost its state and gives no vote. Only `mfs-ha votes` tells this from silence.
+    /// The witness answered, but has lost its state and gives no vote. Only `mfs-ha votes` tells
+    /// this from silence.
     Abstains,
 }
 
@@ -302,12 +329,19 @@ impl HaReport {
         self.codes.classify(&self.unhealthy_reason)
     }
 
-    /// Returns whether the answers of a majority of each witness set satisfy `predicate`. There are two sets while the witnesses change.
-    /// Returns `false` if the witnesses were not queried.
+    /// Returns whether the answers of a majority of each witness set satisfy `predicate`. There are
+    /// two sets while the witnesses change. Returns `false` if the witnesses were not queried.
     pub fn has_majority_where(&self, predicate: impl Fn(&WitnessVoteState) -> bool) -> bool {
         let Some(votes) = &self.votes else { return false };
-        let lists = if self.witness_lists.is_empty() { vec![votes.keys().copied().collect()] } else { self.witness_lists.clone() };
-        lists.iter().all(|list| list.iter().filter(|witness| votes.get(witness).is_some_and(&predicate)).count() * 2 > list.len())
+        let lists = if self.witness_lists.is_empty() {
+            vec![votes.keys().copied().collect()]
+        } else {
+            self.witness_lists.clone()
+        };
+        lists.iter().all(|list| {
+            list.iter().filter(|witness| votes.get(witness).is_some_and(&predicate)).count() * 2
+                > list.len()
+        })
     }
 
     /// Returns whether any witness is reported as silent.
@@ -322,7 +356,10 @@ pub fn parse_votes(output: &str) -> Result<BTreeMap<Ipv4Addr, WitnessVoteState>,
         let (address, holder) = line.split_once(": ")?;
         Some((address.parse().ok()?, WitnessVoteState::from_holder(holder)))
     };
-    let line = |line: &str| parse_line(line).ok_or_else(|| FactError::new("mfs-ha votes", "a witness and who holds its vote", line));
+    let line = |line: &str| {
+        parse_line(line)
+            .ok_or_else(|| FactError::new("mfs-ha votes", "a witness and who holds its vote", line))
+    };
     output.lines().map(line).collect()
 }
 
@@ -334,11 +371,14 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
     let mut obstacles = Vec::new();
     let mut codes = MessageCodes::default();
     for line in output.lines().filter(|l| !l.is_empty()) {
-        let (key, value) = line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
+        let (key, value) =
+            line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
         match (key, value) {
             ("vote", value) => {
                 let (address, holder) = value.split_once(' ').unwrap_or((value, "?"));
-                let address = address.parse().map_err(|_| FactError::new(NAME, "a witness' address", line))?;
+                let address = address
+                    .parse()
+                    .map_err(|_| FactError::new(NAME, "a witness' address", line))?;
                 let vote = match holder {
                     "?" => WitnessVoteState::Silent,
                     "-" => WitnessVoteState::Free,
@@ -354,9 +394,13 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
             }
         }
     }
-    let obstacles = obstacles.into_iter().filter_map(|line| PromotionObstacle::parse(line, &codes)).collect();
-    let required =
-        |key: &str| keys.get(key).map(|v| (*v).to_owned()).ok_or_else(|| FactError::new(NAME, &format!("the key {key}"), output));
+    let obstacles =
+        obstacles.into_iter().filter_map(|line| PromotionObstacle::parse(line, &codes)).collect();
+    let required = |key: &str| {
+        keys.get(key)
+            .map(|v| (*v).to_owned())
+            .ok_or_else(|| FactError::new(NAME, &format!("the key {key}"), output))
+    };
     let is_yes = |key: &str| required(key).map(|v| v == "yes");
     let number = |key: &str| required(key).map(|v| v.parse::<u64>().ok());
     let suspension = |key: &str| -> Result<Option<TimedSuspension>, FactError> {
@@ -397,25 +441,46 @@ pub fn parse_ha_report(output: &str) -> Result<HaReport, FactError> {
         // Older scripts do not report this.
         witness_change_pending: keys.get("witnesses_change") == Some(&"yes"),
         witness_lists: parse_witness_lists(keys.get("witness_lists").copied().unwrap_or_default())?,
-        new_chunks_unknown_reason: keys.get("new_chunks").and_then(|v| v.strip_prefix("unknown: ")).map(str::to_owned),
-        readiness: keys.get("ready_age").and_then(|age| age.parse().ok()).map(|age| StandbyReadiness { age, obstacles }),
+        new_chunks_unknown_reason: keys
+            .get("new_chunks")
+            .and_then(|v| v.strip_prefix("unknown: "))
+            .map(str::to_owned),
+        readiness: keys
+            .get("ready_age")
+            .and_then(|age| age.parse().ok())
+            .map(|age| StandbyReadiness { age, obstacles }),
         votes: were_queried.then_some(votes),
         rolled_back: match keys.get("rolled_back").copied() {
             None | Some("no") => None,
-            Some(extent) => Some(parse_enum_variant(extent).ok_or_else(|| FactError::new(NAME, "what was rolled back", extent))?),
+            Some(extent) => Some(
+                parse_enum_variant(extent)
+                    .ok_or_else(|| FactError::new(NAME, "what was rolled back", extent))?,
+            ),
         },
         witness_list_outdated: keys.get("witness_list_outdated") == Some(&"yes"),
         checkpoint_failure: match keys.get("checkpoint_failure").copied() {
             None | Some("") => None,
-            Some(word) => Some(parse_enum_variant(word).ok_or_else(|| FactError::new(NAME, "why checkpoints fail", word))?),
+            Some(word) => Some(
+                parse_enum_variant(word)
+                    .ok_or_else(|| FactError::new(NAME, "why checkpoints fail", word))?,
+            ),
         },
     })
 }
 
-/// Parses lists of addresses such as `10.0.0.1 10.0.0.2;10.0.0.1`. Empty lists, written as `none`, are dropped.
+/// Parses lists of addresses such as `10.0.0.1 10.0.0.2;10.0.0.1`. Empty lists, written as `none`,
+/// are dropped.
 fn parse_witness_lists(text: &str) -> Result<Vec<Vec<Ipv4Addr>>, FactError> {
-    let address = |word: &str| word.parse().map_err(|_| FactError::new(NAME, "lists of witnesses' addresses", text));
-    let list = |words: &str| words.split_whitespace().filter(|w| *w != "none").map(address).collect::<Result<Vec<_>, _>>();
+    let address = |word: &str| {
+        word.parse().map_err(|_| FactError::new(NAME, "lists of witnesses' addresses", text))
+    };
+    let list = |words: &str| {
+        words
+            .split_whitespace()
+            .filter(|w| *w != "none")
+            .map(address)
+            .collect::<Result<Vec<_>, _>>()
+    };
     let lists: Vec<Vec<Ipv4Addr>> = text.split(';').map(list).collect::<Result<_, _>>()?;
     Ok(lists.into_iter().filter(|l| !l.is_empty()).collect())
 }
@@ -429,7 +494,10 @@ mod tests {
     #[test]
     fn parses_an_active_node_on_hold() {
         let report = parse_ha_report(ACTIVE).unwrap();
-        assert_eq!((report.node.as_str(), report.role.as_str(), report.healthy), ("m1", "Primary", Some(true)));
+        assert_eq!(
+            (report.node.as_str(), report.role.as_str(), report.healthy),
+            ("m1", "Primary", Some(true))
+        );
         let hold = report.hold.unwrap();
         assert_eq!((hold.set_by.as_str(), hold.reason.as_str()), ("ann@desk", "new switch"));
         assert!(hold.seconds_left > 0 && report.fault.is_none() && !report.busy);
@@ -439,15 +507,30 @@ mod tests {
     #[test]
     fn parses_free_held_silent_and_unqueried_votes() {
         let with = |votes: &str| {
-            let rest: String = ACTIVE.lines().filter(|l| !l.starts_with("vote")).map(|l| format!("{l}\n")).collect();
+            let rest: String = ACTIVE
+                .lines()
+                .filter(|l| !l.starts_with("vote"))
+                .map(|l| format!("{l}\n"))
+                .collect();
             parse_ha_report(&format!("{rest}{votes}")).unwrap().votes
         };
         let votes = with("vote=10.0.0.1 m2\nvote=10.0.0.2 -\nvote=10.0.0.3 ?\n").unwrap();
         let all: Vec<&WitnessVoteState> = votes.values().collect();
-        assert_eq!(all, [&WitnessVoteState::Held("m2".into()), &WitnessVoteState::Free, &WitnessVoteState::Silent]);
+        assert_eq!(
+            all,
+            [
+                &WitnessVoteState::Held("m2".into()),
+                &WitnessVoteState::Free,
+                &WitnessVoteState::Silent
+            ]
+        );
         assert_eq!(with("votes=busy\n"), None);
-        let change = |line: &str| parse_ha_report(&format!("{ACTIVE}{line}")).unwrap().witness_change_pending;
-        assert!(change("witnesses_change=yes\n") && !change("witnesses_change=no\n") && !change(""));
+        let change = |line: &str| {
+            parse_ha_report(&format!("{ACTIVE}{line}")).unwrap().witness_change_pending
+        };
+        assert!(
+            change("witnesses_change=yes\n") && !change("witnesses_change=no\n") && !change("")
+        );
         assert!(parse_ha_report("vote=nonsense -\n").is_err());
     }
 
@@ -455,9 +538,21 @@ mod tests {
     fn parses_promotion_obstacles_of_a_standby() {
         let ready = |lines: &str| parse_ha_report(&format!("{ACTIVE}{lines}")).unwrap().readiness;
         assert_eq!((ready(""), ready("ready_age=\n")), (None, None));
-        assert_eq!(ready("ready_age=12\n"), Some(StandbyReadiness { age: 12, obstacles: Vec::new() }));
-        let lacks = ready("ready_age=12\nlacks=votes 1 of 3 witnesses answer\nlacks=account there is no user mfs\n").unwrap().obstacles;
-        assert_eq!(lacks.iter().map(PromotionObstacle::blocks_switchover).collect::<Vec<_>>(), [false, true]);
+        assert_eq!(
+            ready("ready_age=12\n"),
+            Some(StandbyReadiness { age: 12, obstacles: Vec::new() })
+        );
+        let lacks = ready(
+            "ready_age=12\n\
+             lacks=votes 1 of 3 witnesses answer\n\
+             lacks=account there is no user mfs\n",
+        )
+        .unwrap()
+        .obstacles;
+        assert_eq!(
+            lacks.iter().map(PromotionObstacle::blocks_switchover).collect::<Vec<_>>(),
+            [false, true]
+        );
         assert_eq!(lacks[1].reason, "there is no user mfs");
     }
 
@@ -468,15 +563,34 @@ mod tests {
             (report.unhealthy_reason(), report.readiness.unwrap().obstacles[0].volume_problem)
         };
         let expected = (UnhealthyReason::Switchover, Some(VolumeProblem::MountPointInUse));
-        assert_eq!(classify("why=moving\nlacks=volume busy\ncode=switchover moving\ncode=mount-point-in-use busy\n"), expected);
-        assert_eq!(classify("why=planned switchover to m2 (x)\nlacks=volume tmpfs is mounted at /data\n"), expected);
-        assert_eq!(classify("lacks=mount tmpfs is mounted at /data\n"), (UnhealthyReason::Other, None));
+        assert_eq!(
+            classify(
+                "why=moving\n\
+                 lacks=volume busy\n\
+                 code=switchover moving\n\
+                 code=mount-point-in-use busy\n"
+            ),
+            expected
+        );
+        assert_eq!(
+            classify(
+                "why=planned switchover to m2 (x)\n\
+                 lacks=volume tmpfs is mounted at /data\n"
+            ),
+            expected
+        );
+        assert_eq!(
+            classify("lacks=mount tmpfs is mounted at /data\n"),
+            (UnhealthyReason::Other, None)
+        );
     }
 
     #[test]
     fn parses_witness_lists() {
-        let lists =
-            |line: &str| parse_ha_report(&format!("{ACTIVE}{line}")).map(|r| r.witness_lists.iter().map(Vec::len).collect::<Vec<_>>());
+        let lists = |line: &str| {
+            parse_ha_report(&format!("{ACTIVE}{line}"))
+                .map(|r| r.witness_lists.iter().map(Vec::len).collect::<Vec<_>>())
+        };
         assert_eq!(lists("witness_lists=10.0.0.1 10.0.0.2 10.0.0.3;10.0.0.1\n").unwrap(), [3, 1]);
         assert_eq!(lists("witness_lists=10.0.0.1;none\n").unwrap(), [1]);
         for none in ["witness_lists=\n", "witness_lists=none\n", ""] {
@@ -487,9 +601,15 @@ mod tests {
 
     #[test]
     fn parses_metadata_volume_space() {
-        assert_eq!(parse_ha_report(ACTIVE).unwrap().space.unwrap().describe(), "7012 of 7894 MiB free, 394 MiB in reserve");
+        assert_eq!(
+            parse_ha_report(ACTIVE).unwrap().space.unwrap().describe(),
+            "7012 of 7894 MiB free, 394 MiB in reserve"
+        );
         let full = MetadataVolumeSpace::parse("full 3 505 0").unwrap();
-        assert_eq!((full.state, full.describe().as_str()), (SpaceState::Full, "3 of 505 MiB free, no reserve"));
+        assert_eq!(
+            (full.state, full.describe().as_str()),
+            (SpaceState::Full, "3 of 505 MiB free, no reserve")
+        );
         for other in ["", "ok", "ok 1 2", "fine 1 2 3", "low x 2 3"] {
             assert_eq!(MetadataVolumeSpace::parse(other), None, "{other}");
         }
@@ -497,22 +617,33 @@ mod tests {
 
     #[test]
     fn a_missing_key_is_named() {
-        let without: String = ACTIVE.lines().filter(|l| !l.starts_with("busy=")).map(|l| format!("{l}\n")).collect();
+        let without: String =
+            ACTIVE.lines().filter(|l| !l.starts_with("busy=")).map(|l| format!("{l}\n")).collect();
         assert!(parse_ha_report(&without).unwrap_err().to_string().contains("the key busy"));
         assert!(parse_ha_report("usage\n").is_err());
     }
 
     #[test]
     fn parses_a_rollback_and_an_outdated_witness_list() {
-        let parse =
-            |lines: &str| parse_ha_report(&format!("{ACTIVE}{lines}")).map(|report| (report.rolled_back, report.witness_list_outdated));
+        let parse = |lines: &str| {
+            parse_ha_report(&format!("{ACTIVE}{lines}"))
+                .map(|report| (report.rolled_back, report.witness_list_outdated))
+        };
         assert_eq!(parse(""), Ok((None, false)));
         assert_eq!(parse("rolled_back=no\nwitness_list_outdated=no\n"), Ok((None, false)));
         assert_eq!(parse("rolled_back=disk\n"), Ok((Some(RollbackExtent::Disk), false)));
-        assert_eq!(parse("rolled_back=system\nwitness_list_outdated=yes\n"), Ok((Some(RollbackExtent::System), true)));
+        assert_eq!(
+            parse("rolled_back=system\nwitness_list_outdated=yes\n"),
+            Ok((Some(RollbackExtent::System), true))
+        );
         assert!(parse("rolled_back=perhaps\n").is_err());
-        let failure = |word: &str| parse_ha_report(&format!("{ACTIVE}checkpoint_failure={word}\n")).unwrap().checkpoint_failure;
-        let expected = [None, Some(CheckpointFailure::DiskUnreadable), Some(CheckpointFailure::PeerSilent)];
+        let failure = |word: &str| {
+            parse_ha_report(&format!("{ACTIVE}checkpoint_failure={word}\n"))
+                .unwrap()
+                .checkpoint_failure
+        };
+        let expected =
+            [None, Some(CheckpointFailure::DiskUnreadable), Some(CheckpointFailure::PeerSilent)];
         assert_eq!(["", "disk-unreadable", "peer-silent"].map(failure), expected);
     }
 }

@@ -1,8 +1,8 @@
-//! Finds what keeps a mount busy: processes with a directory, file or executable under it, and uses by the kernel itself. The entry points
-//! are [`holder_probe`] and [`parse_holders`].
+//! Finds what keeps a mount busy: processes with a directory, file or executable under it, and uses
+//! by the kernel itself. The entry points are [`holder_probe`] and [`parse_holders`].
 //!
-//! The probe takes one round trip and needs neither fuser nor lsof. It reads only `/proc` and `/sys`, never the mount, so it also works for
-//! a mount that hangs.
+//! The probe takes one round trip and needs neither fuser nor lsof. It reads only `/proc` and
+//! `/sys`, never the mount, so it also works for a mount that hangs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,7 +14,8 @@ use super::mount::unescape_octal;
 use super::{FactError, ShellProbe, split_sections};
 
 const NAME: &str = "holders";
-/// Timeout for reading the maps or names of processes. A process that hangs in a page fault can block such a read.
+/// Timeout for reading the maps or names of processes. A process that hangs in a page fault can
+/// block such a read.
 const PROC_READ_TIMEOUT_SECS: u32 = 10;
 
 /// The way in which a process or the kernel uses a mount.
@@ -46,7 +47,8 @@ pub enum MountUse {
 pub struct MountHolder {
     /// Process id; 0 for the kernel.
     pub pid: u32,
-    /// Name of the process, at most 15 characters as the kernel keeps it; for the kernel the device or file system.
+    /// Name of the process, at most 15 characters as the kernel keeps it; for the kernel the device
+    /// or file system.
     pub process: String,
     /// The process's user: the name if the node knows it, else the number.
     pub user: String,
@@ -61,7 +63,9 @@ impl fmt::Display for MountHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { pid, process, user, kind, path } = self;
         match kind {
-            MountUse::Directory => write!(f, "{process} (pid {pid}, {user}) has its working directory in {path}"),
+            MountUse::Directory => {
+                write!(f, "{process} (pid {pid}, {user}) has its working directory in {path}")
+            }
             MountUse::Root => write!(f, "{process} (pid {pid}, {user}) has its root at {path}"),
             MountUse::Program => write!(f, "{process} (pid {pid}, {user}) runs the program {path}"),
             MountUse::Open => write!(f, "{process} (pid {pid}, {user}) has {path} open"),
@@ -69,7 +73,11 @@ impl fmt::Display for MountHolder {
             MountUse::Loop => write!(f, "{process} of the kernel uses {path}"),
             MountUse::Swap => write!(f, "the kernel swaps to {path}"),
             MountUse::Mount => write!(f, "a file system ({process}) is mounted on {path}"),
-            MountUse::Export => write!(f, "the NFS server exports {path}, until you run `systemctl stop nfs-server` on that node"),
+            MountUse::Export => write!(
+                f,
+                "the NFS server exports {path}, until you run `systemctl stop nfs-server` on that \
+                 node"
+            ),
         }
     }
 }
@@ -83,23 +91,34 @@ pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
         .iter()
         .map(|p| {
             let glob = escape_glob(p);
-            format!("-lname {} -o -lname {}", shell::shell_quote(&glob), shell::shell_quote(&format!("{glob}/*")))
+            format!(
+                "-lname {} -o -lname {}",
+                shell::shell_quote(&glob),
+                shell::shell_quote(&format!("{glob}/*"))
+            )
         })
         .collect();
-    let needles: Vec<String> = mount_points.iter().map(|p| format!("-e {}", shell::shell_quote(&format!(" {p}/")))).collect();
+    let needles: Vec<String> = mount_points
+        .iter()
+        .map(|p| format!("-e {}", shell::shell_quote(&format!(" {p}/"))))
+        .collect();
     if mount_points.is_empty() {
         return ShellProbe { name: NAME.to_owned(), script: ":".to_owned() };
     }
     let script = format!(
-        "links=$(find /proc/[0-9]*/cwd /proc/[0-9]*/root /proc/[0-9]*/exe /proc/[0-9]*/fd -maxdepth 1 -type l \\( {tests} \\) -printf '%p|%l\\n' 2>/dev/null)\n\
+        "links=$(find /proc/[0-9]*/cwd /proc/[0-9]*/root /proc/[0-9]*/exe /proc/[0-9]*/fd \
+         -maxdepth 1 -type l \\( {tests} \\) -printf '%p|%l\\n' 2>/dev/null)\n\
          maps=$(timeout -k 1 {PROC_READ_TIMEOUT_SECS} grep -sF {needles} /proc/[0-9]*/maps)\n\
          echo '== links'; printf '%s\\n' \"$links\" \"$maps\"\n\
-         pids=$(printf '%s\\n' \"$links\" \"$maps\" | sed -n 's|^/proc/\\([0-9][0-9]*\\)/.*|\\1|p' | sort -u)\n\
+         pids=$(printf '%s\\n' \"$links\" \"$maps\" | sed -n 's|^/proc/\\([0-9][0-9]*\\)/.*|\\1|p' \
+         | sort -u)\n\
          set --; for p in $pids; do set -- \"$@\" \"/proc/$p/status\"; done\n\
          echo '== processes'\n\
          [ $# -eq 0 ] || {{\n\
-         status=$(timeout -k 1 {PROC_READ_TIMEOUT_SECS} grep -sHE '^(Name|Uid):' \"$@\"); printf '%s\\n' \"$status\"\n\
-         uids=$(printf '%s\\n' \"$status\" | sed -n 's|.*:Uid:[^0-9]*\\([0-9][0-9]*\\).*|\\1|p' | sort -u)\n\
+         status=$(timeout -k 1 {PROC_READ_TIMEOUT_SECS} grep -sHE '^(Name|Uid):' \"$@\"); printf \
+         '%s\\n' \"$status\"\n\
+         uids=$(printf '%s\\n' \"$status\" | sed -n 's|.*:Uid:[^0-9]*\\([0-9][0-9]*\\).*|\\1|p' | \
+         sort -u)\n\
          echo '== users'; timeout -k 1 {PROC_READ_TIMEOUT_SECS} getent passwd $uids\n\
          }}\n\
          echo '== loops'; grep -sH '' /sys/block/loop*/loop/backing_file\n\
@@ -115,13 +134,16 @@ pub fn holder_probe(mount_points: &[String]) -> ShellProbe {
 
 /// Escapes `path` into a glob pattern that matches only itself.
 fn escape_glob(path: &str) -> String {
-    path.chars().flat_map(|c| ("*?[\\".contains(c)).then_some('\\').into_iter().chain([c])).collect()
+    path.chars()
+        .flat_map(|c| ("*?[\\".contains(c)).then_some('\\').into_iter().chain([c]))
+        .collect()
 }
 
-/// Parses the output of [`holder_probe`] for the same mount points. Malformed lines are skipped, because a file name may contain a line
-/// break.
+/// Parses the output of [`holder_probe`] for the same mount points. Malformed lines are skipped,
+/// because a file name may contain a line break.
 pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByMount, FactError> {
-    let mut holders: HoldersByMount = mount_points.iter().map(|p| (p.clone(), Vec::new())).collect();
+    let mut holders: HoldersByMount =
+        mount_points.iter().map(|p| (p.clone(), Vec::new())).collect();
     if mount_points.is_empty() {
         return Ok(holders);
     }
@@ -137,25 +159,46 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
         let [process, user] = names.get(&pid).copied().unwrap_or(["?"; 2]).map(str::to_owned);
         MountHolder { pid, process, user, kind, path }
     };
-    let kernel_holder =
-        |process: &str, kind, path| MountHolder { pid: 0, process: process.to_owned(), user: "kernel".to_owned(), kind, path };
-    let first_words = |section: &str| lines(section).iter().filter_map(|l| l.split_whitespace().next()).map(unescape_octal);
+    let kernel_holder = |process: &str, kind, path| MountHolder {
+        pid: 0,
+        process: process.to_owned(),
+        user: "kernel".to_owned(),
+        kind,
+        path,
+    };
+    let first_words = |section: &str| {
+        lines(section).iter().filter_map(|l| l.split_whitespace().next()).map(unescape_octal)
+    };
     // A file may be open several times, and each client of an export has a line.
-    let mut unique: BTreeSet<MountHolder> = lines("links").iter().filter_map(|l| parse_process_reference(l)).map(process_holder).collect();
+    let mut unique: BTreeSet<MountHolder> = lines("links")
+        .iter()
+        .filter_map(|l| parse_process_reference(l))
+        .map(process_holder)
+        .collect();
     unique.extend(first_words("exports").map(|path| kernel_holder("nfsd", MountUse::Export, path)));
     let mut all = Vec::from_iter(unique);
     all.extend(first_words("swaps").map(|file| kernel_holder("swap", MountUse::Swap, file)));
-    let loops = lines("loops").iter().filter_map(|l| l.strip_prefix("/sys/block/")?.split_once("/loop/backing_file:"));
-    all.extend(loops.map(|(device, file)| kernel_holder(&format!("/dev/{device}"), MountUse::Loop, file.to_owned())));
+    let loops = lines("loops")
+        .iter()
+        .filter_map(|l| l.strip_prefix("/sys/block/")?.split_once("/loop/backing_file:"));
+    all.extend(loops.map(|(device, file)| {
+        kernel_holder(&format!("/dev/{device}"), MountUse::Loop, file.to_owned())
+    }));
     for line in lines("mounts") {
         if let [source, target, ..] = line.split(' ').collect::<Vec<_>>()[..] {
-            all.push(kernel_holder(&unescape_octal(source), MountUse::Mount, unescape_octal(target)));
+            all.push(kernel_holder(
+                &unescape_octal(source),
+                MountUse::Mount,
+                unescape_octal(target),
+            ));
         }
     }
     all.sort();
     for holder in all {
         let only_below = matches!(holder.kind, MountUse::Loop | MountUse::Swap | MountUse::Mount);
-        let enclosing = mount_points.iter().filter(|p| is_strictly_below(&holder.path, p) || (holder.path == **p && !only_below));
+        let enclosing = mount_points
+            .iter()
+            .filter(|p| is_strictly_below(&holder.path, p) || (holder.path == **p && !only_below));
         // The holder belongs to the innermost of the probed mounts.
         if let Some(mount) = enclosing.max_by_key(|p| p.len()) {
             holders.entry(mount.clone()).or_default().push(holder);
@@ -166,11 +209,12 @@ pub fn parse_holders(mount_points: &[String], output: &str) -> Result<HoldersByM
 
 /// Returns whether `path` is inside the directory `mount`, and is not that directory itself.
 fn is_strictly_below(path: &str, mount: &str) -> bool {
-    path.strip_prefix(mount.trim_end_matches('/')).is_some_and(|rest| rest.starts_with('/') && rest.len() > 1)
+    path.strip_prefix(mount.trim_end_matches('/'))
+        .is_some_and(|rest| rest.starts_with('/') && rest.len() > 1)
 }
 
-/// Parses `/proc/PID/cwd|TARGET` as find prints it, or `/proc/PID/maps:RANGE … INODE PATH` as grep does, into the process id, the kind of
-/// use and the path.
+/// Parses `/proc/PID/cwd|TARGET` as find prints it, or `/proc/PID/maps:RANGE … INODE PATH` as grep
+/// does, into the process id, the kind of use and the path.
 fn parse_process_reference(line: &str) -> Option<(u32, MountUse, String)> {
     let (pid, rest) = line.strip_prefix("/proc/")?.split_once('/')?;
     let pid = pid.parse().ok()?;
@@ -189,8 +233,9 @@ fn parse_process_reference(line: &str) -> Option<(u32, MountUse, String)> {
     Some((pid, kind, target.to_owned()))
 }
 
-/// Returns the process name and user name for each process id. `status` has lines of `/proc/PID/status` prefixed with the file's name, and
-/// `passwd` has lines in the format of `/etc/passwd`.
+/// Returns the process name and user name for each process id. `status` has lines of
+/// `/proc/PID/status` prefixed with the file's name, and `passwd` has lines in the format of
+/// `/etc/passwd`.
 fn parse_process_names<'a>(status: &[&'a str], passwd: &[&'a str]) -> BTreeMap<u32, [&'a str; 2]> {
     let user_names: BTreeMap<&str, &str> = passwd
         .iter()
@@ -202,7 +247,10 @@ fn parse_process_names<'a>(status: &[&'a str], passwd: &[&'a str]) -> BTreeMap<u
         .collect();
     let mut names: BTreeMap<u32, [&str; 2]> = BTreeMap::new();
     for line in status {
-        let Some((pid, rest)) = line.strip_prefix("/proc/").and_then(|l| l.split_once("/status:")) else { continue };
+        let Some((pid, rest)) = line.strip_prefix("/proc/").and_then(|l| l.split_once("/status:"))
+        else {
+            continue;
+        };
         let (Ok(pid), Some((key, value))) = (pid.parse(), rest.split_once(":\t")) else { continue };
         let [process, user] = names.entry(pid).or_insert(["?"; 2]);
         match key {
@@ -217,14 +265,21 @@ fn parse_process_names<'a>(status: &[&'a str], passwd: &[&'a str]) -> BTreeMap<u
     names
 }
 
-/// Returns the holders that remain when all of `mount_points` are unmounted, that is, all except those nested mounts themselves.
-pub fn holders_after_unmount<'a>(holders: &'a [MountHolder], mount_points: &'a [&str]) -> impl Iterator<Item = &'a MountHolder> {
-    holders.iter().filter(move |h| h.kind != MountUse::Mount || !mount_points.contains(&h.path.as_str()))
+/// Returns the holders that remain when all of `mount_points` are unmounted, that is, all except
+/// those nested mounts themselves.
+pub fn holders_after_unmount<'a>(
+    holders: &'a [MountHolder],
+    mount_points: &'a [&str],
+) -> impl Iterator<Item = &'a MountHolder> {
+    holders
+        .iter()
+        .filter(move |h| h.kind != MountUse::Mount || !mount_points.contains(&h.path.as_str()))
 }
 
 /// Describes at most `limit` holders on one line, followed by the number of the others.
 pub fn summarize_holders(holders: &[MountHolder], limit: usize) -> String {
-    let mut descriptions: Vec<String> = holders.iter().take(limit).map(MountHolder::to_string).collect();
+    let mut descriptions: Vec<String> =
+        holders.iter().take(limit).map(MountHolder::to_string).collect();
     if holders.len() > limit {
         descriptions.push(format!("and {} more", holders.len() - limit));
     }
@@ -233,7 +288,8 @@ pub fn summarize_holders(holders: &[MountHolder], limit: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Tests the search for holders of a mount, with sample output and with real processes on this machine.
+    //! Tests the search for holders of a mount, with sample output and with real processes on this
+    //! machine.
 
     use std::process::{Command, Stdio};
 
@@ -281,12 +337,14 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
     fn every_kind_of_holder_is_reported() {
         let paths = owned_paths(&["/mnt/mfs", "/mnt/idle"]);
         let holders = parse_holders(&paths, TEXT).unwrap();
-        let descriptions: Vec<String> = holders["/mnt/mfs"].iter().map(ToString::to_string).collect();
+        let descriptions: Vec<String> =
+            holders["/mnt/mfs"].iter().map(ToString::to_string).collect();
         assert_eq!(
             descriptions,
             [
                 "/dev/loop0 of the kernel uses /mnt/mfs/disk.img",
-                "the NFS server exports /mnt/mfs, until you run `systemctl stop nfs-server` on that node",
+                "the NFS server exports /mnt/mfs, until you run `systemctl stop nfs-server` on \
+                 that node",
                 "the kernel swaps to /mnt/mfs/swap",
                 "a file system (tmpfs) is mounted on /mnt/mfs/my tmp",
                 "x y (pid 9, 4711) has its root at /mnt/mfs",
@@ -297,7 +355,10 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
             ]
         );
         assert!(holders["/mnt/idle"].is_empty());
-        assert_eq!(super::summarize_holders(&holders["/mnt/mfs"][4..], 1), "x y (pid 9, 4711) has its root at /mnt/mfs; and 4 more");
+        assert_eq!(
+            super::summarize_holders(&holders["/mnt/mfs"][4..], 1),
+            "x y (pid 9, 4711) has its root at /mnt/mfs; and 4 more"
+        );
     }
 
     #[test]
@@ -326,22 +387,32 @@ tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
         };
         let mut one = sleep(&held, &file);
         let mut other = sleep(&twin, std::path::Path::new("/dev/null"));
-        let mount_points: Vec<String> = [&held, &idle].iter().map(|p| p.display().to_string()).collect();
+        let mount_points: Vec<String> =
+            [&held, &idle].iter().map(|p| p.display().to_string()).collect();
         let text = run_shell(&holder_probe(&mount_points).script);
         for child in [&mut one, &mut other] {
             child.kill().unwrap();
             child.wait().unwrap();
         }
         let holders = parse_holders(&mount_points, &text).unwrap();
-        let uses: Vec<(u32, MountUse)> = holders[&mount_points[0]].iter().map(|h| (h.pid, h.kind)).collect();
+        let uses: Vec<(u32, MountUse)> =
+            holders[&mount_points[0]].iter().map(|h| (h.pid, h.kind)).collect();
         assert_eq!(uses, [(one.id(), MountUse::Directory), (one.id(), MountUse::Open)], "{text}");
-        assert!(holders[&mount_points[0]].iter().all(|h| h.process == "sleep" && !h.user.is_empty() && h.user != "?"), "{holders:?}");
+        assert!(
+            holders[&mount_points[0]]
+                .iter()
+                .all(|h| h.process == "sleep" && !h.user.is_empty() && h.user != "?"),
+            "{holders:?}"
+        );
         assert!(holders[&mount_points[1]].is_empty(), "{holders:?}");
     }
 
     proptest::proptest! {
         #[test]
-        fn parser_never_panics(text in "(== (links|processes|users|loops|swaps|mounts)\n|[ -~\t]{0,40}\n|/proc/[0-9]{1,12}/(maps:|fd/1[|]|status:)[ -~]{0,20}\n){0,12}") {
+        fn parser_never_panics(text in "(== (links|processes|users|loops|swaps|mounts)\n\
+                                        |[ -~\t]{0,40}\n\
+                                        |/proc/[0-9]{1,12}/(maps:|fd/1[|]|status:)[ -~]{0,20}\n\
+                                        ){0,12}") {
             let _ = parse_holders(&owned_paths(&["/mnt/mfs", "/"]), &text);
         }
     }

@@ -1,5 +1,5 @@
-//! Probes the id files that show which MooseFS file system a chunkserver and its disks belong to. The entry points are [`identity_probe`]
-//! and [`parse_identity`].
+//! Probes the id files that show which MooseFS file system a chunkserver and its disks belong to.
+//! The entry points are [`identity_probe`] and [`parse_identity`].
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,8 @@ pub struct ChunkserverIdentity {
     pub has_unread_disk: bool,
 }
 
-/// Builds the probe that reads a chunkserver's `id_file` (`chunkserverid.mfs`) and the `.metaid` in each of its data directories.
+/// Builds the probe that reads a chunkserver's `id_file` (`chunkserverid.mfs`) and the `.metaid` in
+/// each of its data directories.
 pub fn identity_probe(id_file: &str, disks: &[&str]) -> ShellProbe {
     let script = format!(
         "set --; for d in {}; do [ ! -s \"$d/.metaid\" ] || set -- \"$@\" \"$d\"; done\n\
@@ -36,7 +37,8 @@ pub fn identity_probe(id_file: &str, disks: &[&str]) -> ShellProbe {
     ShellProbe { name: NAME.to_owned(), script }
 }
 
-/// Parses the output of [`identity_probe`]. Ids that are zero, or of a length that MooseFS does not write, are omitted.
+/// Parses the output of [`identity_probe`]. Ids that are zero, or of a length that MooseFS does not
+/// write, are omitted.
 pub fn parse_identity(output: &str) -> Result<ChunkserverIdentity, FactError> {
     let [disks, ids, server_ids] = super::split_parts(NAME, output)?;
     let number = |line: &str, digits: usize| {
@@ -47,12 +49,16 @@ pub fn parse_identity(output: &str) -> Result<ChunkserverIdentity, FactError> {
     let has_unread_disk = ids.iter().flatten().count() != disks.lines().count();
     let mut identity = ChunkserverIdentity { has_unread_disk, ..ChunkserverIdentity::default() };
     if ids.len() == disks.lines().count() {
-        let known = disks.lines().zip(ids).filter_map(|(disk, id)| Some((disk.to_owned(), u64::try_from(id?).ok()?)));
+        let known = disks
+            .lines()
+            .zip(ids)
+            .filter_map(|(disk, id)| Some((disk.to_owned(), u64::try_from(id?).ok()?)));
         identity.disks = known.filter(|(_, id)| *id != 0).collect();
     }
     if let Some(server_ids) = number(server_ids.trim(), 20) {
         identity.server_id = u16::try_from(server_ids >> 64).ok().filter(|id| *id != 0);
-        identity.metadata_id = u64::try_from(server_ids & u128::from(u64::MAX)).ok().filter(|id| *id != 0);
+        identity.metadata_id =
+            u64::try_from(server_ids & u128::from(u64::MAX)).ok().filter(|id| *id != 0);
     }
     Ok(identity)
 }
@@ -69,14 +75,34 @@ mod tests {
         dir.write("c/.metaid", u64::MAX.to_be_bytes());
         let read = || {
             parse_identity(&run_shell(
-                &identity_probe(&dir.path_of("id"), &[&dir.path_of("a b"), &dir.path_of("new"), &dir.path_of("c")]).script,
+                &identity_probe(
+                    &dir.path_of("id"),
+                    &[&dir.path_of("a b"), &dir.path_of("new"), &dir.path_of("c")],
+                )
+                .script,
             ))
             .unwrap()
         };
         let disks = BTreeMap::from([(dir.path_of("a b"), 7), (dir.path_of("c"), u64::MAX)]);
-        assert_eq!(read(), ChunkserverIdentity { server_id: None, metadata_id: None, disks: disks.clone(), has_unread_disk: false });
+        assert_eq!(
+            read(),
+            ChunkserverIdentity {
+                server_id: None,
+                metadata_id: None,
+                disks: disks.clone(),
+                has_unread_disk: false
+            }
+        );
         dir.write("id", [&[0, 3][..], &9_u64.to_be_bytes()].concat());
-        assert_eq!(read(), ChunkserverIdentity { server_id: Some(3), metadata_id: Some(9), disks, has_unread_disk: false });
+        assert_eq!(
+            read(),
+            ChunkserverIdentity {
+                server_id: Some(3),
+                metadata_id: Some(9),
+                disks,
+                has_unread_disk: false
+            }
+        );
         dir.write("c/.metaid", "torn");
         assert_eq!((read().server_id, read().has_unread_disk), (Some(3), true));
     }

@@ -1,8 +1,9 @@
-//! The format of the journal of runs, which records each command, its operator and its result as one JSON object per line. Start with
-//! [`JournalEntry`].
+//! The format of the journal of runs, which records each command, its operator and its result as
+//! one JSON object per line. Start with [`JournalEntry`].
 //!
-//! Each run writes one line when it begins and one when it ends; a run without the second was interrupted. [`journal_probe`] reads the last
-//! drill, the last switchover and the last application of an inventory from the journal on a master. Malformed lines are ignored.
+//! Each run writes one line when it begins and one when it ends; a run without the second was
+//! interrupted. [`journal_probe`] reads the last drill, the last switchover and the last
+//! application of an inventory from the journal on a master. Malformed lines are ignored.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,9 @@ use crate::inventory::layout::JOURNAL_FILE;
 
 /// How much of the journal's end is searched, which is enough for thousands of runs.
 const TAIL_BYTES: u32 = 1 << 20;
-/// Matches the first entry of a run that applies an inventory to the nodes. Options, some with a value, may precede the subcommand.
-const APPLYING_RUN_PATTERN: &str =
-    r#"^[{]"event":"begin".*"command":"[^ ]+( -[^ ]+( [^- ][^ ]*)?)* (provision|adopt|rotate-secrets|upgrade|tenant|node|disk)[ "]"#;
+/// Matches the first entry of a run that applies an inventory to the nodes. Options, some with a
+/// value, may precede the subcommand.
+const APPLYING_RUN_PATTERN: &str = r#"^[{]"event":"begin".*"command":"[^ ]+( -[^ ]+( [^- ][^ ]*)?)* (provision|adopt|rotate-secrets|upgrade|tenant|node|disk)[ "]"#;
 
 /// One line of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +49,8 @@ pub struct RunEnd {
     pub run: String,
     /// RFC 3339.
     pub time: String,
-    /// The text of a [`RunResult`]. It is a string because other versions of mfsctl write to the same journal.
+    /// The text of a [`RunResult`]. It is a string because other versions of mfsctl write to the
+    /// same journal.
     pub result: String,
     /// Seconds it took.
     pub seconds: u64,
@@ -174,7 +176,8 @@ pub struct ClientWriteStats {
     /// Why it stopped early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// The writes that the drill waited for before the first move and after each move, in that order.
+    /// The writes that the drill waited for before the first move and after each move, in that
+    /// order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub confirmed: Vec<ConfirmedWrites>,
 }
@@ -242,7 +245,8 @@ pub struct LastSwitchover {
     pub from: String,
     /// The node that served after it.
     pub to: String,
-    /// Longest time without an answer at the virtual address, milliseconds, as a probe on another node saw it.
+    /// Longest time without an answer at the virtual address, milliseconds, as a probe on another
+    /// node saw it.
     pub gap_ms: Option<u64>,
     /// From the request to the last step, milliseconds.
     pub total_ms: u64,
@@ -291,12 +295,14 @@ impl RunEnd {
     }
 }
 
-/// Builds the probe that prints three lines of a master's journal: the last drill, the last run that applied an inventory, and the last
-/// switchover.
+/// Builds the probe that prints three lines of a master's journal: the last drill, the last run
+/// that applied an inventory, and the last switchover.
 pub fn journal_probe() -> ShellProbe {
     let find = r#"/"receipt":[{]/ { last = $0 } /"drill":[{]/ { drill = $0 } END { print drill; print applied; print last }"#;
-    let script =
-        format!("[ -s {JOURNAL_FILE} ] && tail -c {TAIL_BYTES} {JOURNAL_FILE} | awk '/{APPLYING_RUN_PATTERN}/ {{ applied = $0 }} {find}'");
+    let script = format!(
+        "[ -s {JOURNAL_FILE} ] && tail -c {TAIL_BYTES} {JOURNAL_FILE} | awk \
+         '/{APPLYING_RUN_PATTERN}/ {{ applied = $0 }} {find}'"
+    );
     ShellProbe { name: "journal".to_owned(), script }
 }
 
@@ -305,7 +311,8 @@ pub fn parse_last_drill(output: &str) -> Option<LastDrill> {
     serde_json::from_str::<RunEnd>(output.lines().next()?).ok()?.last_drill()
 }
 
-/// Returns the last run that applied an inventory from the second line of the output of [`journal_probe`], if there was one.
+/// Returns the last run that applied an inventory from the second line of the output of
+/// [`journal_probe`], if there was one.
 pub fn parse_last_applied(output: &str) -> Option<RunBegin> {
     match serde_json::from_str(output.lines().nth(1)?) {
         Ok(JournalEntry::Begin(begin)) => Some(begin),
@@ -313,7 +320,8 @@ pub fn parse_last_applied(output: &str) -> Option<RunBegin> {
     }
 }
 
-/// Returns the last switchover from the last line of the output of [`journal_probe`], if there was one.
+/// Returns the last switchover from the last line of the output of [`journal_probe`], if there was
+/// one.
 pub fn parse_last_switchover(output: &str) -> Option<LastSwitchover> {
     serde_json::from_str::<RunEnd>(output.lines().last()?).ok()?.switchover()
 }
@@ -329,10 +337,18 @@ mod tests {
     fn parses_timings_of_the_last_switchover() {
         let switchover = parse_last_switchover(&format!("{LINE}\n")).unwrap();
         assert_eq!(
-            (switchover.from.as_str(), switchover.to.as_str(), switchover.gap_ms, switchover.total_ms),
+            (
+                switchover.from.as_str(),
+                switchover.to.as_str(),
+                switchover.gap_ms,
+                switchover.total_ms
+            ),
             ("node1", "node2", Some(5200), 17_300)
         );
-        assert_eq!((switchover.run.as_str(), switchover.result.as_str()), ("20261122T131000-1a2b", "done"));
+        assert_eq!(
+            (switchover.run.as_str(), switchover.result.as_str()),
+            ("20261122T131000-1a2b", "done")
+        );
         assert_eq!(parse_last_switchover(&LINE.replace("5200", "null")).unwrap().gap_ms, None);
     }
 
@@ -345,7 +361,12 @@ mod tests {
 
     #[test]
     fn serialized_entries_are_parsed_back() {
-        let timings = SwitchoverTimings { from: "a".into(), to: "b".into(), total_ms: 3, ..SwitchoverTimings::default() };
+        let timings = SwitchoverTimings {
+            from: "a".into(),
+            to: "b".into(),
+            total_ms: 3,
+            ..SwitchoverTimings::default()
+        };
         let end = RunEnd {
             run: "r".into(),
             time: "t".into(),
@@ -353,11 +374,18 @@ mod tests {
             seconds: 1,
             hosts: BTreeMap::new(),
             timings: Some(timings),
-            drill: Some(Box::new(DrillRecord { crash: true, gap_ms: Some(9), ..DrillRecord::default() })),
+            drill: Some(Box::new(DrillRecord {
+                crash: true,
+                gap_ms: Some(9),
+                ..DrillRecord::default()
+            })),
         };
         let line = serde_json::to_string(&JournalEntry::End(end)).unwrap();
         let drill = parse_last_drill(&format!("{line}\n{LINE}\n")).unwrap();
-        assert_eq!((drill.crash, drill.gap_ms, line.contains("\"drill\":{")), (true, Some(9), true));
+        assert_eq!(
+            (drill.crash, drill.gap_ms, line.contains("\"drill\":{")),
+            (true, Some(9), true)
+        );
         assert_eq!(parse_last_drill(&format!("\n{LINE}\n")), None);
         assert!(line.contains("\"receipt\":{"), "what grep looks for: {line}");
         assert_eq!(parse_last_switchover(&line).unwrap().to, "b");
@@ -370,23 +398,57 @@ mod tests {
             let run = text("r");
             let time = text("t");
             let operator = text("ann@desk");
-            let begin = RunBegin { run, time, operator, cluster: text("c"), command: text(command), version: text("0") };
+            let begin = RunBegin {
+                run,
+                time,
+                operator,
+                cluster: text("c"),
+                command: text(command),
+                version: text("0"),
+            };
             serde_json::to_string(&JournalEntry::Begin(begin)).unwrap()
         };
-        let others = ["mfsctl switchover --yes", "mfsctl -i a.yaml ha hold --reason 'new disk in node 4'", "mfsctl exec node3 -- node x"];
-        for command in ["mfsctl provision", "/usr/bin/mfsctl -v -i a.yaml tenant add b", "mfsctl --inventory=a.yaml node remove n5"] {
-            let lines: Vec<String> = std::iter::once(command).chain(others).map(begin).chain([LINE.to_owned()]).collect();
+        let others = [
+            "mfsctl switchover --yes",
+            "mfsctl -i a.yaml ha hold --reason 'new disk in node 4'",
+            "mfsctl exec node3 -- node x",
+        ];
+        for command in [
+            "mfsctl provision",
+            "/usr/bin/mfsctl -v -i a.yaml tenant add b",
+            "mfsctl --inventory=a.yaml node remove n5",
+        ] {
+            let lines: Vec<String> = std::iter::once(command)
+                .chain(others)
+                .map(begin)
+                .chain([LINE.to_owned()])
+                .collect();
             let dir = FakeNodeDir::with_files(&[("history.jsonl", &(lines.join("\n") + "\n"))]);
-            let output = run_shell(&journal_probe().script.replace(JOURNAL_FILE, &dir.path_of("history.jsonl")));
+            let output = run_shell(
+                &journal_probe().script.replace(JOURNAL_FILE, &dir.path_of("history.jsonl")),
+            );
             assert_eq!(parse_last_applied(&output).unwrap().command, command, "{output}");
-            assert_eq!((parse_last_switchover(&output).unwrap().to, parse_last_drill(&output)), ("node2".to_owned(), None));
+            assert_eq!(
+                (parse_last_switchover(&output).unwrap().to, parse_last_drill(&output)),
+                ("node2".to_owned(), None)
+            );
         }
     }
 
     #[test]
     fn run_results_keep_their_released_texts() {
-        let texts =
-            ["done", "nothing to do", "failed", "input", "refused", "incomplete", "locked", "rolled back", "unknown", "interrupted"];
+        let texts = [
+            "done",
+            "nothing to do",
+            "failed",
+            "input",
+            "refused",
+            "incomplete",
+            "locked",
+            "rolled back",
+            "unknown",
+            "interrupted",
+        ];
         assert_eq!(serde_json::json!(RunResult::ALL), serde_json::json!(texts));
         assert_eq!(texts.map(RunResult::parse), RunResult::ALL.map(Some));
         assert_eq!(RunResult::parse("postponed"), None);

@@ -1,5 +1,5 @@
-//! Probes the expiry times that a master keeps for chunkservers in maintenance mode, in case no operator ends it. The entry points are
-//! [`maintenance_probe`] and [`parse_maintenance_expiries`].
+//! Probes the expiry times that a master keeps for chunkservers in maintenance mode, in case no
+//! operator ends it. The entry points are [`maintenance_probe`] and [`parse_maintenance_expiries`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
@@ -38,7 +38,8 @@ impl MaintenanceExpiry {
 /// Maintenance expiries by the chunkserver's address and port.
 pub type MaintenanceExpiries = BTreeMap<SocketAddrV4, MaintenanceExpiry>;
 
-/// Builds the probe that lists the maintenance expiries stored on a master. It starts no process if there are none.
+/// Builds the probe that lists the maintenance expiries stored on a master. It starts no process if
+/// there are none.
 pub fn maintenance_probe() -> ShellProbe {
     let script = format!(
         "now=; for f in {}/*:*; do [ -f \"$f\" ] || continue; read -r end _ _ rest <\"$f\"\n\
@@ -56,7 +57,10 @@ pub fn parse_maintenance_expiries(output: &str) -> Result<MaintenanceExpiries, F
         let server = fields.next()?.parse().ok()?;
         let seconds_left = fields.next()?.parse().ok()?;
         let (by, note) = fields.next()?.split_once('|')?;
-        Some((server, MaintenanceExpiry { seconds_left, started_by: by.to_owned(), note: note.to_owned() }))
+        Some((
+            server,
+            MaintenanceExpiry { seconds_left, started_by: by.to_owned(), note: note.to_owned() },
+        ))
     };
     output.lines().map(|line| parse_line(line).ok_or_else(|| error(line))).collect()
 }
@@ -69,10 +73,23 @@ mod tests {
 
     #[test]
     fn parses_expiry_times() {
-        let limits = parse_maintenance_expiries("172.16.0.43:9422 1700 ann@desk|new disk\n172.16.0.44:9422 -5 |\n").unwrap();
+        let limits = parse_maintenance_expiries(
+            "172.16.0.43:9422 1700 ann@desk|new disk\n172.16.0.44:9422 -5 |\n",
+        )
+        .unwrap();
         let of = |last, port| &limits[&SocketAddrV4::new(Ipv4Addr::new(172, 16, 0, last), port)];
-        assert_eq!(of(43, 9422), &MaintenanceExpiry { seconds_left: 1700, started_by: "ann@desk".into(), note: "new disk".into() });
-        assert_eq!((of(43, 9422).format_remaining(), of(44, 9422).format_remaining()), ("in 29 min".to_owned(), "now".to_owned()));
+        assert_eq!(
+            of(43, 9422),
+            &MaintenanceExpiry {
+                seconds_left: 1700,
+                started_by: "ann@desk".into(),
+                note: "new disk".into()
+            }
+        );
+        assert_eq!(
+            (of(43, 9422).format_remaining(), of(44, 9422).format_remaining()),
+            ("in 29 min".to_owned(), "now".to_owned())
+        );
         assert!(parse_maintenance_expiries("x\n").is_err());
         assert!(parse_maintenance_expiries("").unwrap().is_empty());
     }

@@ -1,11 +1,13 @@
-//! Probes a metadata directory in depth: its files, their headers, and the changelogs with their gaps, tails and checksums. The entry
-//! points are [`metadata_dir_probe`] and [`parse_metadata_dir`].
+//! Probes a metadata directory in depth: its files, their headers, and the changelogs with their
+//! gaps, tails and checksums. The entry points are [`metadata_dir_probe`] and
+//! [`parse_metadata_dir`].
 //!
-//! The probe reads whole changelogs, so it is not part of every survey. It runs only when metadata is backed up or restored.
+//! The probe reads whole changelogs, so it is not part of every survey. It runs only when metadata
+//! is backed up or restored.
 
 use moosefs::metadata::{
-    BlockChecksum, ChangeRange, ChangeStamp, ChangelogSummary, ChangelogTail, FileSummary, MetadataDirectory, MetadataDirectoryEntry,
-    MetadataFileKind, MetadataSummary,
+    BlockChecksum, ChangeRange, ChangeStamp, ChangelogSummary, ChangelogTail, FileSummary,
+    MetadataDirectory, MetadataDirectoryEntry, MetadataFileKind, MetadataSummary,
 };
 use remote::shell;
 
@@ -14,13 +16,18 @@ use super::{FactError, ShellProbe};
 
 const NAME: &str = "metadata-dir";
 
-/// Builds the probe in which the node program, which the node must have, describes every file in the directory at `path`. Of changelogs
-/// that end long before the newest complete metadata, it reads only the first and last change.
+/// Builds the probe in which the node program, which the node must have, describes every file in
+/// the directory at `path`. Of changelogs that end long before the newest complete metadata, it
+/// reads only the first and last change.
 pub fn metadata_dir_probe(path: &str) -> ShellProbe {
-    ShellProbe { name: NAME.to_owned(), script: shell::shell_join(&metadata_command(&["gather", path])) }
+    ShellProbe {
+        name: NAME.to_owned(),
+        script: shell::shell_join(&metadata_command(&["gather", path])),
+    }
 }
 
-/// Parses the output of [`metadata_dir_probe`] for the same `path`. Fails if the directory could not be listed or the output is truncated.
+/// Parses the output of [`metadata_dir_probe`] for the same `path`. Fails if the directory could
+/// not be listed or the output is truncated.
 pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory, FactError> {
     let mut directory = MetadataDirectory { path: path.to_owned(), ..MetadataDirectory::default() };
     let mut blocks = Vec::new();
@@ -54,20 +61,36 @@ pub fn parse_metadata_dir(path: &str, output: &str) -> Result<MetadataDirectory,
                     hash = Some(digest);
                     continue;
                 }
-                let content =
-                    parse_file_content(&fields, &mut missing, &mut blocks).ok_or_else(|| error("a line of a metadata directory"))?;
-                let file = directory.files.last_mut().ok_or_else(|| error("a file name before its contents"))?;
+                let content = parse_file_content(&fields, &mut missing, &mut blocks)
+                    .ok_or_else(|| error("a line of a metadata directory"))?;
+                let file = directory
+                    .files
+                    .last_mut()
+                    .ok_or_else(|| error("a file name before its contents"))?;
                 // `metadata.crc` has no header.
-                file.content = if file.kind == MetadataFileKind::Checksums { FileSummary::Other } else { content };
+                file.content = if file.kind == MetadataFileKind::Checksums {
+                    FileSummary::Other
+                } else {
+                    content
+                };
             }
         }
     }
     if !ended {
-        return Err(FactError::new(NAME, "the end of the answer", output.lines().last().unwrap_or_default()));
+        return Err(FactError::new(
+            NAME,
+            "the end of the answer",
+            output.lines().last().unwrap_or_default(),
+        ));
     }
-    // A metalogger's directory is also the account's home, where a master saves its metadata in an emergency. Such files are not part of
-    // the metalogger's copy.
-    if directory.files.iter().any(|f| matches!(f.kind, MetadataFileKind::MetaloggerBack(_) | MetadataFileKind::MetaloggerChangelog(_))) {
+    // A metalogger's directory is also the account's home, where a master saves its metadata in an
+    // emergency. Such files are not part of the metalogger's copy.
+    if directory.files.iter().any(|f| {
+        matches!(
+            f.kind,
+            MetadataFileKind::MetaloggerBack(_) | MetadataFileKind::MetaloggerChangelog(_)
+        )
+    }) {
         directory.files.retain(|f| f.kind != MetadataFileKind::Emergency);
     }
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
@@ -80,20 +103,43 @@ fn parse_sha256sum_line(line: &str) -> Option<String> {
     (hex.len() == 64 && hex.bytes().all(|b| b.is_ascii_hexdigit())).then(|| hex.to_owned())
 }
 
-/// Parses the fields of a line that describes a file's content. For a changelog it takes the gaps and blocks collected so far out of
-/// `missing` and `blocks`. Returns `None` if the line is malformed.
-fn parse_file_content(fields: &[&str], missing: &mut Vec<ChangeRange>, blocks: &mut Vec<BlockChecksum>) -> Option<FileSummary> {
+/// Parses the fields of a line that describes a file's content. For a changelog it takes the gaps
+/// and blocks collected so far out of `missing` and `blocks`. Returns `None` if the line is
+/// malformed.
+fn parse_file_content(
+    fields: &[&str],
+    missing: &mut Vec<ChangeRange>,
+    blocks: &mut Vec<BlockChecksum>,
+) -> Option<FileSummary> {
     let number = |text: &str| text.parse::<u64>().ok();
     match *fields {
-        ["head", head, seal] => MetadataSummary::from_probe_fields(head, seal).map(FileSummary::Metadata),
-        ["log", "ends", from, to] => Some(FileSummary::EndsOnly(ChangeRange { from: number(from)?, to: number(to)? })),
+        ["head", head, seal] => {
+            MetadataSummary::from_probe_fields(head, seal).map(FileSummary::Metadata)
+        }
+        ["log", "ends", from, to] => {
+            Some(FileSummary::EndsOnly(ChangeRange { from: number(from)?, to: number(to)? }))
+        }
         ["unread", reason] => {
             // Discard the partial results that were printed before reading failed.
             missing.clear();
             blocks.clear();
             Some(FileSummary::Unread(reason.to_owned()))
         }
-        ["log", "whole", first, first_time, last, last_time, lines, damaged, disordered, gaps, whole, tail, meta_id] => {
+        [
+            "log",
+            "whole",
+            first,
+            first_time,
+            last,
+            last_time,
+            lines,
+            damaged,
+            disordered,
+            gaps,
+            whole,
+            tail,
+            meta_id,
+        ] => {
             let stamp = |id: &str, time: &str| match id {
                 "-" => Some(None),
                 _ => Some(Some(ChangeStamp { id: number(id)?, time: number(time)? })),
@@ -127,9 +173,18 @@ mod tests {
 
     #[test]
     fn emergency_metadata_is_not_part_of_a_metalogger_copy() {
-        let file = |name: &str, version: u64| format!("file|{name}|5807|1\nhead|4d46534d20322e30{version:016x}6b02c020d883eb1c|sealed\n");
+        let file = |name: &str, version: u64| {
+            format!(
+                "file|{name}|5807|1\n\
+                 head|4d46534d20322e30{version:016x}6b02c020d883eb1c|sealed\n"
+            )
+        };
         let best = |own: &str| {
-            let text = format!("dir|present\n{}{}end\n", file(own, 125), file("metadata.mfs.emergency", 999));
+            let text = format!(
+                "dir|present\n{}{}end\n",
+                file(own, 125),
+                file("metadata.mfs.emergency", 999)
+            );
             parse_metadata_dir("/x", &text).unwrap().best_candidate().unwrap().version
         };
         assert_eq!((best("metadata_ml.mfs.back"), best("metadata.mfs.back")), (125, 999));
@@ -146,8 +201,13 @@ mod tests {
 
     #[test]
     fn partial_results_of_an_unreadable_file_are_discarded() {
-        let text = "dir|present\nfile|changelog.0.mfs|8|1\ngap|2|3\nunread|cannot be read\nfile|changelog.1.mfs|0|1\n\
-                    log|whole|-|-|-|-|0|0|0|0|0|clean|-\nend\n";
+        let text = "dir|present\n\
+                    file|changelog.0.mfs|8|1\n\
+                    gap|2|3\n\
+                    unread|cannot be read\n\
+                    file|changelog.1.mfs|0|1\n\
+                    log|whole|-|-|-|-|0|0|0|0|0|clean|-\n\
+                    end\n";
         let read = parse_metadata_dir("/x", text).unwrap();
         assert_eq!(read.files[0].content, FileSummary::Unread("cannot be read".to_owned()));
         let (_, log) = read.scanned_changelogs().next().unwrap();
@@ -156,7 +216,8 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn parser_never_panics(text in "((dir|file|head|log|gap|block|unread|end)(\\|[a-z0-9.-]{0,9}){0,14}\n){0,8}") {
+        fn parser_never_panics(text in "((dir|file|head|log|gap|block|unread|end)(\\|[a-z0-9.-]{0,9}){0,14}\n\
+                                        ){0,8}") {
             let _ = parse_metadata_dir("/x", &text);
         }
     }

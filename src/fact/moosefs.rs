@@ -1,8 +1,9 @@
-//! Probes MooseFS on a host: processes, connections, metadata directories, chunk directories and the responsiveness of mounts. The entry
-//! points are [`moosefs_probe`] and [`parse_moosefs_facts`].
+//! Probes MooseFS on a host: processes, connections, metadata directories, chunk directories and
+//! the responsiveness of mounts. The entry points are [`moosefs_probe`] and
+//! [`parse_moosefs_facts`].
 //!
-//! The probe starts about a dozen processes. It never touches a MooseFS mount without a timeout, because a mount without its master blocks
-//! every access.
+//! The probe starts about a dozen processes. It never touches a MooseFS mount without a timeout,
+//! because a mount without its master blocks every access.
 
 mod parse;
 mod probe;
@@ -23,29 +24,33 @@ const NAME: &str = "moosefs";
 /// The facts about MooseFS on one host. The default describes a host without MooseFS.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MooseFsFacts {
-    /// Running processes of MooseFS, and keepalived. A warm mfsmaster is listed only after its promotion.
+    /// Running processes of MooseFS, and keepalived. A warm mfsmaster is listed only after its
+    /// promotion.
     pub processes: Vec<DaemonProcess>,
     /// The processes that run outside their systemd units, by process id.
     pub stray_daemons: BTreeMap<u32, StrayDaemon>,
-    /// Whether the running chunkserver's executable is not the installed one, as after a manual upgrade. The package's version is then not
-    /// that of the process.
+    /// Whether the running chunkserver's executable is not the installed one, as after a manual
+    /// upgrade. The package's version is then not that of the process.
     pub chunkserver_binary_replaced: bool,
     /// Nodes other than masters: whether this node has the virtual IP.
     pub has_vip: bool,
-    /// Nodes other than masters: the masters of any cluster that local daemons and mounts are connected to, by the master's port.
+    /// Nodes other than masters: the masters of any cluster that local daemons and mounts are
+    /// connected to, by the master's port.
     pub masters: BTreeMap<u16, BTreeSet<Ipv4Addr>>,
     /// Addresses connected to the master's ports for metaloggers and chunkservers, by local port.
     pub peers: BTreeMap<u16, BTreeSet<Ipv4Addr>>,
     /// Masters: the content of DATA_PATH, whether or not the volume is mounted over it.
     pub data: MetadataDirListing,
-    /// Masters: the headers of metadata files in the packages' default directory, which a standalone master would use.
+    /// Masters: the headers of metadata files in the packages' default directory, which a
+    /// standalone master would use.
     pub default_dir_headers: BTreeMap<String, MetadataHeader>,
-    /// Masters: names directly under the mount point of the metadata volume. A volume that ever served has `.mfs-ha` at least.
+    /// Masters: names directly under the mount point of the metadata volume. A volume that ever
+    /// served has `.mfs-ha` at least.
     pub under_mount_point: Vec<String>,
     /// The content of the metalogger's directory.
     pub metalogger: MetadataDirListing,
-    /// Metadata or chunk directories that exist but could not be read completely. For these, the other fields do not prove that anything is
-    /// absent.
+    /// Metadata or chunk directories that exist but could not be read completely. For these, the
+    /// other fields do not prove that anything is absent.
     pub unreadable: BTreeSet<String>,
     /// Id of the last change the metalogger received.
     pub metalogger_last_change: Option<u64>,
@@ -53,11 +58,14 @@ pub struct MooseFsFacts {
     pub disks: BTreeMap<String, ChunkDirFacts>,
     /// Chunkservers: the ids of the disk errors that `file repair --all` has dismissed.
     pub dismissed_disk_errors: Vec<String>,
-    /// Chunkservers: the real paths of the data directories that are reached through a symbolic link.
+    /// Chunkservers: the real paths of the data directories that are reached through a symbolic
+    /// link.
     pub resolved: BTreeMap<String, String>,
-    /// The space of each active MooseFS mount by mount point; `None` for a mount that did not answer before the timeout.
+    /// The space of each active MooseFS mount by mount point; `None` for a mount that did not
+    /// answer before the timeout.
     pub mount_space: BTreeMap<String, Option<FilesystemSpace>>,
-    /// The tenants' directories by path, as seen through a mount of `/`; `None` if no such mount answered.
+    /// The tenants' directories by path, as seen through a mount of `/`; `None` if no such mount
+    /// answered.
     pub tenants: Option<BTreeMap<String, TenantDir>>,
     /// CGI programs and their permission bits.
     pub cgi_modes: BTreeMap<String, u32>,
@@ -144,8 +152,8 @@ pub struct TenantDir {
 }
 
 impl TenantDir {
-    /// Returns the goal if the storage class stands for a number of copies. Such a class is called `2` in file systems that came from 3.0,
-    /// and `2CP` in those created by 4.57 or later.
+    /// Returns the goal if the storage class stands for a number of copies. Such a class is called
+    /// `2` in file systems that came from 3.0, and `2CP` in those created by 4.57 or later.
     pub fn goal(&self) -> Option<u8> {
         let class = self.class.as_deref()?;
         class.strip_suffix("CP").unwrap_or(class).parse().ok().filter(|goal| (1..=9).contains(goal))
@@ -158,14 +166,16 @@ impl MooseFsFacts {
         self.processes.iter().any(|p| p.name == name)
     }
 
-    /// Returns whether metadata files are directly in the volume's mount point rather than in a subdirectory.
+    /// Returns whether metadata files are directly in the volume's mount point rather than in a
+    /// subdirectory.
     pub fn has_metadata_in_mount_point(&self) -> bool {
         self.under_mount_point.iter().any(|name| name.starts_with("metadata.mfs"))
     }
 }
 
 impl MetadataDirListing {
-    /// Returns the names of a master's metadata files and changelogs. The packages' `metadata.mfs.empty` is not one of them.
+    /// Returns the names of a master's metadata files and changelogs. The packages'
+    /// `metadata.mfs.empty` is not one of them.
     pub fn master_file_names(&self) -> impl Iterator<Item = &str> {
         self.names_with_prefix(&["metadata.mfs", "changelog."])
     }
@@ -182,12 +192,15 @@ impl MetadataDirListing {
 
     /// Returns the file names that start with one of `prefixes`, except `metadata.mfs.empty`.
     fn names_with_prefix<'a>(&'a self, prefixes: &'a [&str]) -> impl Iterator<Item = &'a str> {
-        let matching = |n: &&String| n.as_str() != "metadata.mfs.empty" && prefixes.iter().any(|s| n.starts_with(s));
+        let matching = |n: &&String| {
+            n.as_str() != "metadata.mfs.empty" && prefixes.iter().any(|s| n.starts_with(s))
+        };
         self.files.keys().filter(matching).map(String::as_str)
     }
 }
 
-/// Creates the error for output of the MooseFS probe in which `found` appeared instead of `expected`.
+/// Creates the error for output of the MooseFS probe in which `found` appeared instead of
+/// `expected`.
 fn parse_error(expected: &str, found: &str) -> FactError {
     FactError::new(NAME, expected, found)
 }
@@ -203,11 +216,13 @@ mod tests {
 
     const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/moosefs");
 
-    /// Returns the reference cluster with its volume and its chunk directories in a temporary directory.
+    /// Returns the reference cluster with its volume and its chunk directories in a temporary
+    /// directory.
     fn cluster_in_temp_dir() -> (FakeNodeDir, Cluster) {
         let root = FakeNodeDir::with_files(&[]);
         let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
-        let mut cluster = load_inventory(Path::new("inventory/reference.yaml"), &options).unwrap().cluster;
+        let mut cluster =
+            load_inventory(Path::new("inventory/reference.yaml"), &options).unwrap().cluster;
         cluster.mount_point = root.to_string();
         for node in &mut cluster.nodes {
             node.metalogger.insert("DATA_PATH".into(), format!("{FIXTURES}/metalogger"));
@@ -246,7 +261,9 @@ mod tests {
             node.metalogger.insert("DATA_PATH".into(), root.path_of("logger"));
         }
         let unreadable = |role| Vec::from_iter(probe_role(&cluster, role).unreadable);
-        assert!(unreadable(NodeRole::Master).is_empty() && unreadable(NodeRole::Chunkserver).is_empty());
+        assert!(
+            unreadable(NodeRole::Master).is_empty() && unreadable(NodeRole::Chunkserver).is_empty()
+        );
         // A link to itself fails when it is examined, as a damaged inode does.
         root.symlink("logger/metadata_ml.mfs.back", "metadata_ml.mfs.back");
         root.symlink("disk", "disk");
@@ -257,7 +274,11 @@ mod tests {
         std::fs::remove_file(root.path_of("logger/metadata_ml.mfs.back")).unwrap();
         assert!(unreadable(NodeRole::Metalogger).is_empty());
         let node = cluster.nodes_with_role(NodeRole::Metalogger).next().unwrap();
-        let unlistable = run_and_parse(&cluster, node, &format!("ls() {{ return 2; }}\n{}", moosefs_probe(&cluster, node).script));
+        let unlistable = run_and_parse(
+            &cluster,
+            node,
+            &format!("ls() {{ return 2; }}\n{}", moosefs_probe(&cluster, node).script),
+        );
         assert!(unlistable.unreadable.contains(&root.path_of("logger")));
     }
 
@@ -266,24 +287,41 @@ mod tests {
         let (root, mut cluster) = cluster_in_temp_dir();
         copy_fixture_dir("clean", &cluster.data_path());
         let facts = probe_role(&cluster, NodeRole::Master);
-        let saved = MetadataHeader::Saved { format: "MFSM 2.0".into(), version: 125, id: 7_710_936_759_315_720_988 };
-        assert_eq!(facts.data.headers, BTreeMap::from([("metadata.mfs".to_owned(), saved.clone())]));
+        let saved = MetadataHeader::Saved {
+            format: "MFSM 2.0".into(),
+            version: 125,
+            id: 7_710_936_759_315_720_988,
+        };
+        assert_eq!(
+            facts.data.headers,
+            BTreeMap::from([("metadata.mfs".to_owned(), saved.clone())])
+        );
         assert_eq!(facts.data.files["changelog.0.mfs"].size, 5253);
-        assert_eq!(facts.metalogger.headers, BTreeMap::from([("metadata_ml.mfs.back".to_owned(), saved)]));
+        assert_eq!(
+            facts.metalogger.headers,
+            BTreeMap::from([("metadata_ml.mfs.back".to_owned(), saved)])
+        );
         assert!(facts.metalogger.metalogger_file_names().any(|n| n == "changelog_ml.0.mfs"));
-        let text = std::fs::read_to_string(format!("{FIXTURES}/metalogger/changelog_ml.0.mfs")).unwrap();
+        let text =
+            std::fs::read_to_string(format!("{FIXTURES}/metalogger/changelog_ml.0.mfs")).unwrap();
         let last = text.lines().last().unwrap().split_once(": ").unwrap().0.parse().unwrap();
         assert_eq!(facts.metalogger_last_change, Some(last));
         assert!(facts.data.filesystem_id().is_some() && facts.default_dir_headers.is_empty());
-        // Two changes were made before the metalogger reconnected, so it has them only in the downloaded changelog.
+        // Two changes were made before the metalogger reconnected, so it has them only in the
+        // downloaded changelog.
         copy_fixture_dir("metalogger", &root.path_of("logger"));
         for node in &mut cluster.nodes {
             node.metalogger.insert("DATA_PATH".into(), root.path_of("logger"));
         }
-        let downloaded = format!("{}: 1700000000|SESDISCONNECTED(1)\n{}: 1700000000|SESDISCONNECTED(2)\n", last + 1, last + 2);
+        let downloaded = format!(
+            "{}: 1700000000|SESDISCONNECTED(1)\n{}: 1700000000|SESDISCONNECTED(2)\n",
+            last + 1,
+            last + 2
+        );
         root.write("logger/changelog_ml_back.0.mfs", downloaded);
         assert_eq!(probe_role(&cluster, NodeRole::Master).metalogger_last_change, Some(last + 2));
-        // Its disk was full in the middle of a line, then it was restarted and downloaded all: the incomplete last line hides nothing.
+        // Its disk was full in the middle of a line, then it was restarted and downloaded all: the
+        // incomplete last line hides nothing.
         root.write("logger/changelog_ml.0.mfs", "97: 1700000000|CREATE(2,30,1");
         assert_eq!(probe_role(&cluster, NodeRole::Master).metalogger_last_change, Some(last + 2));
     }
@@ -292,12 +330,18 @@ mod tests {
     fn distinguishes_crashed_fresh_and_absent_metadata() {
         let (_root, cluster) = cluster_in_temp_dir();
         let none = probe_role(&cluster, NodeRole::Master);
-        assert_eq!((none.data, none.under_mount_point), (MetadataDirListing::default(), Vec::new()));
+        assert_eq!(
+            (none.data, none.under_mount_point),
+            (MetadataDirListing::default(), Vec::new())
+        );
         let data = cluster.data_path();
         copy_fixture_dir("crash", &data);
         let facts = probe_role(&cluster, NodeRole::Master);
         assert!(facts.data.filesystem_id().is_some());
-        assert_eq!(facts.data.master_file_names().collect::<Vec<_>>(), ["changelog.0.mfs", "metadata.mfs.back", "metadata.mfs.back.1"]);
+        assert_eq!(
+            facts.data.master_file_names().collect::<Vec<_>>(),
+            ["changelog.0.mfs", "metadata.mfs.back", "metadata.mfs.back.1"]
+        );
         std::fs::write(format!("{data}/metadata.mfs.back"), "MFSM NEW").unwrap();
         std::fs::write(format!("{data}/metadata.mfs"), "").unwrap();
         std::fs::write(format!("{data}/.mfsctl-first-metadata"), "").unwrap();
@@ -318,18 +362,28 @@ mod tests {
         let probe = super::probe::REPLACED_BINARY_SCRIPT
             .replace("/usr/sbin/mfschunkserver", &root.path_of("installed"))
             .replace("/proc/", &root.path_of(""));
-        for (kernel, expected) in [("7 (mfschunkserver) S 1", ""), ("8 (mfschunkserver) S 1", "8\n"), ("8 (mfsmaster) S 1", "")] {
+        for (kernel, expected) in [
+            ("7 (mfschunkserver) S 1", ""),
+            ("8 (mfschunkserver) S 1", "8\n"),
+            ("8 (mfsmaster) S 1", ""),
+        ] {
             let script = format!("section() {{ :; }}\nkernel='{kernel}'\n{probe}");
             assert_eq!(run_shell(&script), expected, "{kernel}");
         }
-        let read = |text: &str| parse_moosefs_facts(&cluster, &cluster.nodes[0], text).unwrap().chunkserver_binary_replaced;
+        let read = |text: &str| {
+            parse_moosefs_facts(&cluster, &cluster.nodes[0], text)
+                .unwrap()
+                .chunkserver_binary_replaced
+        };
         assert!(read("== replaced\n8\n") && !read("== replaced\n"));
     }
 
     #[test]
     fn distinguishes_used_foreign_empty_and_missing_chunk_directories() {
         let (root, cluster) = cluster_in_temp_dir();
-        let disk = || probe_role(&cluster, NodeRole::Chunkserver).disks.remove(&root.path_of("disk")).unwrap();
+        let disk = || {
+            probe_role(&cluster, NodeRole::Chunkserver).disks.remove(&root.path_of("disk")).unwrap()
+        };
         assert!(probe_role(&cluster, NodeRole::Chunkserver).disks.is_empty());
         std::fs::create_dir(root.path_of("disk")).unwrap();
         let empty = disk();
@@ -366,8 +420,11 @@ mod tests {
     fn non_master_reports_the_masters_it_is_connected_to() {
         let (root, cluster) = cluster_in_temp_dir();
         let client = cluster.nodes_with_role(NodeRole::Client).next().unwrap();
-        let script = moosefs_probe(&cluster, client).script.replace("/proc/net/tcp", &root.path_of("tcp"));
-        let line = |at: u8, remote: &str, state: &str| format!("   {at}: 0B0010AC:C3F2 {remote} {state} 0:0 0:0 0 0 0 1 1\n");
+        let script =
+            moosefs_probe(&cluster, client).script.replace("/proc/net/tcp", &root.path_of("tcp"));
+        let line = |at: u8, remote: &str, state: &str| {
+            format!("   {at}: 0B0010AC:C3F2 {remote} {state} 0:0 0:0 0 0 0 1 1\n")
+        };
         let used = line(0, "0900000A:24CD", "01");
         let ended = line(1, "0800000A:24CD", "06");
         let other = line(2, "0700000A:0016", "01");
@@ -379,7 +436,12 @@ mod tests {
     #[test]
     fn client_without_a_mount_reports_no_space_or_tenants() {
         let (_root, mut cluster) = cluster_in_temp_dir();
-        cluster.tenants.push(crate::inventory::model::Tenant { name: "t".into(), folder: "/t".into(), mode: 0o770, ..Default::default() });
+        cluster.tenants.push(crate::inventory::model::Tenant {
+            name: "t".into(),
+            folder: "/t".into(),
+            mode: 0o770,
+            ..Default::default()
+        });
         let facts = probe_role(&cluster, NodeRole::Client);
         assert!(facts.mount_space.is_empty() && facts.tenants.is_none());
     }
@@ -392,7 +454,8 @@ mod tests {
         cluster.nodes[client].mounts.truncate(1);
         cluster.nodes[client].mounts[0].path.clone_from(&path);
         let node = &cluster.nodes[client];
-        let script = moosefs_probe(&cluster, node).script.replace("/proc/mounts", &root.path_of("mounts"));
+        let script =
+            moosefs_probe(&cluster, node).script.replace("/proc/mounts", &root.path_of("mounts"));
         for (line, is_probed) in [
             (r"mfs#mfsmaster:9421 PATH fuse rw 0 0", true),
             (r"mfs\043mfsmaster:9421 PATH fuse rw 0 0", true),
@@ -400,43 +463,73 @@ mod tests {
             (r"other PATH fuse rw 0 0", false),
         ] {
             root.write("mounts", line.replace("PATH", &path) + "\n");
-            assert_eq!(run_and_parse(&cluster, node, &script).mount_space.contains_key(&path), is_probed, "{line}");
+            assert_eq!(
+                run_and_parse(&cluster, node, &script).mount_space.contains_key(&path),
+                is_probed,
+                "{line}"
+            );
         }
     }
 
     #[test]
     fn processes_peers_mounts_and_tenants_are_read() {
         let (_root, mut cluster) = cluster_in_temp_dir();
-        let text = "== uptime\n1000.50\n== kernel\n\
-            321 (mfsmaster) S 1 321 321 0 -1 4194624 1 0 0 0 5 3 0 0 20 0 1 0 90050 1 2 3\n\
-               3: 2F0010AC:24CC 2B0010AC:C3F2 01 00000000:00000000 00:00000000 00000000   420        0 1 1\n   \
-            4: 0000000000000000FFFF00002F0010AC:24CB 0000000000000000FFFF00002A0010AC:C3F2 01 0:0 0:0 0 420 0 1 1\n\
-            == answers\n4096|100|50|/mnt/mfs\nno answer|/mnt/b c\n\
-            == tenants\n/mnt/mfs\n770|1000:1000|u:g|/mnt/mfs/business1\nstatus 1\n\
-            == classes\n/mnt/mfs/business1: 2\n== trashtimes\n/mnt/mfs/business1: 129600\n/mnt/mfs/none: 1\n== quotas\n\
-            /mnt/mfs/business1: (current values | soft quota | hard quota) ; soft quota grace period: default\n \
-            inodes   |                    9 |                    - |                    - |\n \
-            size     |             69279744 |            104857600 |                 1000 |\n";
+        let text = "== uptime\n\
+                    1000.50\n\
+                    == kernel\n\
+                    321 (mfsmaster) S 1 321 321 0 -1 4194624 1 0 0 0 5 3 0 0 20 0 1 0 90050 1 2 3\n\
+                    3: 2F0010AC:24CC 2B0010AC:C3F2 01 00000000:00000000 00:00000000 00000000   \
+                    420        0 1 1\n   4: 0000000000000000FFFF00002F0010AC:24CB \
+                    0000000000000000FFFF00002A0010AC:C3F2 01 0:0 0:0 0 420 0 1 1\n\
+                    == answers\n\
+                    4096|100|50|/mnt/mfs\n\
+                    no answer|/mnt/b c\n\
+                    == tenants\n\
+                    /mnt/mfs\n\
+                    770|1000:1000|u:g|/mnt/mfs/business1\n\
+                    status 1\n\
+                    == classes\n\
+                    /mnt/mfs/business1: 2\n\
+                    == trashtimes\n\
+                    /mnt/mfs/business1: 129600\n\
+                    /mnt/mfs/none: 1\n\
+                    == quotas\n\
+                    /mnt/mfs/business1: (current values | soft quota | hard quota) ; soft quota \
+                    grace period: default\n inodes   |                    9 |                    - \
+                    |                    - |\n size     |             69279744 |            \
+                    104857600 |                 1000 |\n";
         let client = cluster.nodes.iter().position(|n| n.has_role(NodeRole::Client)).unwrap();
         cluster.nodes[client].mounts.truncate(1);
-        let read = |text: String| parse_moosefs_facts(&cluster, &cluster.nodes[client], &text).unwrap();
+        let read =
+            |text: String| parse_moosefs_facts(&cluster, &cluster.nodes[client], &text).unwrap();
         let facts = read(text.to_owned());
-        assert_eq!(facts.processes, [DaemonProcess { pid: 321, name: "mfsmaster".into(), age: 100.0 }]);
+        assert_eq!(
+            facts.processes,
+            [DaemonProcess { pid: 321, name: "mfsmaster".into(), age: 100.0 }]
+        );
         assert_eq!(facts.peers[&9420], BTreeSet::from([Ipv4Addr::new(172, 16, 0, 43)]));
         assert_eq!(facts.peers[&9419], BTreeSet::from([Ipv4Addr::new(172, 16, 0, 42)]));
-        assert_eq!(facts.mount_space["/mnt/mfs"], Some(FilesystemSpace { total: 409_600, available: 204_800 }));
+        assert_eq!(
+            facts.mount_space["/mnt/mfs"],
+            Some(FilesystemSpace { total: 409_600, available: 204_800 })
+        );
         assert_eq!(facts.mount_space["/mnt/b c"], None);
         let dir = &facts.tenants.unwrap()["/business1"];
-        assert_eq!((dir.mode, dir.goal(), dir.trashtime, dir.quota), (0o770, Some(2), Some(129_600), Some(1000)));
+        assert_eq!(
+            (dir.mode, dir.goal(), dir.trashtime, dir.quota),
+            (0o770, Some(2), Some(129_600), Some(1000))
+        );
         let without = read(text.replace("1000 |\n", "   - |\n")).tenants.unwrap();
         assert_eq!(without["/business1"].quota, Some(0), "known: there is no limit");
-        let named = read(text.replace("business1: 2\n", "business1: 'two rooms'\n")).tenants.unwrap();
+        let named =
+            read(text.replace("business1: 2\n", "business1: 'two rooms'\n")).tenants.unwrap();
         assert_eq!(named["/business1"].class.as_deref(), Some("two rooms"), "as 3.0 writes it");
     }
 
     #[test]
     fn goals_are_storage_classes() {
-        let goal = |class: &str| TenantDir { class: Some(class.into()), ..TenantDir::default() }.goal();
+        let goal =
+            |class: &str| TenantDir { class: Some(class.into()), ..TenantDir::default() }.goal();
         assert_eq!(
             ["2", "2CP", "9CP", "EC4+1", "10CP", "0", "CP", "fast"].map(goal),
             [Some(2), Some(2), Some(9), None, None, None, None, None]
@@ -446,7 +539,13 @@ mod tests {
     #[test]
     fn malformed_output_is_an_error() {
         let (_root, cluster) = cluster_in_temp_dir();
-        for text in ["loose line\n", "== kernel\nx\n", "== kernel\n1 (mfsmaster\n", "== stat\na|b\n", "== headers\n00\n"] {
+        for text in [
+            "loose line\n",
+            "== kernel\nx\n",
+            "== kernel\n1 (mfsmaster\n",
+            "== stat\na|b\n",
+            "== headers\n00\n",
+        ] {
             assert!(parse_moosefs_facts(&cluster, &cluster.nodes[0], text).is_err(), "{text}");
         }
     }

@@ -1,5 +1,5 @@
-//! Probes the mount table, swap, and the contents of directories that are to become mount points. The entry points are [`mount_probe`] and
-//! [`parse_mounts`].
+//! Probes the mount table, swap, and the contents of directories that are to become mount points.
+//! The entry points are [`mount_probe`] and [`parse_mounts`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,18 @@ use crate::inventory::model::relative_path;
 
 const NAME: &str = "mounts";
 
-/// Shell function `bounded SECONDS PROGRAM…`, which prints the output of a program and kills it after the timeout.
+/// Shell function `bounded SECONDS PROGRAM…`, which prints the output of a program and kills it
+/// after the timeout.
 ///
-/// The output passes through a file. SIGKILL does not end a process that waits for a FUSE mount whose master is gone, because the kernel
-/// waits for the reply to a request that mfsmount has accepted (fs/fuse/dev.c, `request_wait_answer`). Such a process would hold the
-/// survey's pipe open until the master is back. The file is unlinked before the program runs, so an interrupted survey leaves nothing
-/// behind.
-pub const BOUNDED_FUNCTION: &str = "bounded() { out=$(mktemp /dev/shm/.mfsctl.XXXXXX 2>/dev/null || mktemp) || return 1; \
-     { rm -f \"$out\"; timeout -k 1 \"$@\" </dev/null >&3 2>/dev/null 3>&- 4<&-; ended=$?; cat <&4; return $ended; } 3>\"$out\" 4<\"$out\"; }\n";
+/// The output passes through a file. SIGKILL does not end a process that waits for a FUSE mount
+/// whose master is gone, because the kernel waits for the reply to a request that mfsmount has
+/// accepted (fs/fuse/dev.c, `request_wait_answer`). Such a process would hold the survey's pipe
+/// open until the master is back. The file is unlinked before the program runs, so an interrupted
+/// survey leaves nothing behind.
+pub const BOUNDED_FUNCTION: &str = "bounded() { out=$(mktemp /dev/shm/.mfsctl.XXXXXX 2>/dev/null \
+                                    || mktemp) || return 1; { rm -f \"$out\"; timeout -k 1 \"$@\" \
+                                    </dev/null >&3 2>/dev/null 3>&- 4<&-; ended=$?; cat <&4; \
+                                    return $ended; } 3>\"$out\" 4<\"$out\"; }\n";
 
 /// One line of /proc/mounts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,8 +39,9 @@ pub struct MountEntry {
 impl MountEntry {
     /// Returns the `HOST:PORT` of the master for a MooseFS mount, and `None` for any other mount.
     ///
-    /// The format depends on how mfsmount was built: type `fuse.mfs` with source `HOST:PORT`, or type `fuse` with source `mfs#HOST:PORT`
-    /// (mfsmount, `make_fsname`). The mounted directory may follow.
+    /// The format depends on how mfsmount was built: type `fuse.mfs` with source `HOST:PORT`, or
+    /// type `fuse` with source `mfs#HOST:PORT` (mfsmount, `make_fsname`). The mounted directory may
+    /// follow.
     pub fn moosefs_master(&self) -> Option<&str> {
         let source = match self.fs.as_str() {
             "fuse.mfs" => self.source.strip_prefix("mfs#").unwrap_or(&self.source),
@@ -51,13 +56,17 @@ impl MountEntry {
         Some(self.moosefs_master()?.rsplit_once(':')?.0)
     }
 
-    /// Returns the MooseFS directory that the mount's source names after the master. Versions before 4 name none.
+    /// Returns the MooseFS directory that the mount's source names after the master. Versions
+    /// before 4 name none.
     pub fn moosefs_subdirectory(&self) -> Option<String> {
         self.moosefs_master()?;
-        self.source.split_once('/').map(|(_, folder)| format!("/{}", folder.trim_start_matches('/')))
+        self.source
+            .split_once('/')
+            .map(|(_, folder)| format!("/{}", folder.trim_start_matches('/')))
     }
 
-    /// Returns whether the mount rejects writes. After an error ext4 becomes `ro`; since Linux 6.15 it stays `rw` and adds `emergency_ro`.
+    /// Returns whether the mount rejects writes. After an error ext4 becomes `ro`; since Linux 6.15
+    /// it stays `rw` and adds `emergency_ro`.
     pub fn is_read_only(&self) -> bool {
         self.options.iter().any(|option| option == "ro" || option == "emergency_ro")
     }
@@ -89,20 +98,27 @@ impl MountFacts {
         self.mounted.iter().rev().find(|m| m.target == target)
     }
 
-    /// Returns the mount that contains `path`: the topmost one at the nearest mount point at or above it.
+    /// Returns the mount that contains `path`: the topmost one at the nearest mount point at or
+    /// above it.
     pub fn containing_mount(&self, path: &str) -> Option<&MountEntry> {
-        let contains_path = |m: &&MountEntry| m.target == "/" || relative_path(path, &m.target).is_some();
+        let contains_path =
+            |m: &&MountEntry| m.target == "/" || relative_path(path, &m.target).is_some();
         self.mounted.iter().filter(contains_path).max_by_key(|m| m.target.len())
     }
 
-    /// Returns whether `target` is an idle automount point, which systemd mounts on first access (`x-systemd.automount`).
+    /// Returns whether `target` is an idle automount point, which systemd mounts on first access
+    /// (`x-systemd.automount`).
     pub fn has_automount_at(&self, target: &str) -> bool {
         self.mounted_at(target).is_some_and(|m| m.fs == "autofs")
     }
 
     /// Returns the distinct mount points whose topmost mount is MooseFS.
     pub fn moosefs_mount_points(&self) -> Vec<&str> {
-        let on_top = self.mounted.iter().map(|m| m.target.as_str()).filter(|t| self.mounted_at(t).is_some_and(MountEntry::is_moosefs));
+        let on_top = self
+            .mounted
+            .iter()
+            .map(|m| m.target.as_str())
+            .filter(|t| self.mounted_at(t).is_some_and(MountEntry::is_moosefs));
         let points: BTreeSet<&str> = on_top.collect();
         points.into_iter().collect()
     }
@@ -113,10 +129,11 @@ impl MountFacts {
     }
 }
 
-/// Builds the probe for mounts, swap, the entries and NFS exports of `dirs`, and symbolic links among the components of `dirs` and `paths`.
-/// It starts one process.
+/// Builds the probe for mounts, swap, the entries and NFS exports of `dirs`, and symbolic links
+/// among the components of `dirs` and `paths`. It starts one process.
 ///
-/// A path is examined only up to its first mount point, which may hang, or up to a name that the kernel's table would spell differently.
+/// A path is examined only up to its first mount point, which may hang, or up to a name that the
+/// kernel's table would spell differently.
 pub fn mount_probe(dirs: &[String], paths: &[String]) -> ShellProbe {
     let script = format!(
         "table=$(cat /proc/mounts); printf '%s\\n' \"$table\"\n\
@@ -135,7 +152,8 @@ pub fn mount_probe(dirs: &[String], paths: &[String]) -> ShellProbe {
          for d in {}; do\n\
          for e in /etc/exports /etc/exports.d/*.exports; do\n\
          [ -r \"$e\" ] || continue\n\
-         while read -r path _; do case $path in \"$d\" | \"$d/\" | \"\\\"$d\\\"\") echo \"=$e $d\" ;; esac; done <\"$e\"\n\
+         while read -r path _; do case $path in \"$d\" | \"$d/\" | \"\\\"$d\\\"\") echo \"=$e $d\" \
+         ;; esac; done <\"$e\"\n\
          done\n\
          [ -d \"$d\" ] || continue\n\
          printf '@%s\\n' \"$d\"\n\
@@ -161,12 +179,23 @@ pub fn parse_mounts(output: &str) -> Result<MountFacts, FactError> {
             return Err(error("a line of /proc/mounts", line));
         };
         let options = options.split(',').map(unescape_octal).collect();
-        mounted.push(MountEntry { source: unescape_octal(source), target: unescape_octal(target), fs: unescape_octal(fs), options });
+        mounted.push(MountEntry {
+            source: unescape_octal(source),
+            target: unescape_octal(target),
+            fs: unescape_octal(fs),
+            options,
+        });
     }
-    let swaps = swaps.lines().filter(|l| l.starts_with('/')).filter_map(|l| l.split_whitespace().next()).map(unescape_octal).collect();
+    let swaps = swaps
+        .lines()
+        .filter(|l| l.starts_with('/'))
+        .filter_map(|l| l.split_whitespace().next())
+        .map(unescape_octal)
+        .collect();
     let mut listed: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut exported = BTreeMap::new();
-    let links = lists.lines().filter_map(|line| line.strip_prefix('>')).map(str::to_owned).collect();
+    let links =
+        lists.lines().filter_map(|line| line.strip_prefix('>')).map(str::to_owned).collect();
     let mut dir = None;
     for line in lists.lines() {
         if let Some((file, path)) = line.strip_prefix('=').and_then(|pair| pair.split_once(' ')) {
@@ -181,7 +210,8 @@ pub fn parse_mounts(output: &str) -> Result<MountFacts, FactError> {
     Ok(MountFacts { mounted, swaps, dir_entries: listed, nfs_exported: exported, links })
 }
 
-/// Decodes the kernel's octal escapes, such as `\040` for a space and `\043` for `#` (proc(5), fstab(5)).
+/// Decodes the kernel's octal escapes, such as `\040` for a space and `\043` for `#` (proc(5),
+/// fstab(5)).
 pub fn unescape_octal(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut out = Vec::with_capacity(bytes.len());
@@ -209,18 +239,29 @@ mod tests {
 
     #[test]
     fn unkillable_process_does_not_block_the_output() {
-        // A child outside the killed process group keeps stdout open, like a process that is stuck in the kernel.
-        let script =
-            format!("{BOUNDED_FUNCTION}bounded 3 sh -c 'setsid sleep 60 & echo said; sleep 60'; echo $?; bounded 30 echo well; echo $?");
+        // A child outside the killed process group keeps stdout open, like a process that is stuck
+        // in the kernel.
+        let script = format!(
+            "{BOUNDED_FUNCTION}bounded 3 sh -c 'setsid sleep 60 & echo said; sleep 60'; echo $?; \
+             bounded 30 echo well; echo $?"
+        );
         assert_eq!(run_shell_promptly(&script), "said\n124\nwell\n0\n");
     }
 
     #[test]
     fn parses_mounts_swaps_and_directory_entries() {
-        let text = "/dev/ubda / ext4 rw,relatime 0 0\n/dev/drbd0 /data/drbd xfs rw,noatime 0 0\n\
+        let text = "/dev/ubda / ext4 rw,relatime 0 0\n\
+                    /dev/drbd0 /data/drbd xfs rw,noatime 0 0\n\
                     mfs\\043mfsmaster:9421 /mnt/my\\040files fuse rw,user_id=0 0 0\n\
-                    mfsmaster:9521 /mnt/old fuse.mfs rw,user_id=0 0 0\nmfs\\043mfsmaster:9421/business1 /mnt/t fuse rw 0 0\nnas:/x /mnt/x fuse.sshfs rw 0 0\n---\n\
-                    Filename\tType\tSize\tUsed\tPriority\n/dev/ubdc partition 1 0 -2\n---\n@/data/drbd\n mfs\n .hidden\n@/empty\n";
+                    mfsmaster:9521 /mnt/old fuse.mfs rw,user_id=0 0 0\n\
+                    mfs\\043mfsmaster:9421/business1 /mnt/t fuse rw 0 0\n\
+                    nas:/x /mnt/x fuse.sshfs rw 0 0\n\
+                    ---\n\
+                    Filename\tType\tSize\tUsed\tPriority\n\
+                    /dev/ubdc partition 1 0 -2\n\
+                    ---\n\
+                    @/data/drbd\n mfs\n .hidden\n\
+                    @/empty\n";
         let mounts = parse_mounts(text).unwrap();
         assert_eq!(mounts.mounted_at("/data/drbd").unwrap().source, "/dev/drbd0");
         assert_eq!(mounts.mounted_at("/mnt/my files").unwrap().source, "mfs#mfsmaster:9421");
@@ -229,21 +270,35 @@ mod tests {
         let folder = |path: &str| mounts.mounted_at(path).unwrap().moosefs_subdirectory();
         assert_eq!((folder("/mnt/t").as_deref(), folder("/mnt/old")), (Some("/business1"), None));
         let master = |path: &str| mounts.mounted_at(path).unwrap().moosefs_master();
-        assert_eq!((master("/mnt/my files"), master("/mnt/old")), (Some("mfsmaster:9421"), Some("mfsmaster:9521")));
+        assert_eq!(
+            (master("/mnt/my files"), master("/mnt/old")),
+            (Some("mfsmaster:9421"), Some("mfsmaster:9521"))
+        );
         assert_eq!(master("/mnt/t"), Some("mfsmaster:9421"));
         assert_eq!(mounts.swaps, ["/dev/ubdc"]);
         assert_eq!(mounts.dir_entries["/data/drbd"], ["mfs", ".hidden"]);
-        assert!(mounts.dir_entries["/empty"].is_empty() && !mounts.dir_entries.contains_key("/none"));
+        assert!(
+            mounts.dir_entries["/empty"].is_empty() && !mounts.dir_entries.contains_key("/none")
+        );
     }
 
     #[test]
     fn the_nearest_mount_above_a_path_decides_whether_it_can_be_written() {
-        let text = "rootfs / rootfs ro 0 0\n/dev/sda1 / ext4 rw,relatime,errors=remount-ro 0 0\n/dev/sda2 /usr ext4 ro,nodev 0 0\n\
-                    /dev/sda3 /usr/local ext4 rw,emergency_ro 0 0\n---\n---\n";
+        let text = "rootfs / rootfs ro 0 0\n\
+                    /dev/sda1 / ext4 rw,relatime,errors=remount-ro 0 0\n\
+                    /dev/sda2 /usr ext4 ro,nodev 0 0\n\
+                    /dev/sda3 /usr/local ext4 rw,emergency_ro 0 0\n\
+                    ---\n\
+                    ---\n";
         let mounts = parse_mounts(text).unwrap();
-        let at = |path: &str| mounts.containing_mount(path).map(|m| (m.target.as_str(), m.is_read_only()));
+        let at = |path: &str| {
+            mounts.containing_mount(path).map(|m| (m.target.as_str(), m.is_read_only()))
+        };
         assert_eq!([at("/etc/hosts"), at("/usrlocal/x")], [Some(("/", false)); 2]);
-        assert_eq!([at("/usr/libexec/x"), at("/usr/local/sbin/x")], [Some(("/usr", true)), Some(("/usr/local", true))]);
+        assert_eq!(
+            [at("/usr/libexec/x"), at("/usr/local/sbin/x")],
+            [Some(("/usr", true)), Some(("/usr/local", true))]
+        );
         assert_eq!(MountFacts::default().containing_mount("/"), None);
     }
 
@@ -268,15 +323,23 @@ mod tests {
     #[test]
     fn nfs_exports_are_reported_whether_or_not_the_directory_exists() {
         let dir = FakeNodeDir::with_files(&[("exports.d/more.exports", "/no/such/ *(rw)\n")]);
-        dir.write("exports", "# /srv/a x\n\n/srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n");
+        dir.write(
+            "exports",
+            "# /srv/a x\n\n\
+             /srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n",
+        );
         let at = dir.path_of("exports");
-        let script_for = |dirs: &[String]| mount_probe(dirs, &[]).script.replace("/etc/exports", &at);
+        let script_for =
+            |dirs: &[String]| mount_probe(dirs, &[]).script.replace("/etc/exports", &at);
         let exported = |dirs: &[&str]| {
             let dirs: Vec<String> = dirs.iter().map(|d| (*d).to_owned()).collect();
             parse_mounts(&run_shell(&script_for(&dirs))).unwrap().nfs_exported
         };
         let more = format!("{at}.d/more.exports");
-        assert_eq!(exported(&["/srv/a", "/srv", "/no/such"]), [("/no/such".to_owned(), more), ("/srv/a".to_owned(), at.clone())].into());
+        assert_eq!(
+            exported(&["/srv/a", "/srv", "/no/such"]),
+            [("/no/such".to_owned(), more), ("/srv/a".to_owned(), at.clone())].into()
+        );
         assert!(exported(&[]).is_empty());
     }
 

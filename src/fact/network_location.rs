@@ -1,5 +1,6 @@
-//! Probes a machine's position in the network: the address at which SSH reached it, and its host-only bridges. The entry points are
-//! [`network_location_probe`] and [`parse_network_location`].
+//! Probes a machine's position in the network: the address at which SSH reached it, and its
+//! host-only bridges. The entry points are [`network_location_probe`] and
+//! [`parse_network_location`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -11,9 +12,11 @@ const NAME: &str = "place";
 /// The address at which a machine was reached, and which of its networks are internal to it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NetworkLocation {
-    /// The machine's own address at which the SSH connection arrived, after any NAT. `None` for IPv6, or if it is unknown.
+    /// The machine's own address at which the SSH connection arrived, after any NAT. `None` for
+    /// IPv6, or if it is unknown.
     pub ssh_address: Option<Ipv4Addr>,
-    /// Bridges that only containers and virtual machines of this machine are connected to: `docker0`, `virbr0`.
+    /// Bridges that only containers and virtual machines of this machine are connected to:
+    /// `docker0`, `virbr0`.
     pub host_only_bridges: BTreeSet<String>,
 }
 
@@ -22,11 +25,12 @@ pub fn network_location_probe() -> ShellProbe {
     ShellProbe { name: NAME.to_owned(), script: SCRIPT.to_owned() }
 }
 
-/// The probe's script. sshd passes the connection's addresses in `SSH_CONNECTION` (ssh(1)). sudo removes that variable for its command but
-/// keeps it in its own environment, so the parent processes are searched.
+/// The probe's script. sshd passes the connection's addresses in `SSH_CONNECTION` (ssh(1)). sudo
+/// removes that variable for its command but keeps it in its own environment, so the parent
+/// processes are searched.
 ///
-/// A bridge leads outside if one of its ports is a physical device or is built on one, like a VLAN, bond or tunnel. Such ports have a
-/// `DEVTYPE`.
+/// A bridge leads outside if one of its ports is a physical device or is built on one, like a VLAN,
+/// bond or tunnel. Such ports have a `DEVTYPE`.
 const SCRIPT: &str = r#"at=${SSH_CONNECTION-} pid=$$
 while [ -z "$at" ] && [ "${pid:-0}" -gt 1 ] && read -r stat <"/proc/$pid/stat"; do
 	at=$(tr '\0' '\n' <"/proc/$pid/environ" | sed -n 's/^SSH_CONNECTION=//p')
@@ -68,7 +72,11 @@ mod tests {
     fn ssh_address_is_found_under_sudo_too() {
         let login = "env SSH_CONNECTION='10.0.0.1 50000 10.0.0.11 22' sh -c";
         let of = |shell: &str| {
-            parse_network_location(&run_shell(&format!("{login} '{shell} -s; :' <<'END'\n{SCRIPT}\nEND"))).unwrap().ssh_address
+            parse_network_location(&run_shell(&format!(
+                "{login} '{shell} -s; :' <<'END'\n{SCRIPT}\nEND"
+            )))
+            .unwrap()
+            .ssh_address
         };
         let arrived = Some([10, 0, 0, 11].into());
         assert_eq!((of("sh"), of("env -i PATH=\"$PATH\" sh")), (arrived, arrived));
@@ -87,7 +95,12 @@ mod tests {
         port("br0", "vnet1", "uevent", "INTERFACE=vnet1\n");
         port("br0", "eth0", "device", "");
         port("br1", "bond0", "uevent", "DEVTYPE=bond\n");
-        let location = parse_network_location(&run_shell(&SCRIPT.replace("/sys/class/net", &dir.to_string()))).unwrap();
-        assert_eq!(location.host_only_bridges.iter().map(String::as_str).collect::<Vec<_>>(), ["docker0", "virbr0"]);
+        let location =
+            parse_network_location(&run_shell(&SCRIPT.replace("/sys/class/net", &dir.to_string())))
+                .unwrap();
+        assert_eq!(
+            location.host_only_bridges.iter().map(String::as_str).collect::<Vec<_>>(),
+            ["docker0", "virbr0"]
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! The node program that is embedded in mfsctl: its binaries, the probe for the installed version, and the command lines that upload and
-//! run it. Start with [`node_program_probe`] and [`node_program_call`].
+//! The node program that is embedded in mfsctl: its binaries, the probe for the installed version,
+//! and the command lines that upload and run it. Start with [`node_program_probe`] and
+//! [`node_program_call`].
 
 use moosefs::metadata::sha256_hex;
 
@@ -7,7 +8,8 @@ use super::ShellProbe;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::layout::maintenance::PROGRAM as TIMER_PROGRAM;
 
-/// The node program for each architecture as `uname -m` names it. A binary is empty if this mfsctl was built without it.
+/// The node program for each architecture as `uname -m` names it. A binary is empty if this mfsctl
+/// was built without it.
 const EMBEDDED_BINARIES: [(&str, &[u8]); 2] = [
     ("x86_64", include_bytes!(concat!(env!("OUT_DIR"), "/program-x86_64"))),
     ("aarch64", include_bytes!(concat!(env!("OUT_DIR"), "/program-aarch64"))),
@@ -16,7 +18,8 @@ const EMBEDDED_BINARIES: [(&str, &[u8]); 2] = [
 /// Identifies the sources of the embedded binaries, as the program's `version` command prints it.
 pub const VERSION: &str = env!("MFSCTL_PROGRAM_VERSION");
 
-/// Shell that finds this mfsctl's version of the program on a node, or receives it on standard input, and runs it.
+/// Shell that finds this mfsctl's version of the program on a node, or receives it on standard
+/// input, and runs it.
 const LAUNCHER_SCRIPT: &str = include_str!("../../playbooks/files/mfs-metadata/program.sh");
 
 const NAME: &str = "program";
@@ -38,7 +41,9 @@ pub struct NodeProgramFacts {
 /// Builds the probe for a node's architecture and the versions of its installed node programs.
 pub fn node_program_probe() -> ShellProbe {
     let script = format!(
-        "uname -m\n[ ! -x {TIMER_PROGRAM} ] || echo \"timer $(timeout 5 {TIMER_PROGRAM} version 2>/dev/null)\"\n\
+        "uname -m\n\
+         [ ! -x {TIMER_PROGRAM} ] || echo \"timer $(timeout 5 {TIMER_PROGRAM} version \
+         2>/dev/null)\"\n\
          [ ! -x {HA_PROGRAM} ] || timeout 5 {HA_PROGRAM} version 2>/dev/null"
     );
     ShellProbe { name: NAME.to_owned(), script }
@@ -46,19 +51,34 @@ pub fn node_program_probe() -> ShellProbe {
 
 /// Parses the output of [`node_program_probe`].
 pub fn parse_node_program_facts(output: &str) -> NodeProgramFacts {
-    let timer_version =
-        output.lines().find_map(|line| line.strip_prefix("timer ")).filter(|version| !version.is_empty()).map(str::to_owned);
-    let mut lines = output.lines().filter(|line| !line.is_empty() && !line.starts_with("timer ")).map(str::to_owned);
-    NodeProgramFacts { architecture: lines.next().unwrap_or_default(), version: lines.next(), timer_version }
+    let timer_version = output
+        .lines()
+        .find_map(|line| line.strip_prefix("timer "))
+        .filter(|version| !version.is_empty())
+        .map(str::to_owned);
+    let mut lines = output
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with("timer "))
+        .map(str::to_owned);
+    NodeProgramFacts {
+        architecture: lines.next().unwrap_or_default(),
+        version: lines.next(),
+        timer_version,
+    }
 }
 
-/// Returns the node program's binary for `architecture`, or `None` if this mfsctl was built without it.
+/// Returns the node program's binary for `architecture`, or `None` if this mfsctl was built without
+/// it.
 pub fn embedded_binary(architecture: &str) -> Option<&'static [u8]> {
-    EMBEDDED_BINARIES.into_iter().find(|(name, program)| *name == architecture && !program.is_empty()).map(|(_, program)| program)
+    EMBEDDED_BINARIES
+        .into_iter()
+        .find(|(name, program)| *name == architecture && !program.is_empty())
+        .map(|(_, program)| program)
 }
 
-/// Returns a placeholder command line that runs the node program with `args`, for use as the command, guard or condition of an action. The
-/// engine first uploads the program to a node that lacks it.
+/// Returns a placeholder command line that runs the node program with `args`, for use as the
+/// command, guard or condition of an action. The engine first uploads the program to a node that
+/// lacks it.
 pub fn node_program_call<S: Into<String>>(args: impl IntoIterator<Item = S>) -> Vec<String> {
     [PLACEHOLDER_COMMAND.to_owned()].into_iter().chain(args.into_iter().map(Into::into)).collect()
 }
@@ -68,29 +88,36 @@ pub fn is_node_program_call(argv: &[String]) -> bool {
     argv.first().is_some_and(|command| command == PLACEHOLDER_COMMAND)
 }
 
-/// Returns the command line that a node actually runs for `argv` from a plan. A call of the node program is wrapped in the launcher script;
-/// anything else is unchanged.
+/// Returns the command line that a node actually runs for `argv` from a plan. A call of the node
+/// program is wrapped in the launcher script; anything else is unchanged.
 pub fn resolve_command(argv: &[String]) -> Vec<String> {
-    if is_node_program_call(argv) { launcher_command(argv.iter().skip(1).map(String::as_str)) } else { argv.to_vec() }
+    if is_node_program_call(argv) {
+        launcher_command(argv.iter().skip(1).map(String::as_str))
+    } else {
+        argv.to_vec()
+    }
 }
 
-/// Returns the command line that runs the node program's `metadata` subcommand with `args`. The node must already have the program, which
-/// the engine ensures.
+/// Returns the command line that runs the node program's `metadata` subcommand with `args`. The
+/// node must already have the program, which the engine ensures.
 pub fn metadata_command(args: &[&str]) -> Vec<String> {
     launcher_command(["metadata"].iter().chain(args).copied())
 }
 
-/// Returns the command line that prints the node's architecture if it lacks this version of the node program, and nothing otherwise.
+/// Returns the command line that prints the node's architecture if it lacks this version of the
+/// node program, and nothing otherwise.
 pub fn presence_check_command() -> Vec<String> {
     launcher_command(["--lacks"])
 }
 
-/// Returns the command line that reads `binary` from standard input, verifies its checksum, and stores it on the node.
+/// Returns the command line that reads `binary` from standard input, verifies its checksum, and
+/// stores it on the node.
 pub fn upload_command(binary: &[u8]) -> Vec<String> {
     launcher_command(["--sent", &sha256_hex(binary), &binary.len().to_string()])
 }
 
-/// Returns the command line that reads `binary` from standard input, runs a temporary copy of it with `args`, and removes the copy.
+/// Returns the command line that reads `binary` from standard input, runs a temporary copy of it
+/// with `args`, and removes the copy.
 pub fn run_from_stdin_command(binary: &[u8], args: &[String]) -> Vec<String> {
     let sum = sha256_hex(binary);
     let size = binary.len().to_string();
@@ -109,11 +136,21 @@ mod tests {
 
     #[test]
     fn parses_facts_with_and_without_an_installed_program() {
-        assert_eq!(parse_node_program_facts(&run_shell(&node_program_probe().script)).architecture, std::env::consts::ARCH);
-        let expected =
-            NodeProgramFacts { architecture: "x86_64".to_owned(), version: Some("0123456789abcdef".to_owned()), timer_version: None };
+        assert_eq!(
+            parse_node_program_facts(&run_shell(&node_program_probe().script)).architecture,
+            std::env::consts::ARCH
+        );
+        let expected = NodeProgramFacts {
+            architecture: "x86_64".to_owned(),
+            version: Some("0123456789abcdef".to_owned()),
+            timer_version: None,
+        };
         assert_eq!(parse_node_program_facts("x86_64\n0123456789abcdef\n"), expected);
-        assert_eq!(parse_node_program_facts("x86_64\ntimer \n0123456789abcdef\n"), expected, "that one does not run");
+        assert_eq!(
+            parse_node_program_facts("x86_64\ntimer \n0123456789abcdef\n"),
+            expected,
+            "that one does not run"
+        );
         assert_eq!(
             parse_node_program_facts("x86_64\ntimer 12ab\n"),
             NodeProgramFacts { version: None, timer_version: Some("12ab".to_owned()), ..expected }

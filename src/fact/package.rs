@@ -1,5 +1,6 @@
-//! Probes the installed packages that matter to mfsctl, the imported rpm keys, and what an interrupted installation left behind. The entry
-//! points are [`package_probe`] and [`parse_packages`].
+//! Probes the installed packages that matter to mfsctl, the imported rpm keys, and what an
+//! interrupted installation left behind. The entry points are [`package_probe`] and
+//! [`parse_packages`].
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use super::{FactError, ShellProbe, release};
 const NAME: &str = "packages";
 /// First comment of the policy-rc.d that keeps daemons from starting while packages are installed.
 pub const POLICY_MARKER: &str = "# mfsctl: no daemon starts while packages are installed";
-/// Shell that prints the host's apt sources in both formats of sources.list(5), without mfsctl's own list.
+/// Shell that prints the host's apt sources in both formats of sources.list(5), without mfsctl's
+/// own list.
 const APT_SOURCES_SCRIPT: &str = r#"set --
 for f in /etc/apt/sources.list /etc/apt/sources.list.d/*.list /etc/apt/sources.list.d/*.sources; do
   [ ! -f "$f" ] || [ "${f##*/}" = mfsctl-moosefs.list ] || set -- "$@" "$f"
@@ -32,7 +34,8 @@ pub enum PolicyRcState {
 /// A host's installed packages and the state of its package manager.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PackageFacts {
-    /// The versions of those probed packages that are fully installed: `3.0.117-1`, or `VERSION-RELEASE` on rpm systems.
+    /// The versions of those probed packages that are fully installed: `3.0.117-1`, or
+    /// `VERSION-RELEASE` on rpm systems.
     pub installed: BTreeMap<String, String>,
     /// Packages that the administrator holds back (`apt-mark hold`) and that are not installed.
     pub held: Vec<String>,
@@ -50,10 +53,11 @@ impl PackageFacts {
         self.installed.get(name).map(String::as_str)
     }
 
-    /// Returns whether a mount's own options take precedence over mfsmount.cfg, as they do with a MooseFS 4 client. Up to MooseFS 3 the
-    /// file wins (mfsmount.c, `main`).
+    /// Returns whether a mount's own options take precedence over mfsmount.cfg, as they do with a
+    /// MooseFS 4 client. Up to MooseFS 3 the file wins (mfsmount.c, `main`).
     pub fn mount_options_override_config(&self) -> bool {
-        self.version("moosefs-client").is_some_and(|version| release::upstream_version(version).starts_with("4."))
+        self.version("moosefs-client")
+            .is_some_and(|version| release::upstream_version(version).starts_with("4."))
     }
 
     pub fn is_installed(&self, name: &str) -> bool {
@@ -61,11 +65,13 @@ impl PackageFacts {
     }
 }
 
-/// Builds the probe for the packages with these names, the apt sources or rpm keys, and policy-rc.d. It starts two processes.
+/// Builds the probe for the packages with these names, the apt sources or rpm keys, and
+/// policy-rc.d. It starts two processes.
 pub fn package_probe(names: &[String]) -> ShellProbe {
     let names = if names.is_empty() { "mfsctl-none".to_owned() } else { shell::shell_join(names) };
     let script = format!(
-        "if command -v dpkg-query >/dev/null 2>&1 && [ -e /var/lib/dpkg/status ] && [ ! -e /etc/redhat-release ]; then\n\
+        "if command -v dpkg-query >/dev/null 2>&1 && [ -e /var/lib/dpkg/status ] && [ ! -e \
+         /etc/redhat-release ]; then\n\
          dpkg-query -W -f '${{Package}}|${{Version}}|${{Status}}\\n' {names} 2>/dev/null\n\
          {APT_SOURCES_SCRIPT}\n\
          else\n\
@@ -88,9 +94,11 @@ pub fn parse_packages(output: &str) -> Result<PackageFacts, FactError> {
         match fields[..] {
             ["policy", "stale"] => packages.policy = PolicyRcState::Stale,
             ["policy", _] => packages.policy = PolicyRcState::Foreign,
-            ["source", file, words] => {
-                packages.sources.entry(file.to_owned()).or_default().extend(words.split_whitespace().map(str::to_owned))
-            }
+            ["source", file, words] => packages
+                .sources
+                .entry(file.to_owned())
+                .or_default()
+                .extend(words.split_whitespace().map(str::to_owned)),
             ["gpg-pubkey", key, "rpm"] => packages.rpm_keys.push(key.to_owned()),
             [name, version, "rpm"] => {
                 packages.installed.insert(name.to_owned(), version.to_owned());
@@ -100,7 +108,9 @@ pub fn parse_packages(output: &str) -> Result<PackageFacts, FactError> {
                 [_, "ok", "installed" | "triggers-pending" | "triggers-awaited"] => {
                     packages.installed.insert(name.to_owned(), version.to_owned());
                 }
-                ["hold", _, "not-installed" | "config-files"] => packages.held.push(name.to_owned()),
+                ["hold", _, "not-installed" | "config-files"] => {
+                    packages.held.push(name.to_owned())
+                }
                 [_, _, _] => {}
                 _ => return Err(FactError::new(NAME, "three words of status", status)),
             },
@@ -124,23 +134,36 @@ mod tests {
     #[test]
     fn parses_dpkg_output() {
         let packages = parse_ok(
-            "drbd-utils|9.22.0-1|install ok installed\nkeepalived|1:2.2.7-1+b2|hold ok installed\n\
-                           moosefs-cli||unknown ok not-installed\nmoosefs-cgi|3.0.117-1|deinstall ok config-files\n\
-                           moosefs-master|3.0.117-1|install ok half-configured\nlvm2||hold ok not-installed\npolicy|stale\n",
+            "drbd-utils|9.22.0-1|install ok installed\n\
+             keepalived|1:2.2.7-1+b2|hold ok installed\n\
+             moosefs-cli||unknown ok not-installed\n\
+             moosefs-cgi|3.0.117-1|deinstall ok config-files\n\
+             moosefs-master|3.0.117-1|install ok half-configured\n\
+             lvm2||hold ok not-installed\n\
+             policy|stale\n",
         );
         assert_eq!(packages.version("drbd-utils"), Some("9.22.0-1"));
         assert_eq!(packages.version("keepalived"), Some("1:2.2.7-1+b2"));
         assert_eq!(packages.version("moosefs-cgi"), None);
         assert_eq!(packages.version("moosefs-master"), None);
-        assert_eq!((packages.held, packages.policy), (vec!["lvm2".to_owned()], PolicyRcState::Stale));
+        assert_eq!(
+            (packages.held, packages.policy),
+            (vec!["lvm2".to_owned()], PolicyRcState::Stale)
+        );
     }
 
     #[test]
     fn parses_rpm_output() {
-        let packages =
-            parse_ok("gpg-pubkey|f4a80eb5-53a7ff4b|rpm\npackage moosefs-cli is not installed\nmoosefs-master|3.0.97-1.rhsystemd|rpm\n");
+        let packages = parse_ok(
+            "gpg-pubkey|f4a80eb5-53a7ff4b|rpm\n\
+             package moosefs-cli is not installed\n\
+             moosefs-master|3.0.97-1.rhsystemd|rpm\n",
+        );
         assert_eq!(packages.version("moosefs-master"), Some("3.0.97-1.rhsystemd"));
-        assert_eq!((packages.rpm_keys, packages.policy), (vec!["f4a80eb5-53a7ff4b".to_owned()], PolicyRcState::None));
+        assert_eq!(
+            (packages.rpm_keys, packages.policy),
+            (vec!["f4a80eb5-53a7ff4b".to_owned()], PolicyRcState::None)
+        );
     }
 
     #[test]
@@ -153,19 +176,32 @@ mod tests {
     fn probe_runs_on_this_machine() {
         let names = vec!["dpkg".to_owned(), "no-such-package".to_owned()];
         let packages = parse_ok(&run_shell(&package_probe(&names).script));
-        assert!(packages.version("dpkg").is_some() && packages.version("no-such-package").is_none());
+        assert!(
+            packages.version("dpkg").is_some() && packages.version("no-such-package").is_none()
+        );
     }
 
     #[test]
     fn foreign_apt_sources_are_reported_without_credentials() {
         let dir = FakeNodeDir::with_files(&[
-            ("sources.list.d/a.list", "# deb http://old/ x main\ndeb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n"),
+            (
+                "sources.list.d/a.list",
+                "# deb http://old/ x main\n\
+                 deb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n",
+            ),
             ("sources.list.d/b.sources", "Types: deb\nSuites: trixie\nURIs: http://other/\n"),
             ("sources.list.d/b.list.save", "deb http://old/ x main\n"),
             ("sources.list.d/mfsctl-moosefs.list", "deb http://ours/ x main\n"),
         ]);
-        let packages = parse_ok(&run_shell(&APT_SOURCES_SCRIPT.replace("/etc/apt", &dir.to_string())));
+        let packages =
+            parse_ok(&run_shell(&APT_SOURCES_SCRIPT.replace("/etc/apt", &dir.to_string())));
         let sources: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();
-        assert_eq!(sources, ["deb [arch=amd64] https://mirror/debian bookworm main", "Suites: trixie URIs: http://other/"]);
+        assert_eq!(
+            sources,
+            [
+                "deb [arch=amd64] https://mirror/debian bookworm main",
+                "Suites: trixie URIs: http://other/"
+            ]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Probes which TCP ports of other hosts a node can reach. The entry points are [`reachability_probe`] and [`parse_reachability`].
+//! Probes which TCP ports of other hosts a node can reach. The entry points are
+//! [`reachability_probe`] and [`parse_reachability`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -10,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::{FactError, ShellProbe, parse_enum_variant};
 
 const NAME: &str = "reach";
-/// Timeout for one attempt. A lost SYN is retransmitted after one second (RFC 6298), so two may be lost.
+/// Timeout for one attempt. A lost SYN is retransmitted after one second (RFC 6298), so two may be
+/// lost.
 const CONNECT_TIMEOUT_SECS: u64 = 4;
 /// Attempts at once on one node.
 const MAX_PARALLEL_ATTEMPTS: usize = 32;
@@ -47,9 +49,10 @@ impl PortReachability {
 /// The result of each connection attempt, by address and port.
 pub type ReachabilityByTarget = BTreeMap<(Ipv4Addr, u16), PortReachability>;
 
-/// Defines `try_batch SECONDS TARGET...`, which tries its targets in parallel. bash opens a connection for a redirection to
-/// `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. The attempts share one bash and one `timeout`, because starting these programs
-/// takes longer than connecting. `timeout` ends the whole process group, so an attempt that hangs prints no result.
+/// Defines `try_batch SECONDS TARGET...`, which tries its targets in parallel. bash opens a
+/// connection for a redirection to `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. The
+/// attempts share one bash and one `timeout`, because starting these programs takes longer than
+/// connecting. `timeout` ends the whole process group, so an attempt that hangs prints no result.
 const SCRIPT: &str = r#"if ! command -v bash >/dev/null 2>&1 || ! command -v timeout >/dev/null 2>&1; then echo 'no tool'; return 0; fi
 try_batch() {
   limit=$1 unfinished=unknown
@@ -80,7 +83,8 @@ try_batch() {
 pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {
     let mut script = SCRIPT.to_owned();
     for batch in targets.chunks(MAX_PARALLEL_ATTEMPTS) {
-        let batch: Vec<String> = batch.iter().map(|(address, port)| format!("{address}:{port}")).collect();
+        let batch: Vec<String> =
+            batch.iter().map(|(address, port)| format!("{address}:{port}")).collect();
         script += &format!("try_batch {CONNECT_TIMEOUT_SECS} {}\n", shell::shell_join(&batch));
     }
     ShellProbe { name: NAME.to_owned(), script }
@@ -88,17 +92,25 @@ pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {
 
 /// Returns the timeout for a [`reachability_probe`] with this many targets.
 pub fn reachability_timeout(target_count: usize) -> Duration {
-    Duration::from_secs(20 + 2 * CONNECT_TIMEOUT_SECS * target_count.div_ceil(MAX_PARALLEL_ATTEMPTS) as u64)
+    Duration::from_secs(
+        20 + 2 * CONNECT_TIMEOUT_SECS * target_count.div_ceil(MAX_PARALLEL_ATTEMPTS) as u64,
+    )
 }
 
-/// Parses the output of [`reachability_probe`]. The result is empty if the node lacks bash or `timeout`.
+/// Parses the output of [`reachability_probe`]. The result is empty if the node lacks bash or
+/// `timeout`.
 pub fn parse_reachability(output: &str) -> Result<ReachabilityByTarget, FactError> {
     let mut reached = ReachabilityByTarget::new();
     for line in output.lines().filter(|l| !l.is_empty() && *l != "no tool") {
         let error = || FactError::new(NAME, "a result, an address and a port", line);
-        let [result, address, port] = line.split(' ').collect::<Vec<_>>()[..] else { return Err(error()) };
+        let [result, address, port] = line.split(' ').collect::<Vec<_>>()[..] else {
+            return Err(error());
+        };
         let reach = parse_enum_variant(result).ok_or_else(error)?;
-        reached.insert((address.parse().map_err(|_| error())?, port.parse().map_err(|_| error())?), reach);
+        reached.insert(
+            (address.parse().map_err(|_| error())?, port.parse().map_err(|_| error())?),
+            reach,
+        );
     }
     Ok(reached)
 }
@@ -112,12 +124,18 @@ mod tests {
 
     #[test]
     fn parses_each_kind_of_result() {
-        let text = "open 10.0.0.1 9421\nrefused 10.0.0.1 9420\ntimeout 10.0.0.2 9422\nunreachable 10.0.0.3 9422\nunknown 10.0.0.4 1\n";
+        let text = "open 10.0.0.1 9421\n\
+                    refused 10.0.0.1 9420\n\
+                    timeout 10.0.0.2 9422\n\
+                    unreachable 10.0.0.3 9422\n\
+                    unknown 10.0.0.4 1\n";
         let reached = parse_reachability(text).unwrap();
         assert_eq!(reached[&("10.0.0.2".parse().unwrap(), 9422)], PortReachability::Timeout);
         assert_eq!(reached.len(), 5);
         assert!(parse_reachability("no tool\n").unwrap().is_empty());
-        for malformed in ["open 10.0.0.1\n", "shut 10.0.0.1 1\n", "open host 1\n", "open 10.0.0.1 70000\n"] {
+        for malformed in
+            ["open 10.0.0.1\n", "shut 10.0.0.1 1\n", "open host 1\n", "open 10.0.0.1 70000\n"]
+        {
             assert!(parse_reachability(malformed).is_err(), "{malformed}");
         }
     }
@@ -129,23 +147,38 @@ mod tests {
         // Nothing listens on this port, and no other test can be assigned it.
         let closed = 1;
         let local = Ipv4Addr::LOCALHOST;
-        let reached = parse_reachability(&run_shell(&reachability_probe(&[(local, open), (local, closed)]).script)).unwrap();
+        let reached = parse_reachability(&run_shell(
+            &reachability_probe(&[(local, open), (local, closed)]).script,
+        ))
+        .unwrap();
         assert_eq!(
             reached,
-            ReachabilityByTarget::from([((local, open), PortReachability::Open), ((local, closed), PortReachability::Refused)])
+            ReachabilityByTarget::from([
+                ((local, open), PortReachability::Open),
+                ((local, closed), PortReachability::Refused)
+            ])
         );
     }
 
     #[test]
     fn an_attempt_that_hangs_hides_no_result_of_its_own_or_a_later_batch() {
         let local = Ipv4Addr::LOCALHOST;
-        let listeners: Vec<TcpListener> = (0..MAX_PARALLEL_ATTEMPTS + 2).map(|_| TcpListener::bind((local, 0)).unwrap()).collect();
-        let targets: Vec<_> = listeners.iter().map(|listener| (local, listener.local_addr().unwrap().port())).collect();
+        let listeners: Vec<TcpListener> = (0..MAX_PARALLEL_ATTEMPTS + 2)
+            .map(|_| TcpListener::bind((local, 0)).unwrap())
+            .collect();
+        let targets: Vec<_> = listeners
+            .iter()
+            .map(|listener| (local, listener.local_addr().unwrap().port()))
+            .collect();
         // With a full backlog, the kernel drops further connection attempts as a firewall would.
         rustix::net::listen(&listeners[0], 0).unwrap();
         let _queued = TcpStream::connect(targets[0]).unwrap();
-        let mut expected: ReachabilityByTarget = targets.iter().map(|target| (*target, PortReachability::Open)).collect();
+        let mut expected: ReachabilityByTarget =
+            targets.iter().map(|target| (*target, PortReachability::Open)).collect();
         expected.insert(targets[0], PortReachability::Timeout);
-        assert_eq!(parse_reachability(&run_shell_promptly(&reachability_probe(&targets).script)).unwrap(), expected);
+        assert_eq!(
+            parse_reachability(&run_shell_promptly(&reachability_probe(&targets).script)).unwrap(),
+            expected
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The results of scheduled jobs ([`jobs_probe`]), and the scheduled backups on a node ([`parse_node_backups`]).
+//! The results of scheduled jobs ([`jobs_probe`]), and the scheduled backups on a node
+//! ([`parse_node_backups`]).
 
 use jobs::JobsState;
 use moosefs::metadata::MetadataDirectory;
@@ -8,17 +9,25 @@ use crate::inventory::layout::scheduler::{RUN_DIR, STATE_FILE, VAR_DIR};
 
 pub const NAME: &str = "jobs";
 
-/// Builds the probe that prints the node's state of the jobs, or nothing if the timer has never run.
+/// Builds the probe that prints the node's state of the jobs, or nothing if the timer has never
+/// run.
 pub fn jobs_probe() -> ShellProbe {
-    let script = format!("file={RUN_DIR}/{STATE_FILE}\n[ -e $file ] || file={VAR_DIR}/{STATE_FILE}\n[ ! -e $file ] || cat $file");
+    let script = format!(
+        "file={RUN_DIR}/{STATE_FILE}\n\
+         [ -e $file ] || file={VAR_DIR}/{STATE_FILE}\n\
+         [ ! -e $file ] || cat $file"
+    );
     ShellProbe { name: NAME.to_owned(), script }
 }
 
-/// Parses the output of [`jobs_probe`]. An error becomes a finding instead of failing the survey, so that it cannot prevent a repair.
+/// Parses the output of [`jobs_probe`]. An error becomes a finding instead of failing the survey,
+/// so that it cannot prevent a repair.
 pub fn parse_jobs_state(output: &ProbeOutput) -> Result<JobsState, String> {
     match (output.status, output.text.trim()) {
         (0, "") => Ok(JobsState::default()),
-        (0, text) => serde_json::from_str(text).map_err(|error| format!("{STATE_FILE} is invalid: {error}")),
+        (0, text) => {
+            serde_json::from_str(text).map_err(|error| format!("{STATE_FILE} is invalid: {error}"))
+        }
         _ => Err(format!("{STATE_FILE} cannot be read")),
     }
 }
@@ -41,11 +50,20 @@ pub fn parse_node_backups(output: &str) -> Result<Vec<NodeBackup>, FactError> {
         let (time, path) = heading.split_once('|').ok_or_else(error)?;
         let contents = match listing.strip_prefix("damaged|") {
             Some(reason) => Err(reason.trim().to_owned()),
-            None => metadata_dir::parse_metadata_dir(path, listing).map_err(|error| error.to_string()),
+            None => {
+                metadata_dir::parse_metadata_dir(path, listing).map_err(|error| error.to_string())
+            }
         };
         Ok(NodeBackup { path: path.to_owned(), time: time.parse().ok(), contents })
     };
-    output.trim_end().strip_suffix("backups|end").ok_or_else(error)?.split("backup|").skip(1).map(parse_backup).collect()
+    output
+        .trim_end()
+        .strip_suffix("backups|end")
+        .ok_or_else(error)?
+        .split("backup|")
+        .skip(1)
+        .map(parse_backup)
+        .collect()
 }
 
 #[cfg(test)]
@@ -54,8 +72,13 @@ mod tests {
 
     #[test]
     fn an_error_is_not_an_empty_result() {
-        let is_valid = |(status, text): (_, &str)| parse_jobs_state(&ProbeOutput { text: text.to_owned(), status }).is_ok();
-        assert_eq!([(0, ""), (0, "{}"), (0, "{"), (1, "")].map(is_valid), [true, true, false, false]);
+        let is_valid = |(status, text): (_, &str)| {
+            parse_jobs_state(&ProbeOutput { text: text.to_owned(), status }).is_ok()
+        };
+        assert_eq!(
+            [(0, ""), (0, "{}"), (0, "{"), (1, "")].map(is_valid),
+            [true, true, false, false]
+        );
         let listing = "backup|-|/b/2\ndamaged|wrong checksum\nbackup|7|/b/1\ndir|present\nend\n";
         assert!(parse_node_backups(listing).is_err());
         let backups = parse_node_backups(&format!("{listing}backups|end\n")).unwrap();

@@ -1,4 +1,5 @@
-//! Probes a host's distribution, name, clock, memory and free space. The entry points are [`system_probe`] and [`parse_system`].
+//! Probes a host's distribution, name, clock, memory and free space. The entry points are
+//! [`system_probe`] and [`parse_system`].
 
 use std::collections::BTreeMap;
 
@@ -59,12 +60,13 @@ pub struct SystemFacts {
     pub os: OsRelease,
     /// `uname -n`.
     pub hostname: String,
-    /// Identifies one running machine by its boot id, the start time of its first process (containers on a host share the boot id), and its
-    /// host name. Empty if unknown.
+    /// Identifies one running machine by its boot id, the start time of its first process
+    /// (containers on a host share the boot id), and its host name. Empty if unknown.
     pub instance_id: String,
     pub init: InitSystem,
     pub selinux: SelinuxState,
-    /// The node's clock in seconds since 1970, to be compared with the times at which the probe was sent and answered.
+    /// The node's clock in seconds since 1970, to be compared with the times at which the probe was
+    /// sent and answered.
     pub epoch: f64,
     /// Memory, bytes.
     pub memory: u64,
@@ -72,14 +74,20 @@ pub struct SystemFacts {
     pub free_root: u64,
     /// Free bytes of the file system under `/var`.
     pub free_var: u64,
-    /// Free bytes by mount point, for the file systems of `/`, `/var`, `/run` and the probed directories.
+    /// Free bytes by mount point, for the file systems of `/`, `/var`, `/run` and the probed
+    /// directories.
     pub free: BTreeMap<String, u64>,
 }
 
 impl OsRelease {
-    /// Returns the distribution's package manager family, or `None` if mfsctl does not know the distribution.
+    /// Returns the distribution's package manager family, or `None` if mfsctl does not know the
+    /// distribution.
     pub fn family(&self) -> Option<PackageFamily> {
-        let is = |names: &[&str]| std::iter::once(self.id.as_str()).chain(self.like.split_whitespace()).any(|w| names.contains(&w));
+        let is = |names: &[&str]| {
+            std::iter::once(self.id.as_str())
+                .chain(self.like.split_whitespace())
+                .any(|w| names.contains(&w))
+        };
         if is(&["debian", "ubuntu"]) {
             Some(PackageFamily::Apt)
         } else if is(&["rhel", "centos", "fedora"]) {
@@ -95,17 +103,21 @@ impl OsRelease {
     }
 }
 
-/// Builds the probe for [`SystemFacts`], including the free space in `directories`. It starts three processes.
+/// Builds the probe for [`SystemFacts`], including the free space in `directories`. It starts three
+/// processes.
 ///
-/// Writing to SELinux's file `context` changes nothing. It only asks whether the loaded policy knows that context.
+/// Writing to SELinux's file `context` changes nothing. It only asks whether the loaded policy
+/// knows that context.
 pub fn system_probe(directories: &[String]) -> ShellProbe {
     let script = "read -r n </proc/sys/kernel/hostname; echo \"$n\"\n\
                   date +%s.%N\n\
                   [ -d /run/systemd/system ] && echo systemd || echo sysv\n\
-                  { read -r boot </proc/sys/kernel/random/boot_id && read -r first </proc/1/stat && set -- ${first##*\") \"} &&\n\
+                  { read -r boot </proc/sys/kernel/random/boot_id && read -r first </proc/1/stat \
+                  && set -- ${first##*\") \"} &&\n\
                   echo \"machine $boot ${20}\"; } 2>/dev/null\n\
                   if [ -e /sys/fs/selinux/class/file ]; then echo selinux\n\
-                  printf system_u:object_r:mfsctl_module_t:s0 2>/dev/null >/sys/fs/selinux/context && echo selinux-module; fi\n\
+                  printf system_u:object_r:mfsctl_module_t:s0 2>/dev/null >/sys/fs/selinux/context \
+                  && echo selinux-module; fi\n\
                   df -P -k / /var /run @DIRECTORIES 2>/dev/null\n\
                   echo ---\n\
                   set -- /etc/os-release; [ -r \"$1\" ] || set -- /etc/redhat-release\n\
@@ -113,7 +125,10 @@ pub fn system_probe(directories: &[String]) -> ShellProbe {
                   ---\n\
                   END\n\
                   :\n";
-    ShellProbe { name: NAME.to_owned(), script: script.replace("@DIRECTORIES", &shell::shell_join(directories)) }
+    ShellProbe {
+        name: NAME.to_owned(),
+        script: script.replace("@DIRECTORIES", &shell::shell_join(directories)),
+    }
 }
 
 /// Parses the output of [`system_probe`].
@@ -125,10 +140,17 @@ pub fn parse_system(output: &str) -> Result<SystemFacts, FactError> {
     let hostname = next("uname")?.to_owned();
     let clock = next("the clock")?;
     // A date without nanoseconds (busybox) prints the letter N or nothing after the point.
-    let epoch = clock.trim_end_matches(['N', '%']).trim_end_matches('.').parse().map_err(|_| error("seconds since 1970", clock))?;
+    let epoch = clock
+        .trim_end_matches(['N', '%'])
+        .trim_end_matches('.')
+        .parse()
+        .map_err(|_| error("seconds since 1970", clock))?;
     let init = if next("init")? == "systemd" { InitSystem::Systemd } else { InitSystem::Sysv };
     let free = lines.filter_map(parse_df_line).collect::<Vec<_>>();
-    let instance_id = host.lines().find_map(|line| line.strip_prefix("machine ")).map_or_else(String::new, |id| format!("{id} {hostname}"));
+    let instance_id = host
+        .lines()
+        .find_map(|line| line.strip_prefix("machine "))
+        .map_or_else(String::new, |id| format!("{id} {hostname}"));
     let selinux = match host.lines().skip(1).filter(|line| line.starts_with("selinux")).last() {
         Some("selinux-module") => SelinuxState::WithModule,
         Some("selinux") => SelinuxState::WithoutModule,
@@ -139,7 +161,9 @@ pub fn parse_system(output: &str) -> Result<SystemFacts, FactError> {
         return Err(error("free space of / and /var", host));
     };
 
-    let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
+    let total = memory.lines().find_map(|line| {
+        line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok()
+    });
     let memory = total.ok_or_else(|| error("MemTotal", memory))? * 1024;
     Ok(SystemFacts {
         os: parse_os_release(release),
@@ -155,8 +179,8 @@ pub fn parse_system(output: &str) -> Result<SystemFacts, FactError> {
     })
 }
 
-/// Returns the mount point and free bytes from a line of `df -P -k`, whose columns are device, blocks, used, available, percent and mount
-/// point.
+/// Returns the mount point and free bytes from a line of `df -P -k`, whose columns are device,
+/// blocks, used, available, percent and mount point.
 fn parse_df_line(line: &str) -> Option<(String, u64)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let kib: u64 = fields.get(3)?.parse().ok()?;
@@ -170,14 +194,25 @@ fn parse_os_release(text: &str) -> OsRelease {
         Some(line.trim().trim_matches(['"', '\'']).to_owned())
     };
     if let Some(id) = value("ID") {
-        let codename = value("VERSION_CODENAME").or_else(|| value("UBUNTU_CODENAME")).unwrap_or_default();
+        let codename =
+            value("VERSION_CODENAME").or_else(|| value("UBUNTU_CODENAME")).unwrap_or_default();
         let version = value("VERSION_ID").unwrap_or_default();
         let pretty = value("PRETTY_NAME").unwrap_or_else(|| format!("{id} {version}"));
-        return OsRelease { like: value("ID_LIKE").unwrap_or_default(), id, version, codename, pretty };
+        return OsRelease {
+            like: value("ID_LIKE").unwrap_or_default(),
+            id,
+            version,
+            codename,
+            pretty,
+        };
     }
     // "CentOS release 6.10 (Final)"
     let line = text.lines().next().unwrap_or_default();
-    let version = line.split_whitespace().find(|w| w.starts_with(|c: char| c.is_ascii_digit())).unwrap_or_default().to_owned();
+    let version = line
+        .split_whitespace()
+        .find(|w| w.starts_with(|c: char| c.is_ascii_digit()))
+        .unwrap_or_default()
+        .to_owned();
     let id = line.split_whitespace().next().unwrap_or_default().to_lowercase();
     let like = if version.is_empty() { String::new() } else { "rhel".to_owned() };
     OsRelease { id, like, version, codename: String::new(), pretty: line.to_owned() }
@@ -190,10 +225,17 @@ mod tests {
 
     #[test]
     fn parses_debian_12() {
-        let system = parse_system(include_str!("../../tests/fixtures/system/debian12.txt")).unwrap();
-        assert_eq!((system.hostname.as_str(), system.os.major(), system.os.family()), ("node1", 12, Some(PackageFamily::Apt)));
+        let system =
+            parse_system(include_str!("../../tests/fixtures/system/debian12.txt")).unwrap();
+        assert_eq!(
+            (system.hostname.as_str(), system.os.major(), system.os.family()),
+            ("node1", 12, Some(PackageFamily::Apt))
+        );
         assert_eq!((system.os.codename.as_str(), system.init), ("bookworm", InitSystem::Systemd));
-        assert_eq!((system.memory, system.free_root, system.free_var), (1_009_032 * 1024, 2_831_676 * 1024, 2_831_676 * 1024));
+        assert_eq!(
+            (system.memory, system.free_root, system.free_var),
+            (1_009_032 * 1024, 2_831_676 * 1024, 2_831_676 * 1024)
+        );
         assert!((system.epoch - 1_764_000_000.25).abs() < 1e-6);
     }
 
@@ -205,7 +247,10 @@ mod tests {
         let el9 = parse_system(include_str!("../../tests/fixtures/system/rocky9.txt")).unwrap();
         assert_eq!((el9.os.family(), el9.os.version.as_str()), (Some(PackageFamily::Dnf), "9.3"));
         let el6 = parse_system(include_str!("../../tests/fixtures/system/centos6.txt")).unwrap();
-        assert_eq!((el6.os.family(), el6.os.version.as_str(), el6.init), (Some(PackageFamily::Yum), "6.10", InitSystem::Sysv));
+        assert_eq!(
+            (el6.os.family(), el6.os.version.as_str(), el6.init),
+            (Some(PackageFamily::Yum), "6.10", InitSystem::Sysv)
+        );
     }
 
     #[test]
@@ -222,10 +267,22 @@ mod tests {
 
     #[test]
     fn probe_runs_on_this_machine() {
-        let system = parse_system(&run_shell(&system_probe(&["/no/such".to_owned()]).script)).unwrap();
-        assert!(system.memory > 0 && system.free_root > 0 && system.epoch > 1.7e9 && !system.hostname.is_empty());
+        let system =
+            parse_system(&run_shell(&system_probe(&["/no/such".to_owned()]).script)).unwrap();
+        assert!(
+            system.memory > 0
+                && system.free_root > 0
+                && system.epoch > 1.7e9
+                && !system.hostname.is_empty()
+        );
         let words: Vec<&str> = system.instance_id.split(' ').collect();
-        assert!(words.len() == 3 && words[0].len() == 36 && words[1].parse::<u64>().is_ok(), "{words:?}");
-        assert_eq!(parse_system(&run_shell(&system_probe(&[]).script)).unwrap().instance_id, system.instance_id);
+        assert!(
+            words.len() == 3 && words[0].len() == 36 && words[1].parse::<u64>().is_ok(),
+            "{words:?}"
+        );
+        assert_eq!(
+            parse_system(&run_shell(&system_probe(&[]).script)).unwrap().instance_id,
+            system.instance_id
+        );
     }
 }

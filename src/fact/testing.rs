@@ -4,16 +4,17 @@ use std::fmt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Runs a shell fragment on this machine and returns its standard output. As in a survey, it runs inside a function, so it may `return`
-/// early.
+/// Runs a shell fragment on this machine and returns its standard output. As in a survey, it runs
+/// inside a function, so it may `return` early.
 pub fn run_shell(script: &str) -> String {
     let script = format!("q() {{\n{script}\n}}\nq </dev/null");
-    let out = std::process::Command::new("sh").arg("-c").arg(script).env("LC_ALL", "C").output().unwrap();
+    let out =
+        std::process::Command::new("sh").arg("-c").arg(script).env("LC_ALL", "C").output().unwrap();
     String::from_utf8(out.stdout).unwrap()
 }
 
-/// Runs a shell fragment like [`run_shell`], and asserts that it finishes within 30 seconds. It is meant for scripts in which a program
-/// hangs for a minute.
+/// Runs a shell fragment like [`run_shell`], and asserts that it finishes within 30 seconds. It is
+/// meant for scripts in which a program hangs for a minute.
 pub fn run_shell_promptly(script: &str) -> String {
     let begin = std::time::Instant::now();
     let text = run_shell(script);
@@ -28,7 +29,8 @@ pub fn write_shell_program(dir: &Path, name: &str, body: &str) {
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// A temporary directory with files and programs that stand in for those of a node. It is displayed as its path.
+/// A temporary directory with files and programs that stand in for those of a node. It is displayed
+/// as its path.
 pub struct FakeNodeDir(tempfile::TempDir);
 
 impl FakeNodeDir {

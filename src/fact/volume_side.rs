@@ -1,5 +1,5 @@
-//! Parses the output of `mfs-ha side`, which describes one master's copy of the replicated volume without changing it. The entry point is
-//! [`parse_volume_side`].
+//! Parses the output of `mfs-ha side`, which describes one master's copy of the replicated volume
+//! without changing it. The entry point is [`parse_volume_side`].
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,8 @@ pub struct VolumeSide {
     pub changes: BTreeMap<u64, ChangelogEntry>,
 }
 
-/// DRBD's generation identifiers (8.4 and 9: `drbdadm get-gi`; DRBD user's guide, "Generation identifiers").
+/// DRBD's generation identifiers (8.4 and 9: `drbdadm get-gi`; DRBD user's guide, "Generation
+/// identifiers").
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GenerationIds {
     /// The data's current generation, which is renewed when a Primary continues without its peer.
@@ -78,10 +79,12 @@ pub struct ChangelogEntry {
 }
 
 impl GenerationIds {
-    /// Parses `A:B:C:D` as DRBD prints it, or returns `None` if it is malformed. The lowest bit of each identifier is cleared, because it
-    /// records whether the node is Primary and is not part of the generation (`drbd_int.h`).
+    /// Parses `A:B:C:D` as DRBD prints it, or returns `None` if it is malformed. The lowest bit of
+    /// each identifier is cleared, because it records whether the node is Primary and is not part
+    /// of the generation (`drbd_int.h`).
     pub fn parse(text: &str) -> Option<Self> {
-        let mut all = text.split(':').take(4).map(|hex| u64::from_str_radix(hex, 16).map(|id| id & !1));
+        let mut all =
+            text.split(':').take(4).map(|hex| u64::from_str_radix(hex, 16).map(|id| id & !1));
         let current = all.next()?.ok()?;
         let bitmap = all.next()?.ok()?;
         let history = all.collect::<Result<Vec<u64>, _>>().ok()?;
@@ -95,12 +98,16 @@ impl ChangelogEntry {
         let (id, rest) = line.split_once(": ")?;
         let (time, operation) = rest.split_once('|')?;
         let name = operation.split_once('(')?.0;
-        Some((id.parse().ok()?, Self { time: time.parse().ok()?, operation: name.to_owned(), line: rest.to_owned() }))
+        Some((
+            id.parse().ok()?,
+            Self { time: time.parse().ok()?, operation: name.to_owned(), line: rest.to_owned() },
+        ))
     }
 }
 
 impl VolumeSide {
-    /// Returns the id of the next change according to the metadata files and changelogs together, or `None` if there are neither.
+    /// Returns the id of the next change according to the metadata files and changelogs together,
+    /// or `None` if there are neither.
     pub fn version(&self) -> Option<u64> {
         let saved = self.metadata.iter().filter_map(|m| m.version).max();
         let logged = self.changes.keys().next_back().map(|id| id + 1);
@@ -122,17 +129,24 @@ impl VolumeSide {
 pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
     let (head, changes) = output.split_once("@changes\n").unwrap_or((output, ""));
     let mut keys: BTreeMap<&str, &str> = BTreeMap::new();
-    let mut side = VolumeSide { read_error: Some("the node did not report its data".to_owned()), ..VolumeSide::default() };
+    let mut side = VolumeSide {
+        read_error: Some("the node did not report its data".to_owned()),
+        ..VolumeSide::default()
+    };
     for line in head.lines().filter(|l| !l.is_empty()) {
-        let (key, value) = line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
+        let (key, value) =
+            line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
         match key {
             "kernel" => side.kernel_log.push(value.to_owned()),
-            "metadata" => {
-                side.metadata.push(parse_metadata_summary(value).ok_or_else(|| FactError::new(NAME, "name, version and id", line))?)
-            }
+            "metadata" => side.metadata.push(
+                parse_metadata_summary(value)
+                    .ok_or_else(|| FactError::new(NAME, "name, version and id", line))?,
+            ),
             "room" => {
-                side.save_space_kib =
-                    Some(parse_needed_and_free(value).ok_or_else(|| FactError::new(NAME, "KiB needed and KiB free", line))?)
+                side.save_space_kib = Some(
+                    parse_needed_and_free(value)
+                        .ok_or_else(|| FactError::new(NAME, "KiB needed and KiB free", line))?,
+                )
             }
             "read" => {
                 side.read_method = value.to_owned();
@@ -153,14 +167,19 @@ pub fn parse_volume_side(output: &str) -> Result<VolumeSide, FactError> {
         side.read_error = Some((*reason).to_owned());
     }
     side.changes = changes.into_iter().filter_map(ChangelogEntry::parse).collect();
-    let required = |key: &str| keys.get(key).map(|v| (*v).to_owned()).ok_or_else(|| FactError::new(NAME, &format!("the key {key}"), head));
+    let required = |key: &str| {
+        keys.get(key)
+            .map(|v| (*v).to_owned())
+            .ok_or_else(|| FactError::new(NAME, &format!("the key {key}"), head))
+    };
     let is_yes = |key: &str| required(key).map(|v| v == "yes");
     side.node = required("node")?;
     side.role = required("role")?;
     side.connection = required("connection")?;
     side.disk = required("disk")?;
     side.peer_disk = required("peer_disk")?;
-    (side.mounted, side.listening, side.vip) = (is_yes("mounted")?, is_yes("listening")?, is_yes("vip")?);
+    (side.mounted, side.listening, side.vip) =
+        (is_yes("mounted")?, is_yes("listening")?, is_yes("vip")?);
     side.hold = required("hold")?;
     side.holds_votes = is_yes("holding")?;
     side.generation = GenerationIds::parse(&required("generation")?);
@@ -189,27 +208,58 @@ fn parse_metadata_summary(value: &str) -> Option<MetadataFileSummary> {
     let version = fields.next()?;
     let id = fields.next()?;
     let version = if version == "-" { None } else { Some(version.parse().ok()?) };
-    Some(MetadataFileSummary { name: name.to_owned(), version, id: (id != "-").then(|| id.to_owned()) })
+    Some(MetadataFileSummary {
+        name: name.to_owned(),
+        version,
+        id: (id != "-").then(|| id.to_owned()),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const HEAD: &str = "node=m2\ntime=1700000000\nrole=Secondary\nconnection=StandAlone\ndisk=UpToDate\npeer_role=Unknown\npeer_disk=DUnknown\n\
-                        mounted=no\nlistening=no\nvip=no\nhold=\nholding=yes\ngeneration=8E7B13C2A0F6AF8B:0D0A4B3E5C6F7A80:0000000000000004:0000000000000000\n\
-                        kernel=[ 12.3] block drbd0: Split-Brain detected but unresolved, dropping connection!\n";
+    const HEAD: &str = "node=m2\n\
+                        time=1700000000\n\
+                        role=Secondary\n\
+                        connection=StandAlone\n\
+                        disk=UpToDate\n\
+                        peer_role=Unknown\n\
+                        peer_disk=DUnknown\n\
+                        mounted=no\n\
+                        listening=no\n\
+                        vip=no\n\
+                        hold=\n\
+                        holding=yes\n\
+                        generation=8E7B13C2A0F6AF8B:0D0A4B3E5C6F7A80:0000000000000004:0000000000000000\n\
+                        kernel=[ 12.3] block drbd0: Split-Brain detected but unresolved, dropping \
+                        connection!\n";
 
     #[test]
     fn parses_a_side_with_its_changes() {
         let side = parse_volume_side(&format!(
-            "{HEAD}read=a snapshot of the volume\nroom=70000 3000000\nmetadata=metadata.mfs 19 00000000672f\nmetadata=metadata.mfs.back - -\n@changes\n\
-             17: 1699999990|CREATE(1,a,f)\n18: 1699999991|AMTIME(1,2)\n19: 16999"
+            "{HEAD}read=a snapshot of the volume\n\
+             room=70000 3000000\n\
+             metadata=metadata.mfs 19 00000000672f\n\
+             metadata=metadata.mfs.back - -\n\
+             @changes\n\
+             17: 1699999990|CREATE(1,a,f)\n\
+             18: 1699999991|AMTIME(1,2)\n\
+             19: 16999"
         ))
         .unwrap();
-        assert_eq!((side.read_method.as_str(), &side.read_error), ("a snapshot of the volume", &None));
-        assert_eq!((side.version(), side.filesystem_id(), side.changes.len()), (Some(19), Some("00000000672f"), 2));
-        assert_eq!((side.changes[&17].operation.as_str(), side.save_space_kib), ("CREATE", Some((70_000, 3_000_000))));
+        assert_eq!(
+            (side.read_method.as_str(), &side.read_error),
+            ("a snapshot of the volume", &None)
+        );
+        assert_eq!(
+            (side.version(), side.filesystem_id(), side.changes.len()),
+            (Some(19), Some("00000000672f"), 2)
+        );
+        assert_eq!(
+            (side.changes[&17].operation.as_str(), side.save_space_kib),
+            ("CREATE", Some((70_000, 3_000_000)))
+        );
         let generation = side.generation.unwrap();
         assert_eq!((generation.current, generation.history.len()), (0x8E7B_13C2_A0F6_AF8A, 1));
         assert_eq!(side.kernel_log.len(), 1);
@@ -217,9 +267,17 @@ mod tests {
 
     #[test]
     fn read_error_is_reported() {
-        assert_eq!(parse_volume_side(&format!("{HEAD}unread=no room\n")).unwrap().read_error.as_deref(), Some("no room"));
-        let late =
-            parse_volume_side(&format!("{HEAD}read=x\n@changes\n17: 1|A()\nunread=it became Connected while it was read\n")).unwrap();
+        assert_eq!(
+            parse_volume_side(&format!("{HEAD}unread=no room\n")).unwrap().read_error.as_deref(),
+            Some("no room")
+        );
+        let late = parse_volume_side(&format!(
+            "{HEAD}read=x\n\
+             @changes\n\
+             17: 1|A()\n\
+             unread=it became Connected while it was read\n"
+        ))
+        .unwrap();
         assert_eq!(late.read_error.as_deref(), Some("it became Connected while it was read"));
         assert!(parse_volume_side("node=m2\n").unwrap_err().to_string().contains("the key role"));
     }

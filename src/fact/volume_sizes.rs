@@ -1,5 +1,6 @@
-//! Probes the sizes of the metadata volume's three layers (logical volume, DRBD device and file system) and of the disks below them. The
-//! entry points are [`volume_size_probe`] and [`parse_volume_sizes`].
+//! Probes the sizes of the metadata volume's three layers (logical volume, DRBD device and file
+//! system) and of the disks below them. The entry points are [`volume_size_probe`] and
+//! [`parse_volume_sizes`].
 
 use remote::shell;
 
@@ -70,8 +71,9 @@ pub enum PartitionTool {
     Missing,
 }
 
-/// Shell that sets the variable `tool`. sfdisk can use the space behind an outdated backup GPT since util-linux 2.32; Enterprise Linux 7
-/// and Ubuntu 18.04 have older versions. parted has `resizepart` since 3.2, and in Enterprise Linux 7 since 3.1-29 (7.5).
+/// Shell that sets the variable `tool`. sfdisk can use the space behind an outdated backup GPT
+/// since util-linux 2.32; Enterprise Linux 7 and Ubuntu 18.04 have older versions. parted has
+/// `resizepart` since 3.2, and in Enterprise Linux 7 since 3.1-29 (7.5).
 const DETECT_TOOL_SCRIPT: &str = r#"tool=sfdisk
 case $(sfdisk --version 2>/dev/null) in '' | *' 2.'[12]* | *' 2.3'[01]*)
   tool=parted
@@ -79,13 +81,16 @@ case $(sfdisk --version 2>/dev/null) in '' | *' 2.'[12]* | *' 2.3'[01]*)
 esac
 "#;
 
-/// The probe's script. Its arguments are `$1` the logical volume, `$2` the DRBD device, `$3` the mount point and `$4` the volume group. A
-/// Secondary's device cannot be opened, so its size is read from sysfs.
+/// The probe's script. Its arguments are `$1` the logical volume, `$2` the DRBD device, `$3` the
+/// mount point and `$4` the volume group. A Secondary's device cannot be opened, so its size is
+/// read from sysfs.
 ///
-/// The kernel notices by itself that a virtio disk has grown, but a SCSI disk needs a rescan, which changes nothing else. Each path of a
-/// multipath disk is rescanned, because `multipathd resize map` uses the sizes that the kernel knows for the paths.
+/// The kernel notices by itself that a virtio disk has grown, but a SCSI disk needs a rescan, which
+/// changes nothing else. Each path of a multipath disk is rescanned, because
+/// `multipathd resize map` uses the sizes that the kernel knows for the paths.
 ///
-/// A second metadata area lies at the end of a physical volume and takes space that LVM does not report, so such volumes are omitted.
+/// A second metadata area lies at the end of a physical volume and takes space that LVM does not
+/// report, so such volumes are omitted.
 const SCRIPT: &str = r#"[ ! -b "$1" ] || echo "volume $(blockdev --getsize64 "$1")"
 sectors=/sys/class/block/${2##*/}/size
 if [ -r "$sectors" ]; then read -r n <"$sectors"; echo "device $((n * 512))"; fi
@@ -123,12 +128,20 @@ done
 :
 "#;
 
-/// Builds the probe that rescans the disks under a master's metadata volume and measures each layer. Returns `None` for a node without
-/// metadata storage.
+/// Builds the probe that rescans the disks under a master's metadata volume and measures each
+/// layer. Returns `None` for a node without metadata storage.
 pub fn volume_size_probe(cluster: &Cluster, node: &Node) -> Option<ShellProbe> {
     let storage = node.storage.as_ref()?;
-    let args = [storage.lv_path(), cluster.drbd.device.clone(), cluster.mount_point.clone(), storage.vg.clone()];
-    Some(ShellProbe { name: NAME.to_owned(), script: format!("set -- {}\n{DETECT_TOOL_SCRIPT}{SCRIPT}", shell::shell_join(&args)) })
+    let args = [
+        storage.lv_path(),
+        cluster.drbd.device.clone(),
+        cluster.mount_point.clone(),
+        storage.vg.clone(),
+    ];
+    Some(ShellProbe {
+        name: NAME.to_owned(),
+        script: format!("set -- {}\n{DETECT_TOOL_SCRIPT}{SCRIPT}", shell::shell_join(&args)),
+    })
 }
 
 /// Parses the output of [`volume_size_probe`].
@@ -141,14 +154,18 @@ pub fn parse_volume_sizes(output: &str) -> Result<VolumeSizes, FactError> {
         match fields.as_slice() {
             ["volume", bytes] => layers.volume = Some(number(bytes)?),
             ["device", bytes] => layers.device = Some(number(bytes)?).filter(|b| *b > 0),
-            ["filesystem", block, blocks] => layers.filesystem = number(block)?.checked_mul(number(blocks)?),
-            ["pv", path, extents, first, device] => layers.physical_volumes.push(PhysicalVolumeSize {
-                path: (*path).to_owned(),
-                extent_bytes: number(extents)?,
-                first_extent_offset: number(first)?,
-                device_bytes: number(device)?,
-                partition: None,
-            }),
+            ["filesystem", block, blocks] => {
+                layers.filesystem = number(block)?.checked_mul(number(blocks)?)
+            }
+            ["pv", path, extents, first, device] => {
+                layers.physical_volumes.push(PhysicalVolumeSize {
+                    path: (*path).to_owned(),
+                    extent_bytes: number(extents)?,
+                    first_extent_offset: number(first)?,
+                    device_bytes: number(device)?,
+                    partition: None,
+                })
+            }
             ["disk", disk, bytes, sector, start, last, count, tool, kind @ ..] => {
                 let partition = PartitionGeometry {
                     disk: (*disk).to_owned(),
@@ -179,10 +196,21 @@ mod tests {
 
     #[test]
     fn parses_the_layers_that_exist() {
-        let all = parse_volume_sizes("volume 805306368\ndevice 805244928\nfilesystem 4096 131063\n").unwrap();
-        assert_eq!((all.volume, all.device, all.filesystem), (Some(805_306_368), Some(805_244_928), Some(4096 * 131_063)));
-        assert_eq!(parse_volume_sizes("device 0\n").unwrap(), VolumeSizes::default(), "a device without a disk has no size");
-        assert!(parse_volume_sizes("volume\n").is_err() && parse_volume_sizes("volume much\n").is_err());
+        let all =
+            parse_volume_sizes("volume 805306368\ndevice 805244928\nfilesystem 4096 131063\n")
+                .unwrap();
+        assert_eq!(
+            (all.volume, all.device, all.filesystem),
+            (Some(805_306_368), Some(805_244_928), Some(4096 * 131_063))
+        );
+        assert_eq!(
+            parse_volume_sizes("device 0\n").unwrap(),
+            VolumeSizes::default(),
+            "a device without a disk has no size"
+        );
+        assert!(
+            parse_volume_sizes("volume\n").is_err() && parse_volume_sizes("volume much\n").is_err()
+        );
     }
 
     /// A directory stands in for sysfs, and shell functions stand in for the programs.
@@ -198,7 +226,9 @@ mod tests {
             ("vdx/size", "4194304\n"),
             ("vdx/slaves/sdy/device/rescan", ""),
         ]);
-        for (name, target) in [("class/sdx", "sdx"), ("class/sdx1", "sdx/sdx1"), ("class/vdx", "vdx")] {
+        for (name, target) in
+            [("class/sdx", "sdx"), ("class/sdx1", "sdx/sdx1"), ("class/vdx", "vdx")]
+        {
             dir.symlink(name, &dir.path_of(target));
         }
         let programs = r#"pvs() {
@@ -209,7 +239,8 @@ partx() { echo e6d6d379-f507-44c2-a23c-238f2a3df928; }
 tool=parted
 set -- /dev/vg/no /dev/no /no vg
 "#;
-        let script = format!("{programs}{}", SCRIPT.replace("/sys/class/block", &dir.path_of("class")));
+        let script =
+            format!("{programs}{}", SCRIPT.replace("/sys/class/block", &dir.path_of("class")));
         let layers = parse_volume_sizes(&run_shell(&script)).unwrap();
         let partition = PartitionGeometry {
             disk: "/dev/sdx".into(),
@@ -237,7 +268,11 @@ set -- /dev/vg/no /dev/no /no vg
         };
         assert_eq!(layers.physical_volumes, [first, second]);
         for rescanned in ["sdx", "vdx/slaves/sdy"] {
-            assert_eq!(std::fs::read_to_string(format!("{dir}/{rescanned}/device/rescan")).unwrap(), "1\n", "{rescanned}");
+            assert_eq!(
+                std::fs::read_to_string(format!("{dir}/{rescanned}/device/rescan")).unwrap(),
+                "1\n",
+                "{rescanned}"
+            );
         }
         assert!(parse_volume_sizes("disk /dev/sdx 1 512 0 0 1 sfdisk\n").is_err(), "of no volume");
     }
@@ -251,7 +286,11 @@ set -- /dev/vg/no /dev/no /no vg
             ("sfdisk from util-linux 2.23.2", "  rescue START END", "missing"),
             ("", "", "missing"),
         ] {
-            let script = format!("sfdisk() {{ echo '{sfdisk}'; }}\nparted() {{ echo '{parted}'; }}\n{DETECT_TOOL_SCRIPT}echo $tool");
+            let script = format!(
+                "sfdisk() {{ echo '{sfdisk}'; }}\n\
+                 parted() {{ echo '{parted}'; }}\n\
+                 {DETECT_TOOL_SCRIPT}echo $tool"
+            );
             assert_eq!(run_shell(&script).trim(), tool, "{sfdisk}");
         }
     }
@@ -259,8 +298,8 @@ set -- /dev/vg/no /dev/no /no vg
     #[test]
     fn parses_xfs_info_output() {
         let text = "meta-data=/dev/drbd0 isize=512 agcount=4, agsize=32766 blks\n\
-            data     =                       bsize=4096   blocks=131063, imaxpct=25\n\
-            log      =internal log           bsize=4096   blocks=16384, version=2\n";
+                    data     =                       bsize=4096   blocks=131063, imaxpct=25\n\
+                    log      =internal log           bsize=4096   blocks=16384, version=2\n";
         let expression = SCRIPT.split("sed -n '").nth(1).unwrap().split('\'').next().unwrap();
         let output = run_shell(&format!("printf %s '{text}' | sed -n '{expression}'"));
         assert_eq!(output, "filesystem 4096 131063\n");

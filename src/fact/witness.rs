@@ -1,5 +1,5 @@
-//! Probes what a witness has stored: its vote, and the checkpoints of the masters. The entry points are [`witness_probe`] and
-//! [`parse_witness_facts`].
+//! Probes what a witness has stored: its vote, and the checkpoints of the masters. The entry points
+//! are [`witness_probe`] and [`parse_witness_facts`].
 
 use remote::shell::shell_quote;
 
@@ -31,11 +31,16 @@ pub enum StoredVote {
     Other,
 }
 
-/// Builds the probe that reads the vote file at `vote_file` and the checkpoint files beside it. It starts no process.
+/// Builds the probe that reads the vote file at `vote_file` and the checkpoint files beside it. It
+/// starts no process.
 ///
-/// The file probe is not suitable, because it fails as a whole if a file is unreadable or changes meanwhile.
+/// The file probe is not suitable, because it fails as a whole if a file is unreadable or changes
+/// meanwhile.
 pub fn witness_probe(vote_file: &str) -> ShellProbe {
-    ShellProbe { name: NAME.to_owned(), script: format!("{IS_LISTED_FUNCTION}file={}\n{SCRIPT}", shell_quote(vote_file)) }
+    ShellProbe {
+        name: NAME.to_owned(),
+        script: format!("{IS_LISTED_FUNCTION}file={}\n{SCRIPT}", shell_quote(vote_file)),
+    }
 }
 
 const SCRIPT: &str = r#"if listed "$file"; then
@@ -98,6 +103,9 @@ mod tests {
             ("state/mfs.m4.checkpoint/directory", ""),
             ("state/other.m1.checkpoint", "50 1\n"),
         ]);
-        assert_eq!(facts, WitnessFacts { vote: StoredVote::Missing, has_checkpoints: true, highest_epoch: 12 });
+        assert_eq!(
+            facts,
+            WitnessFacts { vote: StoredVote::Missing, has_checkpoints: true, highest_epoch: 12 }
+        );
     }
 }

@@ -1,6 +1,8 @@
-//! Parses and displays MooseFS paths, which are arbitrary bytes. Start with [`parse_path`] and [`display_path`].
+//! Parses and displays MooseFS paths, which are arbitrary bytes. Start with [`parse_path`] and
+//! [`display_path`].
 //!
-//! A path that a terminal or a shell could misinterpret is displayed as `$'…'`, which a shell reads back as the same bytes.
+//! A path that a terminal or a shell could misinterpret is displayed as `$'…'`, which a shell reads
+//! back as the same bytes.
 
 use std::fmt::Write as _;
 
@@ -9,10 +11,14 @@ use moosefs::protocol::files::MAX_NAME_LENGTH;
 use remote::shell;
 use serde_json::{Map, Value};
 
-/// Parses an absolute path and removes doubled and trailing slashes. Rejects `.`, `..` and names that are too long.
+/// Parses an absolute path and removes doubled and trailing slashes. Rejects `.`, `..` and names
+/// that are too long.
 pub fn parse_path(input: &[u8]) -> Result<Vec<u8>, String> {
     if !input.starts_with(b"/") {
-        return Err(format!("{}: give an absolute path within the file system, such as /business1/db", display_path(input)));
+        return Err(format!(
+            "{}: give an absolute path within the file system, such as /business1/db",
+            display_path(input)
+        ));
     }
     let mut path = Vec::with_capacity(input.len());
     for name in input.split(|b| *b == b'/').filter(|n| !n.is_empty()) {
@@ -20,7 +26,10 @@ pub fn parse_path(input: &[u8]) -> Result<Vec<u8>, String> {
             return Err(format!("{}: `.` and `..` are not allowed here", display_path(input)));
         }
         if name.len() > MAX_NAME_LENGTH {
-            return Err(format!("{}: a name has at most {MAX_NAME_LENGTH} bytes", display_path(input)));
+            return Err(format!(
+                "{}: a name has at most {MAX_NAME_LENGTH} bytes",
+                display_path(input)
+            ));
         }
         path.push(b'/');
         path.extend(name);
@@ -38,7 +47,8 @@ pub fn split_parent(path: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Returns the ancestors of a path, from its parent up to the root.
 pub fn parent_directories(path: &[u8]) -> impl Iterator<Item = &[u8]> {
-    std::iter::successors(split_parent(path), |&(directory, _)| split_parent(directory)).map(|(directory, _)| directory)
+    std::iter::successors(split_parent(path), |&(directory, _)| split_parent(directory))
+        .map(|(directory, _)| directory)
 }
 
 /// Joins a directory and a name or subpath with one slash between them.
@@ -50,19 +60,27 @@ pub fn join_path(directory: &[u8], name: &[u8]) -> Vec<u8> {
 /// Truncates a name to at most `max_bytes` without splitting a UTF-8 character.
 pub fn truncate_name(name: &[u8], max_bytes: usize) -> &[u8] {
     let mut keep = name.len().min(max_bytes);
-    while keep > 0 && keep < name.len() && name[keep] & 0xC0 == 0x80 && std::str::from_utf8(name).is_ok() {
+    while keep > 0
+        && keep < name.len()
+        && name[keep] & 0xC0 == 0x80
+        && std::str::from_utf8(name).is_ok()
+    {
         keep -= 1;
     }
     &name[..keep]
 }
 
-/// Formats a path for display: unchanged if that is unambiguous, otherwise quoted so that a shell reads it as the same bytes.
+/// Formats a path for display: unchanged if that is unambiguous, otherwise quoted so that a shell
+/// reads it as the same bytes.
 pub fn display_path(path: &[u8]) -> String {
     let needs_escape = |c: char| remote::shell::is_display_control(c) || c == '\u{feff}';
     if let Ok(text) = std::str::from_utf8(path)
         && !text.contains(needs_escape)
     {
-        let needs_quotes = text.starts_with(' ') || text.ends_with(' ') || text.is_empty() || text.starts_with("$'");
+        let needs_quotes = text.starts_with(' ')
+            || text.ends_with(' ')
+            || text.is_empty()
+            || text.starts_with("$'");
         return if needs_quotes { shell::shell_quote(text) } else { text.to_owned() };
     }
     let mut shown = String::from("$'");
@@ -73,7 +91,9 @@ pub fn display_path(path: &[u8]) -> String {
                 '\t' => shown.push_str("\\t"),
                 '\r' => shown.push_str("\\r"),
                 '\\' | '\'' => shown.extend(['\\', c]),
-                c if needs_escape(c) => c.to_string().bytes().for_each(|b| push_octal_escape(&mut shown, b)),
+                c if needs_escape(c) => {
+                    c.to_string().bytes().for_each(|b| push_octal_escape(&mut shown, b))
+                }
                 c => shown.push(c),
             }
         }
@@ -94,16 +114,21 @@ pub fn quote_paths(paths: &[Vec<u8>]) -> String {
     paths.iter().map(|path| quote_path(path)).collect::<Vec<_>>().join(" ")
 }
 
-/// Appends a byte as an octal escape. It always has three digits, so that a following digit cannot become part of it.
+/// Appends a byte as an octal escape. It always has three digits, so that a following digit cannot
+/// become part of it.
 fn push_octal_escape(out: &mut String, byte: u8) {
     let _ = write!(out, "\\{byte:03o}");
 }
 
-/// Inserts a path into a JSON object as text under `key`. If the path is not valid UTF-8, its exact bytes are added under `KEY_base64`.
+/// Inserts a path into a JSON object as text under `key`. If the path is not valid UTF-8, its exact
+/// bytes are added under `KEY_base64`.
 pub fn insert_json_path(object: &mut Map<String, Value>, key: &str, path: &[u8]) {
     object.insert(key.to_owned(), String::from_utf8_lossy(path).into());
     if std::str::from_utf8(path).is_err() {
-        object.insert(format!("{key}_base64"), base64::engine::general_purpose::STANDARD.encode(path).into());
+        object.insert(
+            format!("{key}_base64"),
+            base64::engine::general_purpose::STANDARD.encode(path).into(),
+        );
     }
 }
 
@@ -116,11 +141,16 @@ mod tests {
         assert_eq!(parse_path(b"//a/-b //c/").unwrap(), b"/a/-b /c");
         assert_eq!(parse_path(b"/").unwrap(), b"/");
         assert_eq!(parse_path(b"/\xC4\xE3/%|\n").unwrap(), b"/\xC4\xE3/%|\n");
-        for wrong in [&b""[..], b"a", b"-r", b"/a/../b", b"/./a", &[b"/", [b'a'; 256].as_slice()].concat()] {
+        for wrong in
+            [&b""[..], b"a", b"-r", b"/a/../b", b"/./a", &[b"/", [b'a'; 256].as_slice()].concat()]
+        {
             assert!(parse_path(wrong).is_err(), "{}", display_path(wrong));
         }
         assert!(parse_path(&[b"/", [b'a'; 255].as_slice()].concat()).is_ok());
-        assert!(parse_path(&b"/folder".repeat(300)).is_ok(), "a master looks for one name after the other");
+        assert!(
+            parse_path(&b"/folder".repeat(300)).is_ok(),
+            "a master looks for one name after the other"
+        );
     }
 
     #[test]
@@ -129,7 +159,10 @@ mod tests {
             (split_parent(b"/a/b"), split_parent(b"/a"), split_parent(b"/")),
             (Some((&b"/a"[..], &b"b"[..])), Some((&b"/"[..], &b"a"[..])), None)
         );
-        assert_eq!((join_path(b"/", b"a"), join_path(b"/a", b"/b/c")), (b"/a".to_vec(), b"/a/b/c".to_vec()));
+        assert_eq!(
+            (join_path(b"/", b"a"), join_path(b"/a", b"/b/c")),
+            (b"/a".to_vec(), b"/a/b/c".to_vec())
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Determines how much of the adoption of an unmanaged cluster remains ([`remaining_adoption_work`]), and what prevents it from starting
-//! ([`find_adoption_blockers`]).
+//! Determines how much of the adoption of an unmanaged cluster remains
+//! ([`remaining_adoption_work`]), and what prevents it from starting ([`find_adoption_blockers`]).
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -27,9 +27,12 @@ pub enum RemainingAdoptionWork<'a> {
     Nothing,
 }
 
-/// Returns what remains of the adoption, based on the markers that an earlier run left on the masters. Fails if a master could not be
-/// surveyed.
-pub fn remaining_adoption_work<'a>(cluster: &'a Cluster, state: &ClusterState) -> Result<RemainingAdoptionWork<'a>, StepRefusal> {
+/// Returns what remains of the adoption, based on the markers that an earlier run left on the
+/// masters. Fails if a master could not be surveyed.
+pub fn remaining_adoption_work<'a>(
+    cluster: &'a Cluster,
+    state: &ClusterState,
+) -> Result<RemainingAdoptionWork<'a>, StepRefusal> {
     let from = step::active_master(cluster, state);
     let to = cluster.peer(from);
     let progress_of = |node: &Node| match facts_of(state, &node.name) {
@@ -40,12 +43,13 @@ pub fn remaining_adoption_work<'a>(cluster: &'a Cluster, state: &ClusterState) -
     let (to_stage, to_by_hand) = progress_of(to)?;
     Ok(match (from_stage, to_stage) {
         (AdoptionStage::Done, AdoptionStage::Done) => RemainingAdoptionWork::Nothing,
-        // An unmanaged failover setup does not perform the switchover for mfsctl. Whichever master is active now, both are prepared from
-        // their current state.
+        // An unmanaged failover setup does not perform the switchover for mfsctl. Whichever master
+        // is active now, both are prepared from their current state.
         _ if from_by_hand || to_by_hand => RemainingAdoptionWork::Everything(from, to),
         (AdoptionStage::NotStarted, AdoptionStage::NotStarted) => RemainingAdoptionWork::Nothing,
         // The master that is active now was the standby when the adoption began.
-        (AdoptionStage::BegunStandby | AdoptionStage::Done, _) | (_, AdoptionStage::BegunActive | AdoptionStage::Done) => {
+        (AdoptionStage::BegunStandby | AdoptionStage::Done, _)
+        | (_, AdoptionStage::BegunActive | AdoptionStage::Done) => {
             RemainingAdoptionWork::AfterSwitchover
         }
         _ => RemainingAdoptionWork::Everything(from, to),
@@ -54,12 +58,19 @@ pub fn remaining_adoption_work<'a>(cluster: &'a Cluster, state: &ClusterState) -
 
 /// Returns the refusal for a node that could not be surveyed.
 fn unreachable_refusal(node: &Node, reason: &str) -> StepRefusal {
-    StepRefusal { found: format!("{} cannot be examined: {reason}", node.name), fix: "make it reachable".to_owned() }
+    StepRefusal {
+        found: format!("{} cannot be examined: {reason}", node.name),
+        fix: "make it reachable".to_owned(),
+    }
 }
 
-/// Returns the problems that must be corrected before an adoption changes anything. `from` is the active master; the result is empty if its
-/// facts are missing.
-pub fn find_adoption_blockers(cluster: &Cluster, state: &ClusterState, from: &Node) -> Vec<StepRefusal> {
+/// Returns the problems that must be corrected before an adoption changes anything. `from` is the
+/// active master; the result is empty if its facts are missing.
+pub fn find_adoption_blockers(
+    cluster: &Cluster,
+    state: &ClusterState,
+    from: &Node,
+) -> Vec<StepRefusal> {
     let mut blockers = Vec::new();
     let Some(facts) = facts_of(state, &from.name) else { return blockers };
     if !step::is_primary(cluster, state, &from.name)
@@ -67,21 +78,32 @@ pub fn find_adoption_blockers(cluster: &Cluster, state: &ClusterState, from: &No
         || !facts.network.has_address(cluster.vip.address)
     {
         blockers.push(StepRefusal {
-            found: format!("{} is not Primary, is not running mfsmaster, or does not hold {}", from.name, cluster.vip.address),
-            fix: "the volume, mfsmaster and the virtual IP must first be on the same master".to_owned(),
+            found: format!(
+                "{} is not Primary, is not running mfsmaster, or does not hold {}",
+                from.name, cluster.vip.address
+            ),
+            fix: "the volume, mfsmaster and the virtual IP must first be on the same master"
+                .to_owned(),
         });
     }
     blockers.extend(check_drbd_in_sync(&facts.drbd.resource(cluster).cloned().unwrap_or_default()));
     blockers.extend(check_volume_is_xfs(&facts.mounts, &cluster.mount_point));
-    // Metadata that lies directly in the mount point is moved to the directory that the inventory names.
-    if !facts.moosefs.has_metadata_in_mount_point() && facts.moosefs.data.master_file_names().next().is_none() {
+    // Metadata that lies directly in the mount point is moved to the directory that the inventory
+    // names.
+    if !facts.moosefs.has_metadata_in_mount_point()
+        && facts.moosefs.data.master_file_names().next().is_none()
+    {
         blockers.push(StepRefusal {
             found: format!("{} has no metadata on {}", cluster.data_path(), from.name),
-            fix: "correct masters.mount_point and moosefs.data_dir: together they are the DATA_PATH in that node's mfsmaster.cfg"
+            fix: "correct masters.mount_point and moosefs.data_dir: together they are the \
+                  DATA_PATH in that node's mfsmaster.cfg"
                 .to_owned(),
         });
     }
-    let on_node = |node: &Node, refusal: StepRefusal| StepRefusal { found: format!("{}: {}", node.name, refusal.found), ..refusal };
+    let on_node = |node: &Node, refusal: StepRefusal| StepRefusal {
+        found: format!("{}: {}", node.name, refusal.found),
+        ..refusal
+    };
     for node in cluster.masters() {
         let unmanaged_config = facts_of(state, &node.name)
             .filter(|facts| has_unmanaged_keepalived(facts))
@@ -92,30 +114,54 @@ pub fn find_adoption_blockers(cluster: &Cluster, state: &ClusterState, from: &No
                 .map(|refusal| on_node(node, refusal)),
         );
     }
-    blockers.extend(facts_of(state, &cluster.peer(from).name).and_then(|other| check_same_versions(&facts.packages, &other.packages)));
+    blockers.extend(
+        facts_of(state, &cluster.peer(from).name)
+            .and_then(|other| check_same_versions(&facts.packages, &other.packages)),
+    );
     for node in &cluster.nodes {
         let Some(facts) = facts_of(state, &node.name) else { continue };
-        let node_blockers = [check_daemons_packaged(&node.roles, &facts.packages), check_units_not_masked(&node.roles, &facts.units)];
+        let node_blockers = [
+            check_daemons_packaged(&node.roles, &facts.packages),
+            check_units_not_masked(&node.roles, &facts.units),
+        ];
         blockers.extend(node_blockers.into_iter().flatten().map(|refusal| on_node(node, refusal)));
     }
     // A chunkserver on the active master's machine connects from the virtual IP.
-    let belongs_to = |node: &Node, address: Ipv4Addr| node.address == address || (node.name == from.name && address == cluster.vip.address);
-    let is_known = |address: Ipv4Addr| cluster.nodes_with_role(NodeRole::Chunkserver).any(|node| belongs_to(node, address));
+    let belongs_to = |node: &Node, address: Ipv4Addr| {
+        node.address == address || (node.name == from.name && address == cluster.vip.address)
+    };
+    let is_known = |address: Ipv4Addr| {
+        cluster.nodes_with_role(NodeRole::Chunkserver).any(|node| belongs_to(node, address))
+    };
     let peers = facts.moosefs.peers.get(&master_port(cluster, "MATOCS_LISTEN_PORT", 9420));
-    let unknown: Vec<String> = peers.into_iter().flatten().filter(|a| !is_known(**a)).map(ToString::to_string).collect();
+    let unknown: Vec<String> =
+        peers.into_iter().flatten().filter(|a| !is_known(**a)).map(ToString::to_string).collect();
     if !unknown.is_empty() {
         blockers.push(StepRefusal {
-            found: format!("chunkservers that are not in the inventory are connected: {}", unknown.join(", ")),
-            fix: "add them to the inventory, or run `mfsctl adopt` again with all machines and a new file".to_owned(),
+            found: format!(
+                "chunkservers that are not in the inventory are connected: {}",
+                unknown.join(", ")
+            ),
+            fix: "add them to the inventory, or run `mfsctl adopt` again with all machines and a \
+                  new file"
+                .to_owned(),
         });
     }
-    let connected = |node: &Node| peers.into_iter().flatten().any(|address| belongs_to(node, *address));
-    let disconnected: Vec<&str> =
-        cluster.nodes_with_role(NodeRole::Chunkserver).filter(|node| !connected(node)).map(|node| node.name.as_str()).collect();
-    // After an interrupted run the chunkservers may still be reconnecting, and the adoption waits for them.
+    let connected =
+        |node: &Node| peers.into_iter().flatten().any(|address| belongs_to(node, *address));
+    let disconnected: Vec<&str> = cluster
+        .nodes_with_role(NodeRole::Chunkserver)
+        .filter(|node| !connected(node))
+        .map(|node| node.name.as_str())
+        .collect();
+    // After an interrupted run the chunkservers may still be reconnecting, and the adoption waits
+    // for them.
     if !disconnected.is_empty() && adoption_stage(facts) == AdoptionStage::NotStarted {
         blockers.push(StepRefusal {
-            found: format!("chunkservers that are not connected to the master: {}", disconnected.join(", ")),
+            found: format!(
+                "chunkservers that are not connected to the master: {}",
+                disconnected.join(", ")
+            ),
             fix: "start them, and wait until they are connected".to_owned(),
         });
     }
@@ -127,16 +173,22 @@ pub fn find_adoption_blockers(cluster: &Cluster, state: &ClusterState, from: &No
     blockers
 }
 
-/// Returns a refusal if the DRBD resource is not in sync. The service only moves to a master that has all data.
+/// Returns a refusal if the DRBD resource is not in sync. The service only moves to a master that
+/// has all data.
 pub fn check_drbd_in_sync(drbd: &DrbdResource) -> Option<StepRefusal> {
     (!drbd.is_in_sync()).then(|| StepRefusal {
-        found: format!("the masters are not in sync: {}, {}/{}", drbd.connection, drbd.disk, drbd.peer_disk),
-        fix: "`mfsctl docs not in sync` explains what to do in each state: wait, reconnect, or resolve an old split brain".to_owned(),
+        found: format!(
+            "the masters are not in sync: {}, {}/{}",
+            drbd.connection, drbd.disk, drbd.peer_disk
+        ),
+        fix: "`mfsctl docs not in sync` explains what to do in each state: wait, reconnect, or \
+              resolve an old split brain"
+            .to_owned(),
     })
 }
 
-/// Returns a refusal if the two masters have different versions of MooseFS, the DRBD tools or keepalived. An adoption does not move the
-/// service between such masters.
+/// Returns a refusal if the two masters have different versions of MooseFS, the DRBD tools or
+/// keepalived. An adoption does not move the service between such masters.
 pub fn check_same_versions(first: &PackageFacts, second: &PackageFacts) -> Option<StepRefusal> {
     let differences = version_differences(first, second);
     (!differences.is_empty()).then(|| StepRefusal {
@@ -147,52 +199,84 @@ pub fn check_same_versions(first: &PackageFacts, second: &PackageFacts) -> Optio
 
 /// Returns a refusal if a node is a metalogger or chunkserver but lacks the package of that daemon.
 ///
-/// An adoption restarts these daemons through the units of their packages before `mfsctl provision` installs anything. A daemon that was
-/// built from source would be stopped, and nothing would replace it.
-pub fn check_daemons_packaged(roles: &BTreeSet<NodeRole>, packages: &PackageFacts) -> Option<StepRefusal> {
-    let required = [(NodeRole::Metalogger, "moosefs-metalogger"), (NodeRole::Chunkserver, "moosefs-chunkserver")];
-    let missing: Vec<&str> =
-        required.into_iter().filter(|(role, name)| roles.contains(role) && !packages.is_installed(name)).map(|(_, name)| name).collect();
+/// An adoption restarts these daemons through the units of their packages before `mfsctl provision`
+/// installs anything. A daemon that was built from source would be stopped, and nothing would
+/// replace it.
+pub fn check_daemons_packaged(
+    roles: &BTreeSet<NodeRole>,
+    packages: &PackageFacts,
+) -> Option<StepRefusal> {
+    let required = [
+        (NodeRole::Metalogger, "moosefs-metalogger"),
+        (NodeRole::Chunkserver, "moosefs-chunkserver"),
+    ];
+    let missing: Vec<&str> = required
+        .into_iter()
+        .filter(|(role, name)| roles.contains(role) && !packages.is_installed(name))
+        .map(|(_, name)| name)
+        .collect();
     (!missing.is_empty()).then(|| StepRefusal {
         found: format!("the package {} is not installed", missing.join(" or ")),
-        fix: "install the package in the same version as moosefs-master, with its configuration in /etc/mfs, and start it through its \
-            systemd unit"
-            .to_owned(),
+        fix:
+            "install the package in the same version as moosefs-master, with its configuration in \
+             /etc/mfs, and start it through its systemd unit"
+                .to_owned(),
     })
 }
 
-/// Returns a refusal if a systemd unit that the roles need is masked. An adoption stops daemons that were started by hand, and their units
-/// must be able to start afterwards.
-pub fn check_units_not_masked(roles: &BTreeSet<NodeRole>, units: &UnitFactsByName) -> Option<StepRefusal> {
+/// Returns a refusal if a systemd unit that the roles need is masked. An adoption stops daemons
+/// that were started by hand, and their units must be able to start afterwards.
+pub fn check_units_not_masked(
+    roles: &BTreeSet<NodeRole>,
+    units: &UnitFactsByName,
+) -> Option<StepRefusal> {
     let required = [
         (NodeRole::Master, moosefs_layout::MASTER_UNIT),
         (NodeRole::Master, KEEPALIVED_UNIT),
         (NodeRole::Metalogger, moosefs_layout::METALOGGER_UNIT),
         (NodeRole::Chunkserver, moosefs_layout::CHUNKSERVER_UNIT),
     ];
-    let is_masked = |(role, unit): &(NodeRole, &str)| roles.contains(role) && units.get(unit).load == "masked";
-    let masked: Vec<&str> = required.into_iter().filter(is_masked).map(|(_, unit)| unit.trim_end_matches(".service")).collect();
-    let hint = if masked.contains(&"moosefs-master") { ": mfsctl keeps moosefs-master from starting at boot" } else { "" };
+    let is_masked =
+        |(role, unit): &(NodeRole, &str)| roles.contains(role) && units.get(unit).load == "masked";
+    let masked: Vec<&str> = required
+        .into_iter()
+        .filter(is_masked)
+        .map(|(_, unit)| unit.trim_end_matches(".service"))
+        .collect();
+    let hint = if masked.contains(&"moosefs-master") {
+        ": mfsctl keeps moosefs-master from starting at boot"
+    } else {
+        ""
+    };
     (!masked.is_empty()).then(|| StepRefusal {
         found: format!("nothing can start {}: it is masked", masked.join(" or ")),
         fix: format!("run `systemctl unmask {}` on that node{hint}", masked.join(" ")),
     })
 }
 
-/// Returns a refusal if a file system other than XFS is mounted at `mount_point`. The HA agent mounts the volume as XFS.
+/// Returns a refusal if a file system other than XFS is mounted at `mount_point`. The HA agent
+/// mounts the volume as XFS.
 pub fn check_volume_is_xfs(mounts: &MountFacts, mount_point: &str) -> Option<StepRefusal> {
-    let fs_type = mounts.mounted_at(mount_point).map(|m| m.fs.as_str()).filter(|fs| *fs != "xfs")?;
-    let fix = "stop keepalived on both masters, the standby first, then mfsmaster; copy the metadata to another disk, unmount the volume, \
-        run mkfs.xfs -f on DRBD's device, mount it, copy the metadata back with cp -a, and start everything again";
-    Some(StepRefusal { found: format!("the file system at {mount_point} is {fs_type}; mfsctl needs XFS"), fix: fix.to_owned() })
+    let fs_type =
+        mounts.mounted_at(mount_point).map(|m| m.fs.as_str()).filter(|fs| *fs != "xfs")?;
+    let fix = "stop keepalived on both masters, the standby first, then mfsmaster; copy the \
+               metadata to another disk, unmount the volume, run mkfs.xfs -f on DRBD's device, \
+               mount it, copy the metadata back with cp -a, and start everything again";
+    Some(StepRefusal {
+        found: format!("the file system at {mount_point} is {fs_type}; mfsctl needs XFS"),
+        fix: fix.to_owned(),
+    })
 }
 
-/// Returns a refusal if the keepalived configuration does more than hold `vip`. An adoption replaces that configuration permanently, which
-/// ends its other duties too.
-pub fn check_keepalived_only_holds_vip(keepalived_conf: &str, vip: Ipv4Addr) -> Option<StepRefusal> {
+/// Returns a refusal if the keepalived configuration does more than hold `vip`. An adoption
+/// replaces that configuration permanently, which ends its other duties too.
+pub fn check_keepalived_only_holds_vip(
+    keepalived_conf: &str,
+    vip: Ipv4Addr,
+) -> Option<StepRefusal> {
     let other_duties = other_keepalived_duties(keepalived_conf, vip);
-    let fix = "adoption would drop these functions: move them to keepalived on other machines, remove them from \
-         /etc/keepalived/keepalived.conf, and reload keepalived";
+    let fix = "adoption would drop these functions: move them to keepalived on other machines, \
+               remove them from /etc/keepalived/keepalived.conf, and reload keepalived";
     let found = format!("keepalived does more than hold {vip}: {}", other_duties.join(", "));
     (!other_duties.is_empty()).then(|| StepRefusal { found, fix: fix.to_owned() })
 }
@@ -203,16 +287,21 @@ mod tests {
     use crate::inventory::layout::high_availability as ha_layout;
     use crate::step::testing::StepFixture;
 
-    /// Returns whether an adoption with node1 as the active master has a blocker whose message contains `text`.
+    /// Returns whether an adoption with node1 as the active master has a blocker whose message
+    /// contains `text`.
     fn is_refused_with(world: &StepFixture, text: &str) -> bool {
-        find_adoption_blockers(&world.cluster, &world.state, world.cluster.node("node1").unwrap()).iter().any(|r| r.found.contains(text))
+        find_adoption_blockers(&world.cluster, &world.state, world.cluster.node("node1").unwrap())
+            .iter()
+            .any(|r| r.found.contains(text))
     }
 
-    /// Describes the remaining work when node1 is active. For node1 and node2, `markers` gives the adoption marker and `by_hand` whether
-    /// keepalived still has its unmanaged configuration.
+    /// Describes the remaining work when node1 is active. For node1 and node2, `markers` gives the
+    /// adoption marker and `by_hand` whether keepalived still has its unmanaged configuration.
     fn describe_remaining_work(markers: [&str; 2], by_hand: [bool; 2]) -> String {
         let mut world = StepFixture::new();
-        for ((node, marker), is_unmanaged) in ["node1", "node2"].into_iter().zip(markers).zip(by_hand) {
+        for ((node, marker), is_unmanaged) in
+            ["node1", "node2"].into_iter().zip(markers).zip(by_hand)
+        {
             world.set_file(node, ha_layout::ADOPTION_STATE_FILE, &format!("{marker}\n"), 0o600);
             world.set_file(
                 node,
@@ -233,9 +322,17 @@ mod tests {
         assert_eq!(describe_remaining_work(["", ""], [true, true]), "node1 to node2");
         assert_eq!(describe_remaining_work(["", ""], [false, false]), "nothing", "mfsctl made it");
         assert_eq!(describe_remaining_work(["active", "standby"], [true, false]), "node1 to node2");
-        assert_eq!(describe_remaining_work(["active", "standby"], [false, false]), "node1 to node2", "prepared, and not moved");
+        assert_eq!(
+            describe_remaining_work(["active", "standby"], [false, false]),
+            "node1 to node2",
+            "prepared, and not moved"
+        );
         assert_eq!(describe_remaining_work(["standby", "active"], [false, false]), "rest");
-        assert_eq!(describe_remaining_work(["standby", "active"], [true, true]), "node1 to node2", "the old takeover moved it meanwhile");
+        assert_eq!(
+            describe_remaining_work(["standby", "active"], [true, true]),
+            "node1 to node2",
+            "the old takeover moved it meanwhile"
+        );
         assert_eq!(describe_remaining_work(["done", "active"], [false, false]), "rest");
         assert_eq!(describe_remaining_work(["done", "done"], [false, false]), "nothing");
         let mut world = StepFixture::new();
@@ -272,7 +369,10 @@ mod tests {
         assert!(!is_refused_with(&world, "different versions"));
         world.install_package("node2", "keepalived", "1.3.5-1.el7");
         assert!(is_refused_with(&world, "different versions: keepalived"));
-        assert!(is_refused_with(&world, "node5: the package moosefs-chunkserver is not installed"), "it was built from source");
+        assert!(
+            is_refused_with(&world, "node5: the package moosefs-chunkserver is not installed"),
+            "it was built from source"
+        );
         world.install_package("node5", "moosefs-chunkserver", "3.0.117-1");
         assert!(!is_refused_with(&world, "node5: the package"));
         world.set_unit("node5", moosefs_layout::CHUNKSERVER_UNIT, "inactive", "masked");
@@ -283,15 +383,31 @@ mod tests {
     fn keepalived_with_other_duties_is_refused() {
         let refused = |node: &str, more: &str| {
             let mut world = StepFixture::new();
-            let text = format!("vrrp_instance VI_MFS {{\n virtual_ipaddress {{\n 172.16.0.47\n }}\n}}\n{more}");
+            let text = format!(
+                "vrrp_instance VI_MFS {{\n virtual_ipaddress {{\n 172.16.0.47\n }}\n\
+                 }}\n\
+                 {more}"
+            );
             world.set_file(node, ha_layout::KEEPALIVED_CONF, &text, 0o644);
-            let all = find_adoption_blockers(&world.cluster, &world.state, world.cluster.node("node1").unwrap());
-            all.iter().find_map(|r| r.found.split_once("172.16.0.47: ").map(|(_, more)| more.to_owned()))
+            let all = find_adoption_blockers(
+                &world.cluster,
+                &world.state,
+                world.cluster.node("node1").unwrap(),
+            );
+            all.iter()
+                .find_map(|r| r.found.split_once("172.16.0.47: ").map(|(_, more)| more.to_owned()))
         };
         let web = "vrrp_instance VI_WEB {\n virtual_ipaddress {\n 172.16.0.50/24 dev eth0\n }\n}\n";
         assert_eq!(refused("node1", ""), None);
         assert_eq!(refused("node1", web).as_deref(), Some("vrrp_instance VI_WEB"));
-        assert_eq!(refused("node2", "virtual_server 172.16.0.47 80 {\n}\n").as_deref(), Some("virtual_server 172.16.0.47 80"));
-        assert_eq!(refused("node2", &format!("# Written by mfsctl.\n{web}")), None, "it is mfsctl's");
+        assert_eq!(
+            refused("node2", "virtual_server 172.16.0.47 80 {\n}\n").as_deref(),
+            Some("virtual_server 172.16.0.47 80")
+        );
+        assert_eq!(
+            refused("node2", &format!("# Written by mfsctl.\n{web}")),
+            None,
+            "it is mfsctl's"
+        );
     }
 }

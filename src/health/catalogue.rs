@@ -1,8 +1,8 @@
-//! The catalogue of all findings: for each a stable id, its severity, what it is, why it matters and how to repair it. Start with
-//! [`FindingDefinition`].
+//! The catalogue of all findings: for each a stable id, its severity, what it is, why it matters
+//! and how to repair it. Start with [`FindingDefinition`].
 //!
-//! A rule can only report what is defined here, because the `Findings` collector takes a definition instead of an id. `docs/findings.md` is
-//! generated from the catalogue.
+//! A rule can only report what is defined here, because the `Findings` collector takes a definition
+//! instead of an id. `docs/findings.md` is generated from the catalogue.
 
 pub mod ha_agent;
 pub mod moosefs;
@@ -20,7 +20,8 @@ use super::Severity;
 pub struct FindingDefinition {
     /// Stable name, `[a-z0-9-]+`.
     pub id: &'static str,
-    /// The default severity. A rule may lower it for a single finding if the circumstances are less serious.
+    /// The default severity. A rule may lower it for a single finding if the circumstances are less
+    /// serious.
     pub severity: Severity,
     /// What is wrong, in a line.
     pub title: &'static str,
@@ -31,8 +32,8 @@ pub struct FindingDefinition {
 }
 
 impl FindingDefinition {
-    /// Returns the repair advice with `NODE` replaced by `node`, in the style of all findings: lowercase clauses that are joined by
-    /// semicolons.
+    /// Returns the repair advice with `NODE` replaced by `node`, in the style of all findings:
+    /// lowercase clauses that are joined by semicolons.
     pub fn fix_for_node(&self, node: &str) -> String {
         let to_clause = |sentence: &str| match sentence.as_bytes() {
             [first, second, ..] if first.is_ascii_uppercase() && !second.is_ascii_uppercase() => {
@@ -40,7 +41,13 @@ impl FindingDefinition {
             }
             _ => sentence.to_owned(),
         };
-        self.fix.trim_end_matches('.').split(". ").map(to_clause).collect::<Vec<_>>().join("; ").replace("NODE", node)
+        self.fix
+            .trim_end_matches('.')
+            .split(". ")
+            .map(to_clause)
+            .collect::<Vec<_>>()
+            .join("; ")
+            .replace("NODE", node)
     }
 }
 
@@ -86,15 +93,21 @@ pub fn find_definition(id: &str) -> Option<&'static FindingDefinition> {
     all_definitions().find(|e| e.id == id)
 }
 
-/// Suggests up to eight known ids for a mistyped one: those that share a word of three or more letters with it.
+/// Suggests up to eight known ids for a mistyped one: those that share a word of three or more
+/// letters with it.
 pub fn similar_ids(id: &str) -> Vec<&'static str> {
     let words: Vec<&str> = id.split('-').filter(|w| w.len() > 2).collect();
-    all_definitions().map(|e| e.id).filter(|known| words.iter().any(|w| known.split('-').any(|k| k == *w))).take(8).collect()
+    all_definitions()
+        .map(|e| e.id)
+        .filter(|known| words.iter().any(|w| known.split('-').any(|k| k == *w)))
+        .take(8)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests that the catalogue is well-formed, that the rules use all of it, and that `docs/findings.md` matches it.
+    //! Tests that the catalogue is well-formed, that the rules use all of it, and that
+    //! `docs/findings.md` matches it.
 
     use std::collections::BTreeSet;
     use std::path::Path;
@@ -126,16 +139,25 @@ mod tests {
             assert!(ids.insert(entry.id), "{} stands twice", entry.id);
             assert!(entry.id.chars().all(|c| c.is_ascii_lowercase() || c == '-'), "{}", entry.id);
             assert!(entry.severity > Severity::Ok, "{}", entry.id);
-            assert!(!entry.title.ends_with('.') && entry.why.ends_with('.') && entry.fix.ends_with('.'), "{}", entry.id);
+            assert!(
+                !entry.title.ends_with('.') && entry.why.ends_with('.') && entry.fix.ends_with('.'),
+                "{}",
+                entry.id
+            );
             assert_eq!(find_definition(entry.id), Some(entry));
         }
         assert!(find_definition("no-such-finding").is_none());
-        assert!(similar_ids("stale-metdata").contains(&"stale-metadata"), "{:?}", similar_ids("stale-metdata"));
+        assert!(
+            similar_ids("stale-metdata").contains(&"stale-metadata"),
+            "{:?}",
+            similar_ids("stale-metdata")
+        );
     }
 
     #[test]
     fn fix_for_node_leaves_commands_unchanged() {
-        let commands = |text: &str| text.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
+        let commands =
+            |text: &str| text.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
         for entry in all_definitions() {
             let fix = entry.fix_for_node("m1");
             assert_eq!(commands(&fix), commands(&entry.fix.replace("NODE", "m1")), "{}", entry.id);
@@ -143,21 +165,34 @@ mod tests {
         }
     }
 
-    /// After a restore, the replaced directory is the largest item on the volume that can be deleted.
+    /// After a restore, the replaced directory is the largest item on the volume that can be
+    /// deleted.
     #[test]
     fn full_volume_advice_names_directories_left_by_mfsctl() {
         for entry in [ha_agent::VOLUME_LOW, ha_agent::VOLUME_FULL] {
-            assert!([VOLUME_REPLACED_DIR, VOLUME_STATE_DIR].iter().all(|dir| entry.fix.contains(dir)), "{}", entry.id);
+            assert!(
+                [VOLUME_REPLACED_DIR, VOLUME_STATE_DIR].iter().all(|dir| entry.fix.contains(dir)),
+                "{}",
+                entry.id
+            );
         }
     }
 
-    /// The types guarantee that every finding has a definition. This test checks the converse, and that no rule creates a definition of its
-    /// own.
+    /// The types guarantee that every finding has a definition. This test checks the converse, and
+    /// that no rule creates a definition of its own.
     #[test]
     fn rules_use_every_definition_and_define_none() {
-        let mut text = std::fs::read_to_string("src/health.rs").unwrap().split("#[cfg(test)]").next().unwrap().to_owned();
+        let mut text = std::fs::read_to_string("src/health.rs")
+            .unwrap()
+            .split("#[cfg(test)]")
+            .next()
+            .unwrap()
+            .to_owned();
         append_rule_source(Path::new("src/health"), &mut text);
-        let used: BTreeSet<&str> = text.match_indices("::").filter_map(|(at, _)| leading_constant_name(&text[at + 2..])).collect();
+        let used: BTreeSet<&str> = text
+            .match_indices("::")
+            .filter_map(|(at, _)| leading_constant_name(&text[at + 2..]))
+            .collect();
         let mut named = 0;
         for (file, entries) in [
             ("pair", pair::ALL),
@@ -167,7 +202,8 @@ mod tests {
             ("scheduler", scheduler::ALL),
             ("slow", slow::ALL),
         ] {
-            let source = std::fs::read_to_string(format!("src/health/catalogue/{file}.rs")).unwrap();
+            let source =
+                std::fs::read_to_string(format!("src/health/catalogue/{file}.rs")).unwrap();
             let names: Vec<&str> = source
                 .lines()
                 .filter_map(|l| leading_constant_name(l.strip_prefix("    ")?))
@@ -180,7 +216,11 @@ mod tests {
             }
         }
         assert_eq!(named, all_definitions().count());
-        assert_eq!(text.matches("FindingDefinition {").count(), 0, "an entry outside the catalogue");
+        assert_eq!(
+            text.matches("FindingDefinition {").count(),
+            0,
+            "an entry outside the catalogue"
+        );
         assert_eq!(text.matches("id: Some(").count(), 1, "only `Findings` creates findings");
     }
 
@@ -216,9 +256,16 @@ mod tests {
         let (written, tail) = rest.split_once("<!-- end -->").unwrap();
         let now = format!("\n{}\n", render_catalogue_markdown());
         if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write("docs/findings.md", format!("{head}<!-- catalogue -->\n{now}<!-- end -->{tail}")).unwrap();
+            std::fs::write(
+                "docs/findings.md",
+                format!("{head}<!-- catalogue -->\n{now}<!-- end -->{tail}"),
+            )
+            .unwrap();
             return;
         }
-        assert!(written == now, "docs/findings.md is not current: run this test with UPDATE_DOCS=1");
+        assert!(
+            written == now,
+            "docs/findings.md is not current: run this test with UPDATE_DOCS=1"
+        );
     }
 }

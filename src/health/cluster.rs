@@ -1,4 +1,5 @@
-//! A snapshot of the whole cluster: the state of each node and the MooseFS master's report. The entry point is [`ClusterReport`].
+//! A snapshot of the whole cluster: the state of each node and the MooseFS master's report. The
+//! entry point is [`ClusterReport`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -6,7 +7,9 @@ use std::sync::Arc;
 
 use agent_status::UnhealthyReason;
 use jobs::{Job, JobsState};
-use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo, ClientSession, MasterReport, MetaloggerInfo};
+use moosefs::protocol::{
+    ChunkserverDisk, ChunkserverInfo, ClientSession, MasterReport, MetaloggerInfo,
+};
 use serde::Serialize;
 
 use super::job_status::JobStatus;
@@ -20,10 +23,12 @@ use crate::fact::maintenance::{MaintenanceExpiries, MaintenanceExpiry};
 use crate::inventory::model::{ClientMount, Cluster, Node, NodeRole, VersionLine};
 use crate::inventory::setting;
 
-/// How long the master keeps the session of an absent client by default (`SESSION_SUSTAIN_TIME` in mfsmaster.cfg).
+/// How long the master keeps the session of an absent client by default (`SESSION_SUSTAIN_TIME` in
+/// mfsmaster.cfg).
 const DEFAULT_SESSION_SUSTAIN_SECS: u32 = 86_400;
 
-/// A snapshot of the whole cluster. Its serialised form is the output of `mfsctl status --format json`.
+/// A snapshot of the whole cluster. Its serialised form is the output of
+/// `mfsctl status --format json`.
 #[derive(Debug, Clone, Serialize)]
 pub struct ClusterReport {
     /// The expected state, with which the rules compare the facts.
@@ -41,7 +46,8 @@ pub struct ClusterReport {
     /// All nodes, in inventory order.
     pub nodes: Vec<NodeView>,
     pub master: MasterQueryResult,
-    /// The time of the snapshot by the operator's clock, in seconds since 1970. 0 if it was not recorded.
+    /// The time of the snapshot by the operator's clock, in seconds since 1970. 0 if it was not
+    /// recorded.
     #[serde(rename = "asked_at")]
     pub observed_at: i64,
     /// Seconds for which the master keeps the session of an absent client (SESSION_SUSTAIN_TIME).
@@ -50,7 +56,8 @@ pub struct ClusterReport {
     pub records: Option<OperationRecords>,
 }
 
-/// The most recent backup, restore rehearsal, switchover and drill that are recorded in the places that were searched.
+/// The most recent backup, restore rehearsal, switchover and drill that are recorded in the places
+/// that were searched.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct OperationRecords {
     pub backup: Option<LastBackup>,
@@ -64,7 +71,8 @@ pub struct OperationRecords {
     /// The place where backups and rehearsals are recorded.
     #[serde(rename = "looked_for_backups")]
     pub backup_location: String,
-    /// The places that were searched for switchovers: this machine's journal and the reachable masters.
+    /// The places that were searched for switchovers: this machine's journal and the reachable
+    /// masters.
     #[serde(rename = "looked_for_switchovers")]
     pub switchover_sources: Vec<String>,
 }
@@ -84,11 +92,13 @@ pub enum MasterQueryResult {
     },
 }
 
-/// Why a query to the MooseFS master got no answer. Each variant holds the whole message, which is also its JSON form.
+/// Why a query to the MooseFS master got no answer. Each variant holds the whole message, which is
+/// also its JSON form.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
 #[serde(untagged)]
 pub enum MasterQueryError {
-    /// The node that was to relay the query opens no TCP connections for mfsctl, so the master itself may be healthy.
+    /// The node that was to relay the query opens no TCP connections for mfsctl, so the master
+    /// itself may be healthy.
     #[error("{0}")]
     ForwardingForbidden(String),
     /// The master could not be reached, or did not answer properly.
@@ -96,15 +106,18 @@ pub enum MasterQueryError {
     Failed(String),
 }
 
-/// A snapshot of one node. `None` in a field means unknown: the node was not reached, or it does not have that role.
+/// A snapshot of one node. `None` in a field means unknown: the node was not reached, or it does
+/// not have that role.
 ///
-/// The fields hold what is displayed, in JSON or on the screen. Data that only a rule needs gets no field; the rule reads it from `facts`.
+/// The fields hold what is displayed, in JSON or on the screen. Data that only a rule needs gets no
+/// field; the rule reads it from `facts`.
 #[derive(Debug, Clone, Serialize)]
 pub struct NodeView {
     pub name: String,
     pub address: Ipv4Addr,
     pub roles: BTreeSet<NodeRole>,
-    /// All facts of the node, or empty facts if it was not surveyed. The file contents in them include secrets.
+    /// All facts of the node, or empty facts if it was not surveyed. The file contents in them
+    /// include secrets.
     #[serde(skip)]
     pub facts: Arc<HostFacts>,
     /// Whether it was removed from the cluster.
@@ -182,7 +195,8 @@ pub struct HaAgentView {
     pub hold: Option<TimedSuspension>,
     /// Space of the metadata volume, on the active node.
     pub space: Option<MetadataVolumeSpace>,
-    /// On a healthy standby: what would prevent a promotion, according to its own readiness check and the state of keepalived.
+    /// On a healthy standby: what would prevent a promotion, according to its own readiness check
+    /// and the state of keepalived.
     #[serde(rename = "lacks")]
     pub obstacles: Vec<PromotionObstacle>,
 }
@@ -210,14 +224,16 @@ pub struct MetaloggerCopyView {
     pub saved_version: Option<u64>,
     /// Seconds since that was downloaded.
     pub saved_age: Option<i64>,
-    /// Seconds since the last change in its oldest changelog, not counting the one that is written now.
+    /// Seconds since the last change in its oldest changelog, not counting the one that is written
+    /// now.
     #[serde(skip)]
     pub oldest_age: Option<i64>,
 }
 
 impl MetaloggerCopyView {
-    /// Returns how many of the master's changes this copy lacks, or `None` if its last change is unknown. The number is approximate,
-    /// because the two versions were not read at exactly the same time.
+    /// Returns how many of the master's changes this copy lacks, or `None` if its last change is
+    /// unknown. The number is approximate, because the two versions were not read at exactly the
+    /// same time.
     pub fn changes_behind(&self, master_version: u64) -> Option<u64> {
         self.next_change.map(|next| master_version.saturating_sub(next))
     }
@@ -230,12 +246,14 @@ pub struct MountView {
     /// The MooseFS directory that is mounted.
     #[serde(rename = "folder")]
     pub directory: String,
-    /// Whether the path is mounted, or systemd mounts it on first access. In the second case the master has no session for it.
+    /// Whether the path is mounted, or systemd mounts it on first access. In the second case the
+    /// master has no session for it.
     pub mounted: Option<bool>,
     /// Whether it answered within the survey's time limit.
     #[serde(rename = "answers")]
     pub responds: Option<bool>,
-    /// Whether the master certainly serves this mount, even though it may see the client at another address than the inventory's.
+    /// Whether the master certainly serves this mount, even though it may see the client at another
+    /// address than the inventory's.
     #[serde(skip)]
     pub served: bool,
 }
@@ -243,7 +261,8 @@ pub struct MountView {
 /// The address at which the master answered and its report, or the reason why it did not answer.
 pub type MasterReply = Result<(Ipv4Addr, Box<MasterReport>), MasterQueryError>;
 
-/// A reply of the master that was obtained through one node: the node's name, whether it holds the virtual IP, and the reply.
+/// A reply of the master that was obtained through one node: the node's name, whether it holds the
+/// virtual IP, and the reply.
 pub type MasterReplyViaNode = (String, Option<bool>, MasterReply);
 
 impl MasterQueryResult {
@@ -252,8 +271,9 @@ impl MasterQueryResult {
         Self::Silent { reason: MasterQueryError::Failed(reason.into()) }
     }
 
-    /// Selects the authoritative reply. A report is preferred to an error, and if both masters answer, the one through the holder of the
-    /// virtual IP wins. Returns `None` if there are no replies.
+    /// Selects the authoritative reply. A report is preferred to an error, and if both masters
+    /// answer, the one through the holder of the virtual IP wins. Returns `None` if there are no
+    /// replies.
     pub fn from_replies(mut replies: Vec<MasterReplyViaNode>) -> Option<Self> {
         replies.sort_by_key(|(_, vip, reply)| (reply.is_err(), *vip != Some(true)));
         Some(match replies.into_iter().next()? {
@@ -264,9 +284,14 @@ impl MasterQueryResult {
 }
 
 impl NodeView {
-    /// Creates the view of an inventory node that counts as reachable and of which nothing else is known yet.
+    /// Creates the view of an inventory node that counts as reachable and of which nothing else is
+    /// known yet.
     pub fn new(node: &Node) -> Self {
-        let mount = |m: &ClientMount| MountView { path: m.path.clone(), directory: m.folder.clone(), ..MountView::default() };
+        let mount = |m: &ClientMount| MountView {
+            path: m.path.clone(),
+            directory: m.folder.clone(),
+            ..MountView::default()
+        };
         Self {
             name: node.name.clone(),
             address: node.address,
@@ -308,11 +333,13 @@ impl NodeView {
         self.roles.contains(&role)
     }
 
-    /// Returns whether the node is DRBD Primary of the metadata volume, or `None` if that is unknown.
+    /// Returns whether the node is DRBD Primary of the metadata volume, or `None` if that is
+    /// unknown.
     pub fn is_primary(&self) -> Option<bool> {
         match &self.drbd {
             Some(drbd) => Some(drbd.role == DrbdResourceRole::Primary),
-            // DRBD 9's drbdsetup may hang while the device works. Only a Primary can mount the device, so the mount decides.
+            // DRBD 9's drbdsetup may hang while the device works. Only a Primary can mount the
+            // device, so the mount decides.
             None => self.reachable.then_some(self.volume_mounted == Some(true)),
         }
     }
@@ -320,14 +347,22 @@ impl NodeView {
 
 impl ClusterReport {
     /// Returns the name and the state of group commit of each master that reports one.
-    pub fn group_commit_statuses(&self) -> impl Iterator<Item = (&str, &agent_status::GroupCommitStatus)> {
-        self.nodes.iter().filter_map(|node| Some((node.name.as_str(), node.facts.ha_agent.group_commit.as_ref()?)))
+    pub fn group_commit_statuses(
+        &self,
+    ) -> impl Iterator<Item = (&str, &agent_status::GroupCommitStatus)> {
+        self.nodes.iter().filter_map(|node| {
+            Some((node.name.as_str(), node.facts.ha_agent.group_commit.as_ref()?))
+        })
     }
 
     /// Combines the views of the nodes with the master's status.
     pub fn new(cluster: &Cluster, nodes: Vec<NodeView>, master: MasterQueryResult) -> Self {
         const KEY: &str = "SESSION_SUSTAIN_TIME";
-        let sustain = cluster.moosefs.master.get(KEY).and_then(|text| setting::effective_number(cluster.moosefs.version, KEY, text));
+        let sustain = cluster
+            .moosefs
+            .master
+            .get(KEY)
+            .and_then(|text| setting::effective_number(cluster.moosefs.version, KEY, text));
         Self {
             inventory: cluster.clone(),
             cluster: cluster.name.clone(),
@@ -339,7 +374,9 @@ impl ClusterReport {
             nodes,
             master,
             observed_at: 0,
-            session_sustain: sustain.and_then(|seconds| seconds.try_into().ok()).unwrap_or(DEFAULT_SESSION_SUSTAIN_SECS),
+            session_sustain: sustain
+                .and_then(|seconds| seconds.try_into().ok())
+                .unwrap_or(DEFAULT_SESSION_SUSTAIN_SECS),
             records: None,
         }
     }
@@ -354,8 +391,8 @@ impl ClusterReport {
         self.inventory.node(&node.name)
     }
 
-    /// Returns the nodes with this role, in inventory order. Nodes that were removed from the cluster but are still in the inventory are
-    /// left out.
+    /// Returns the nodes with this role, in inventory order. Nodes that were removed from the
+    /// cluster but are still in the inventory are left out.
     pub fn with_role(&self, role: NodeRole) -> impl Iterator<Item = &NodeView> {
         self.nodes.iter().filter(move |n| n.has_role(role) && !n.removed)
     }
@@ -363,14 +400,20 @@ impl ClusterReport {
     /// Returns the newest records of the jobs that any reachable node has.
     pub fn merged_jobs_state(&self) -> JobsState {
         let mut state = JobsState::default();
-        self.nodes.iter().flat_map(|node| node.facts.jobs.iter().flatten()).for_each(|other| state.merge(other.clone()));
+        self.nodes
+            .iter()
+            .flat_map(|node| node.facts.jobs.iter().flatten())
+            .for_each(|other| state.merge(other.clone()));
         state
     }
 
-    /// Returns the status of every scheduled job from the results on all reachable nodes, except those of removed nodes.
+    /// Returns the status of every scheduled job from the results on all reachable nodes, except
+    /// those of removed nodes.
     pub fn job_statuses(&self) -> Vec<JobStatus> {
         let mut state = self.merged_jobs_state();
-        let is_expected = |job: &Job| !job.fixed_node().and_then(|name| self.node(name)).is_some_and(|node| node.removed);
+        let is_expected = |job: &Job| {
+            !job.fixed_node().and_then(|name| self.node(name)).is_some_and(|node| node.removed)
+        };
         let jobs = self.inventory.scheduled_jobs().into_iter().filter(is_expected);
         jobs.map(|job| JobStatus { record: state.records.remove(&job.key()), job }).collect()
     }
@@ -380,7 +423,8 @@ impl ClusterReport {
         self.nodes.iter().filter_map(|n| Some((n, n.local.as_ref()?)))
     }
 
-    /// Returns the masters that were surveyed, each with the state of its own files, units and disks.
+    /// Returns the masters that were surveyed, each with the state of its own files, units and
+    /// disks.
     pub fn master_local_states(&self) -> impl Iterator<Item = (&NodeView, &NodeLocalState)> {
         self.local_states().filter(|(n, _)| n.has_role(NodeRole::Master))
     }
@@ -395,12 +439,14 @@ impl ClusterReport {
 
     /// Returns whether a connection that the master sees from `address` comes from `node`.
     ///
-    /// The holder of the virtual IP connects to itself from that address. If no node is known to hold it, a master that could not be
-    /// surveyed counts as the holder.
+    /// The holder of the virtual IP connects to itself from that address. If no node is known to
+    /// hold it, a master that could not be surveyed counts as the holder.
     pub fn is_source_address(&self, node: &NodeView, address: Ipv4Addr) -> bool {
         let may_hold = |n: &NodeView| n.has_role(NodeRole::Master) && n.vip_present.is_none();
         let held = self.nodes.iter().any(|n| n.vip_present == Some(true));
-        address == node.address || (address == self.vip && (node.vip_present == Some(true) || (!held && may_hold(node))))
+        address == node.address
+            || (address == self.vip
+                && (node.vip_present == Some(true) || (!held && may_hold(node))))
     }
 
     /// Returns the number of files that the master counts as open in the node's connected sessions.
@@ -409,22 +455,34 @@ impl ClusterReport {
     }
 
     /// Returns the connected sessions that come from the node.
-    pub fn connected_sessions<'a>(&'a self, node: &'a NodeView) -> impl Iterator<Item = &'a ClientSession> {
+    pub fn connected_sessions<'a>(
+        &'a self,
+        node: &'a NodeView,
+    ) -> impl Iterator<Item = &'a ClientSession> {
         let sessions = self.master_report().into_iter().flat_map(|master| &master.sessions);
         sessions.filter(move |s| s.connections > 0 && self.is_source_address(node, s.address))
     }
 
     /// Returns the master's session for the node's mount at `path`, preferring a connected session.
     pub fn session(&self, node: &NodeView, path: &str) -> Option<&ClientSession> {
-        let sessions = self.master_report()?.sessions.iter().filter(|s| self.is_source_address(node, s.address) && s.mount_point == path);
+        let sessions = self
+            .master_report()?
+            .sessions
+            .iter()
+            .filter(|s| self.is_source_address(node, s.address) && s.mount_point == path);
         sessions.max_by_key(|s| s.connections)
     }
 
     /// Returns the master's entry for the node's chunkserver, which is found by address.
     pub fn chunkserver(&self, node: &NodeView) -> Option<&ChunkserverInfo> {
-        let mut entries = self.master_report()?.chunkservers.iter().filter(|s| self.is_source_address(node, s.address));
+        let mut entries = self
+            .master_report()?
+            .chunkservers
+            .iter()
+            .filter(|s| self.is_source_address(node, s.address));
         let first = entries.next()?;
-        // The same address may also have an old entry under another port. A connected entry takes precedence.
+        // The same address may also have an old entry under another port. A connected entry takes
+        // precedence.
         if first.connected { Some(first) } else { entries.find(|s| s.connected).or(Some(first)) }
     }
 
@@ -440,67 +498,94 @@ impl ClusterReport {
 
     /// Returns the chunkservers that the master knows but the inventory does not.
     pub fn unknown_chunkservers(&self) -> impl Iterator<Item = &ChunkserverInfo> {
-        let all = self.master_report().into_iter().flat_map(|master_report| master_report.chunkservers.iter());
-        all.filter(move |s| !self.with_role(NodeRole::Chunkserver).any(|n| self.is_source_address(n, s.address)))
+        let all = self
+            .master_report()
+            .into_iter()
+            .flat_map(|master_report| master_report.chunkservers.iter());
+        all.filter(move |s| {
+            !self.with_role(NodeRole::Chunkserver).any(|n| self.is_source_address(n, s.address))
+        })
     }
 
-    /// Returns advice if a master still holds a previous virtual IP and no reachable master holds the inventory's. Otherwise returns
-    /// `None`.
+    /// Returns advice if a master still holds a previous virtual IP and no reachable master holds
+    /// the inventory's. Otherwise returns `None`.
     pub fn pending_vip_change_fix(&self) -> Option<String> {
-        let masters: Vec<&NodeView> = self.nodes.iter().filter(|n| n.has_role(NodeRole::Master) && n.reachable).collect();
+        let masters: Vec<&NodeView> =
+            self.nodes.iter().filter(|n| n.has_role(NodeRole::Master) && n.reachable).collect();
         let old = masters.iter().find_map(|n| n.local.as_ref()?.previous_vips.first())?;
         // `provision` does not get as far as the HA agent's settings while a master is unreachable.
         let unreachable = self.nodes.iter().find(|n| n.has_role(NodeRole::Master) && !n.reachable);
         let when = unreachable.map_or_else(String::new, |n| format!(" when {} is back", n.name));
         masters.iter().all(|n| n.vip_present == Some(false)).then(|| {
             format!(
-                "{old} is still in use: if `vip` was changed in the inventory, run `mfsctl provision`{when}; if somebody else changed it, \
-                 get the updated inventory"
+                "{old} is still in use: if `vip` was changed in the inventory, run `mfsctl \
+                 provision`{when}; if somebody else changed it, get the updated inventory"
             )
         })
     }
 
-    /// Returns advice for a node that resolves the master's name to `resolved`, if that is a previous virtual IP which a master still
-    /// holds.
+    /// Returns advice for a node that resolves the master's name to `resolved`, if that is a
+    /// previous virtual IP which a master still holds.
     ///
-    /// That node must not be changed on its own, because the standby may take over the previous address.
+    /// That node must not be changed on its own, because the standby may take over the previous
+    /// address.
     pub fn unfinished_vip_change_fix(&self, resolved: Ipv4Addr) -> Option<String> {
-        let holds_address = |n: &NodeView| n.local.as_ref().is_some_and(|local| local.previous_vips.contains(&resolved));
+        let holds_address = |n: &NodeView| {
+            n.local.as_ref().is_some_and(|local| local.previous_vips.contains(&resolved))
+        };
         let finish = || "`mfsctl provision` finishes the change of the virtual IP".to_owned();
-        self.nodes.iter().any(holds_address).then(|| self.pending_vip_change_fix().unwrap_or_else(finish))
+        self.nodes
+            .iter()
+            .any(holds_address)
+            .then(|| self.pending_vip_change_fix().unwrap_or_else(finish))
     }
 
-    /// Returns the master's entry for the node's metalogger. The entry only exists while the metalogger is connected.
+    /// Returns the master's entry for the node's metalogger. The entry only exists while the
+    /// metalogger is connected.
     pub fn metalogger(&self, node: &NodeView) -> Option<&MetaloggerInfo> {
         self.master_report()?.metaloggers.iter().find(|m| self.is_source_address(node, m.address))
     }
 
-    /// Returns the name of the node with this address, or the address as text if the inventory has no such node. The virtual IP maps to its
-    /// holder, because a chunkserver on the active master's machine may connect from it.
+    /// Returns the name of the node with this address, or the address as text if the inventory has
+    /// no such node. The virtual IP maps to its holder, because a chunkserver on the active
+    /// master's machine may connect from it.
     pub fn name_of(&self, address: Ipv4Addr) -> String {
-        let has_address = |n: &&NodeView| n.address == address || (address == self.vip && n.vip_present == Some(true));
+        let has_address = |n: &&NodeView| {
+            n.address == address || (address == self.vip && n.vip_present == Some(true))
+        };
         self.nodes.iter().find(has_address).map_or_else(|| address.to_string(), |n| n.name.clone())
     }
 
-    /// Returns when the chunkserver's maintenance mode ends automatically: the earliest expiry that a master has recorded.
+    /// Returns when the chunkserver's maintenance mode ends automatically: the earliest expiry that
+    /// a master has recorded.
     pub fn maintenance_expiry(&self, server: &ChunkserverInfo) -> Option<&MaintenanceExpiry> {
         let key = SocketAddrV4::new(server.registered_address, server.port);
-        self.nodes.iter().filter_map(|n| n.maintenance_expiries.get(&key)).min_by_key(|l| l.seconds_left)
+        self.nodes
+            .iter()
+            .filter_map(|n| n.maintenance_expiries.get(&key))
+            .min_by_key(|l| l.seconds_left)
     }
 
-    /// Describes a chunkserver in maintenance mode: its name and, if a master has recorded them, who set the mode, why, and when it ends.
+    /// Describes a chunkserver in maintenance mode: its name and, if a master has recorded them,
+    /// who set the mode, why, and when it ends.
     pub fn describe_maintenance(&self, server: &ChunkserverInfo) -> String {
         let name = self.name_of(server.address);
-        let details = self.maintenance_expiry(server).map(|l| format!(" (by {}: {}; ends {})", l.started_by, l.note, l.format_remaining()));
+        let details = self
+            .maintenance_expiry(server)
+            .map(|l| format!(" (by {}: {}; ends {})", l.started_by, l.note, l.format_remaining()));
         name + &details.unwrap_or_default()
     }
 
-    /// Returns each node's clock offset minus the median of all offsets, so that the operator's own clock does not matter.
+    /// Returns each node's clock offset minus the median of all offsets, so that the operator's own
+    /// clock does not matter.
     pub fn clock_skew_ms(&self) -> BTreeMap<&str, i64> {
         let mut offsets: Vec<i64> = self.nodes.iter().filter_map(|n| n.clock_offset_ms).collect();
         offsets.sort_unstable();
         let Some(median) = offsets.get(offsets.len() / 2).copied() else { return BTreeMap::new() };
-        self.nodes.iter().filter_map(|n| Some((n.name.as_str(), n.clock_offset_ms?.saturating_sub(median)))).collect()
+        self.nodes
+            .iter()
+            .filter_map(|n| Some((n.name.as_str(), n.clock_offset_ms?.saturating_sub(median))))
+            .collect()
     }
 }
 
@@ -512,7 +597,11 @@ mod tests {
 
     #[test]
     fn session_sustain_time_is_parsed_like_the_master_does() {
-        for (version, text, seconds) in [(VersionLine::V4, "2h", 7200), (VersionLine::V3, "2h", 60), (VersionLine::V4, "1 day", 86_400)] {
+        for (version, text, seconds) in [
+            (VersionLine::V4, "2h", 7200),
+            (VersionLine::V3, "2h", 60),
+            (VersionLine::V4, "1 day", 86_400),
+        ] {
             let mut world = StepFixture::new();
             world.cluster.moosefs.version = version;
             world.cluster.moosefs.master.insert("SESSION_SUSTAIN_TIME".into(), text.into());

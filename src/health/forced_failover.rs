@@ -1,9 +1,11 @@
-//! Assesses a forced failover when the active master is gone: whether the other master can serve, and what would be lost. The entry point
-//! is [`assess_forced_failover`].
+//! Assesses a forced failover when the active master is gone: whether the other master can serve,
+//! and what would be lost. The entry point is [`assess_forced_failover`].
 
 use serde::Serialize;
 
-use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
+use crate::fact::drbd_status::{
+    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole,
+};
 use crate::fact::ha_report::WitnessVoteState;
 use crate::step::ha_agent::switchover::ForceLevel;
 
@@ -38,7 +40,8 @@ pub struct ForcedFailoverAssessment {
 }
 
 impl WitnessVoteCounts {
-    /// Parses the `WITNESS: HOLDER` lines that `mfs-ha votes` prints on `node`. The values `nobody`, `no answer` and `?` are not holders.
+    /// Parses the `WITNESS: HOLDER` lines that `mfs-ha votes` prints on `node`. The values
+    /// `nobody`, `no answer` and `?` are not holders.
     pub fn parse(text: &str, node: &str) -> Self {
         let mut votes = Self::default();
         for (_, holder) in text.lines().filter_map(|l| l.split_once(": ")) {
@@ -47,17 +50,18 @@ impl WitnessVoteCounts {
             votes.answered += usize::from(vote.can_vote());
             votes.abstaining += usize::from(vote == WitnessVoteState::Abstains);
             // Any other name counts as the peer, because the peer may have had another name.
-            votes.held_by_peer += usize::from(matches!(vote, WitnessVoteState::Held(name) if name != node));
+            votes.held_by_peer +=
+                usize::from(matches!(vote, WitnessVoteState::Held(name) if name != node));
         }
         votes
     }
 }
 
-/// Assesses a forced failover to `node` while its `peer` is unreachable. `peer_continued_alone` means that the peer's disk is known to have
-/// continued without this node's.
+/// Assesses a forced failover to `node` while its `peer` is unreachable. `peer_continued_alone`
+/// means that the peer's disk is known to have continued without this node's.
 ///
-/// Fails with a problem and its fix if DRBD is down on the node, the node has no usable data, or the peer is still connected as Primary or
-/// as the only source of good data.
+/// Fails with a problem and its fix if DRBD is down on the node, the node has no usable data, or
+/// the peer is still connected as Primary or as the only source of good data.
 pub fn assess_forced_failover(
     node: &str,
     peer: &str,
@@ -74,8 +78,14 @@ pub fn assess_forced_failover(
     // This is checked first, because a peer with the only good data must not be powered off.
     if drbd.connection.is_connected() && drbd.disk != DrbdDataState::UpToDate {
         return Err((
-            format!("{peer}'s DRBD is connected, but {node}'s data is not complete ({})", drbd.disk),
-            format!("leave {peer} on, and wait for the resync from it; `mfsctl status` shows it, or why no resync is running"),
+            format!(
+                "{peer}'s DRBD is connected, but {node}'s data is not complete ({})",
+                drbd.disk
+            ),
+            format!(
+                "leave {peer} on, and wait for the resync from it; `mfsctl status` shows it, or \
+                 why no resync is running"
+            ),
         ));
     }
     if drbd.connection.is_connected() && drbd.peer_role == DrbdResourceRole::Primary {
@@ -88,18 +98,32 @@ pub fn assess_forced_failover(
     let mut unknown = Vec::new();
     known.push(match votes.total {
         0 => "there are no witnesses".to_owned(),
-        total => format!("{} of {total} witnesses answer, {} of them vote for {peer}", votes.answered, votes.held_by_peer),
+        total => format!(
+            "{} of {total} witnesses answer, {} of them vote for {peer}",
+            votes.answered, votes.held_by_peer
+        ),
     });
     if votes.abstaining > 0 {
-        known.push(format!("witnesses that have lost their state and do not count: {}", votes.abstaining));
+        known.push(format!(
+            "witnesses that have lost their state and do not count: {}",
+            votes.abstaining
+        ));
     }
-    // Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the witnesses can confirm that this peer did not
-    // continue alone earlier.
-    let peer_lost_disk = matches!(drbd.peer_disk, DrbdDataState::Diskless | DrbdDataState::Failed | DrbdDataState::Detaching);
-    let perhaps_older =
-        peer_continued_alone || peer_lost_disk && votes.total > 0 && (votes.answered - votes.held_by_peer) * 2 <= votes.total;
-    // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes are needed.
-    let connected_in_sync = drbd.connection == DrbdConnectionState::Connected && drbd.disk == DrbdDataState::UpToDate && !perhaps_older;
+    // Next to a diskless peer, DRBD reports any data as up to date. Only a majority of the
+    // witnesses can confirm that this peer did not continue alone earlier.
+    let peer_lost_disk = matches!(
+        drbd.peer_disk,
+        DrbdDataState::Diskless | DrbdDataState::Failed | DrbdDataState::Detaching
+    );
+    let perhaps_older = peer_continued_alone
+        || peer_lost_disk
+            && votes.total > 0
+            && (votes.answered - votes.held_by_peer) * 2 <= votes.total;
+    // While connected, both nodes hold the same data and DRBD allows only one Primary, so no votes
+    // are needed.
+    let connected_in_sync = drbd.connection == DrbdConnectionState::Connected
+        && drbd.disk == DrbdDataState::UpToDate
+        && !perhaps_older;
     let majority_answered = votes.total > 0 && votes.answered * 2 > votes.total;
     let force_level = match (majority_answered, votes.held_by_peer) {
         _ if connected_in_sync => ForceLevel::Claim,
@@ -116,27 +140,42 @@ pub fn assess_forced_failover(
     }
     let (older_data, loss) = match (&drbd.disk, force_level) {
         _ if connected_in_sync => (false, "nothing: both sides hold the same data".to_owned()),
-        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::Claim) => {
-            (false, format!("nothing that was acknowledged: {peer} has no quorum and cannot continue without it"))
-        }
-        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::WithoutWitnesses) if !peer_continued_alone => {
-            (false, format!("nothing, if {peer} died when the connection was lost; otherwise all changes it made since then"))
+        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::Claim) => (
+            false,
+            format!(
+                "nothing that was acknowledged: {peer} has no quorum and cannot continue without it"
+            ),
+        ),
+        (DrbdDataState::UpToDate | DrbdDataState::Consistent, ForceLevel::WithoutWitnesses)
+            if !peer_continued_alone =>
+        {
+            (
+                false,
+                format!(
+                    "nothing, if {peer} died when the connection was lost; otherwise all changes \
+                     it made since then"
+                ),
+            )
         }
         (DrbdDataState::UpToDate | DrbdDataState::Consistent, _) => {
             (false, format!("all changes that {peer} made alone; how many is not known"))
         }
-        (DrbdDataState::Outdated, _) => (true, format!("all changes that {peer} made without {node}; how many is not known")),
+        (DrbdDataState::Outdated, _) => {
+            (true, format!("all changes that {peer} made without {node}; how many is not known"))
+        }
         (DrbdDataState::Inconsistent, _) => (
             true,
             format!(
-                "{node} was in the middle of a resync: {} KiB were still missing, its file system may be unusable",
+                "{node} was in the middle of a resync: {} KiB were still missing, its file system \
+                 may be unusable",
                 drbd.out_of_sync_kib
             ),
         ),
         (disk, _) => {
             return Err((
                 format!("the disk of {node} is {disk}"),
-                "see `mfsctl docs disasters`: without its data there is nothing to serve".to_owned(),
+                "see `mfsctl docs disasters`: without its data there is nothing to serve"
+                    .to_owned(),
             ));
         }
     };
@@ -150,13 +189,21 @@ mod tests {
 
     const LOST: &str = "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----";
 
-    /// Returns the counts as node2 sees them for a list of vote holders, in which `-` is a witness that does not answer.
+    /// Returns the counts as node2 sees them for a list of vote holders, in which `-` is a witness
+    /// that does not answer.
     fn votes_held_by(holders: &str) -> WitnessVoteCounts {
-        let line = |(holder, n): (&str, u8)| format!("node{n}: {}\n", holder.replace('-', "no answer"));
-        WitnessVoteCounts::parse(&holders.split_whitespace().zip(3..).map(line).collect::<String>(), "node2")
+        let line =
+            |(holder, n): (&str, u8)| format!("node{n}: {}\n", holder.replace('-', "no answer"));
+        WitnessVoteCounts::parse(
+            &holders.split_whitespace().zip(3..).map(line).collect::<String>(),
+            "node2",
+        )
     }
 
-    fn assess_on_node2(drbd_state: &str, votes: &WitnessVoteCounts) -> Result<ForcedFailoverAssessment, (String, String)> {
+    fn assess_on_node2(
+        drbd_state: &str,
+        votes: &WitnessVoteCounts,
+    ) -> Result<ForcedFailoverAssessment, (String, String)> {
         assess_forced_failover("node2", "node1", Some(&drbd_resource(drbd_state)), false, votes)
     }
 
@@ -165,7 +212,8 @@ mod tests {
         const DISKLESS: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----";
         const TOGETHER: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
         const ALL: &str = "all changes that node1 made alone";
-        // DRBD's state, whether the peer continued alone, and the holder that each witness names (`-` for no answer).
+        // DRBD's state, whether the peer continued alone, and the holder that each witness names
+        // (`-` for no answer).
         for (state, peer_continued_alone, holders, force_level, loss) in [
             (LOST, false, "nobody node2 -", ForceLevel::Claim, "nothing that was acknowledged"),
             (LOST, false, "node1 node1 nobody", ForceLevel::Seize, ALL),
@@ -179,7 +227,8 @@ mod tests {
             (TOGETHER, false, "- -", ForceLevel::Claim, "nothing"),
             (TOGETHER, false, "node1 node1", ForceLevel::Claim, "nothing"),
             (TOGETHER, false, "", ForceLevel::Claim, "nothing"),
-            // Data next to a diskless peer may be old, unless the peer lost its disk while both were in sync.
+            // Data next to a diskless peer may be old, unless the peer lost its disk while both
+            // were in sync.
             (DISKLESS, false, "node1 node1 nobody", ForceLevel::Seize, ALL),
             (DISKLESS, false, "nobody - -", ForceLevel::WithoutWitnesses, "nothing, if node1 died"),
             (DISKLESS, false, "nobody node2 node2", ForceLevel::Claim, "nothing"),
@@ -188,9 +237,14 @@ mod tests {
             (DISKLESS, true, "nobody nobody nobody", ForceLevel::Seize, ALL),
             (LOST, true, "-", ForceLevel::WithoutWitnesses, ALL),
         ] {
-            let forced =
-                assess_forced_failover("node2", "node1", Some(&drbd_resource(state)), peer_continued_alone, &votes_held_by(holders))
-                    .unwrap();
+            let forced = assess_forced_failover(
+                "node2",
+                "node1",
+                Some(&drbd_resource(state)),
+                peer_continued_alone,
+                &votes_held_by(holders),
+            )
+            .unwrap();
             assert_eq!(
                 (forced.force_level, forced.older_data, forced.unknown.is_empty()),
                 (force_level, false, state != LOST),
@@ -203,13 +257,23 @@ mod tests {
     #[test]
     fn refuses_if_connected_peer_is_primary_or_has_the_only_good_data() {
         let free = votes_held_by("nobody nobody");
-        let refused = |words: &str| assess_on_node2(&format!("{words} C r-----"), &free).unwrap_err();
-        for (link, peers) in [("Connected", "UpToDate"), ("SyncSource", "Inconsistent"), ("VerifyT", "UpToDate")] {
-            let (why, fix) = refused(&format!("cs:{link} ro:Secondary/Primary ds:UpToDate/{peers}"));
-            assert!(why.contains("node1 is alive") && fix.contains("power off node1"), "{link}: {why}: {fix}");
+        let refused =
+            |words: &str| assess_on_node2(&format!("{words} C r-----"), &free).unwrap_err();
+        for (link, peers) in
+            [("Connected", "UpToDate"), ("SyncSource", "Inconsistent"), ("VerifyT", "UpToDate")]
+        {
+            let (why, fix) =
+                refused(&format!("cs:{link} ro:Secondary/Primary ds:UpToDate/{peers}"));
+            assert!(
+                why.contains("node1 is alive") && fix.contains("power off node1"),
+                "{link}: {why}: {fix}"
+            );
         }
         let (why, fix) = refused("cs:Connected ro:Secondary/Primary ds:Diskless/UpToDate");
-        assert!(why.contains("not complete (Diskless)") && !fix.contains("power off"), "{why}: {fix}");
+        assert!(
+            why.contains("not complete (Diskless)") && !fix.contains("power off"),
+            "{why}: {fix}"
+        );
         assert!(assess_forced_failover("node2", "node1", None, false, &free).is_err());
     }
 
@@ -218,17 +282,37 @@ mod tests {
         let free = votes_held_by("nobody nobody nobody");
         for disk in ["Outdated", "Inconsistent"] {
             assert!(
-                assess_on_node2(&format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown C r-----"), &free).unwrap().older_data
+                assess_on_node2(
+                    &format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown C r-----"),
+                    &free
+                )
+                .unwrap()
+                .older_data
             );
         }
-        assert!(assess_on_node2("cs:WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown C r-----", &free).is_err());
+        assert!(
+            assess_on_node2(
+                "cs:WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown C r-----",
+                &free
+            )
+            .is_err()
+        );
     }
 
     #[test]
     fn an_abstaining_witness_is_no_holder_and_no_part_of_a_majority() {
         let votes = votes_held_by("nobody ? ?");
-        assert_eq!((votes.total, votes.answered, votes.held_by_peer, votes.abstaining), (3, 1, 0, 2));
-        assert_eq!(assess_on_node2(LOST, &votes).unwrap().force_level, ForceLevel::WithoutWitnesses);
-        assert_eq!(assess_on_node2(LOST, &votes_held_by("nobody nobody ?")).unwrap().force_level, ForceLevel::Claim);
+        assert_eq!(
+            (votes.total, votes.answered, votes.held_by_peer, votes.abstaining),
+            (3, 1, 0, 2)
+        );
+        assert_eq!(
+            assess_on_node2(LOST, &votes).unwrap().force_level,
+            ForceLevel::WithoutWitnesses
+        );
+        assert_eq!(
+            assess_on_node2(LOST, &votes_held_by("nobody nobody ?")).unwrap().force_level,
+            ForceLevel::Claim
+        );
     }
 }

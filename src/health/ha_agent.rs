@@ -1,5 +1,5 @@
-//! Finds faults and contradictions in the reports of the two HA agents, which cover keepalived, DRBD, the volume, mfsmaster and the votes.
-//! The entry point is [`evaluate_agent_reports`].
+//! Finds faults and contradictions in the reports of the two HA agents, which cover keepalived,
+//! DRBD, the volume, mfsmaster and the votes. The entry point is [`evaluate_agent_reports`].
 
 use agent_status::{UnhealthyReason, legacy};
 
@@ -13,21 +13,33 @@ use crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON;
 /// A master's name and its HA agent's report, or the reason why there is none.
 pub type NamedAgentReport = (String, Result<HaReport, AgentQueryError>);
 
-/// Returns the problems in the reports of both masters, the most severe first. Healthy state produces no findings.
+/// Returns the problems in the reports of both masters, the most severe first. Healthy state
+/// produces no findings.
 pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding> {
     let mut findings = Findings { rule: "takeover", items: Vec::new() };
-    let reports: Vec<&HaReport> = agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).collect();
-    for (node, reason) in agent_reports.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| (n, e))) {
+    let reports: Vec<&HaReport> =
+        agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).collect();
+    for (node, reason) in agent_reports.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| (n, e)))
+    {
         let (message, fix) = match reason {
-            AgentQueryError::AgentMissing => {
-                (reason.to_string(), format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`"))
-            }
+            AgentQueryError::AgentMissing => (
+                reason.to_string(),
+                format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`"),
+            ),
             AgentQueryError::Failed(_) => (
                 format!("the node could not be reached: {reason}"),
-                "make it reachable, or check at its console whether it runs: its state is not known".to_owned(),
+                "make it reachable, or check at its console whether it runs: its state is not \
+                 known"
+                    .to_owned(),
             ),
         };
-        findings.add_with_fix(&ha_agent::TAKEOVER_UNASKED, node, message, "both masters answer", fix);
+        findings.add_with_fix(
+            &ha_agent::TAKEOVER_UNASKED,
+            node,
+            message,
+            "both masters answer",
+            fix,
+        );
     }
     for report in &reports {
         if let Some(extent) = report.rolled_back {
@@ -38,7 +50,11 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
         }
         check_agent_units(report, &mut findings);
         check_node_fitness(report, &mut findings);
-        if let Some(ready) = report.readiness.as_ref().filter(|r| report.role != "Primary" && !r.obstacles.is_empty()) {
+        if let Some(ready) = report
+            .readiness
+            .as_ref()
+            .filter(|r| report.role != "Primary" && !r.obstacles.is_empty())
+        {
             rules::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
         }
         check_role_consistency(report, &mut findings);
@@ -53,94 +69,165 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
     findings.items
 }
 
-/// Describes the promotions and demotions that ending the pause of failover would trigger. It is empty if nothing would change.
+/// Describes the promotions and demotions that ending the pause of failover would trigger. It is
+/// empty if nothing would change.
 pub fn describe_moves_after_release(agent_reports: &[NamedAgentReport]) -> Vec<String> {
-    agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).filter_map(describe_pending_transition).collect()
+    agent_reports
+        .iter()
+        .filter_map(|(_, r)| r.as_ref().ok())
+        .filter_map(describe_pending_transition)
+        .collect()
 }
 
-/// Describes what the node would do to reach the role that keepalived requests, or returns `None` if it needs to do nothing.
+/// Describes what the node would do to reach the role that keepalived requests, or returns `None`
+/// if it needs to do nothing.
 fn describe_pending_transition(report: &HaReport) -> Option<String> {
     let primary = report.role == "Primary";
     let name = &report.node;
     match report.requested_role.as_str() {
-        "master" if !primary => Some(format!("{name} becomes active: keepalived has elected it meanwhile")),
-        "master" if !report.listening => Some(format!("{name} restarts mfsmaster, which is not running")),
-        "master" if matches!(report.disk.as_str(), "Diskless" | "Failed" | "Detaching") => Some(format!(
-            "{name} stops mfsmaster and releases the volume: it has no disk; if the other master cannot take over, no master is active"
+        "master" if !primary => {
+            Some(format!("{name} becomes active: keepalived has elected it meanwhile"))
+        }
+        "master" if !report.listening => {
+            Some(format!("{name} restarts mfsmaster, which is not running"))
+        }
+        "master" if matches!(report.disk.as_str(), "Diskless" | "Failed" | "Detaching") => {
+            Some(format!(
+                "{name} stops mfsmaster and releases the volume: it has no disk; if the other \
+                 master cannot take over, no master is active"
+            ))
+        }
+        "backup" | "fault" | "stop" if primary || report.mounted => Some(format!(
+            "{name} stops mfsmaster and releases the volume: keepalived requests the role {}",
+            report.requested_role
         )),
-        "backup" | "fault" | "stop" if primary || report.mounted => {
-            Some(format!("{name} stops mfsmaster and releases the volume: keepalived requests the role {}", report.requested_role))
-        }
-        "undecided" if primary => {
-            Some(format!("{name} releases the volume, unless keepalived elects it again within seconds: keepalived was restarted"))
-        }
+        "undecided" if primary => Some(format!(
+            "{name} releases the volume, unless keepalived elects it again within seconds: \
+             keepalived was restarted"
+        )),
         _ => None,
     }
 }
 
 /// Reports if keepalived, the worker or the HA agent is not active.
 fn check_agent_units(report: &HaReport, findings: &mut Findings) {
-    for (unit, state) in [("keepalived", &report.keepalived), ("mfs-ha", &report.worker), ("mfs-ha-agent", &report.agent)] {
+    for (unit, state) in [
+        ("keepalived", &report.keepalived),
+        ("mfs-ha", &report.worker),
+        ("mfs-ha-agent", &report.agent),
+    ] {
         if state != "active" {
             let fix = ha_agent::TAKEOVER_UNIT_DOWN.fix_for_node(&report.node).replace("UNIT", unit);
-            findings.add_with_fix(&ha_agent::TAKEOVER_UNIT_DOWN, &report.node, format!("{unit} is {state}"), "active", fix);
+            findings.add_with_fix(
+                &ha_agent::TAKEOVER_UNIT_DOWN,
+                &report.node,
+                format!("{unit} is {state}"),
+                "active",
+                fix,
+            );
         }
     }
 }
 
-/// Reports a master that is unhealthy or locked out after a fault, or whose DRBD connection is impaired.
+/// Reports a master that is unhealthy or locked out after a fault, or whose DRBD connection is
+/// impaired.
 fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
     if report.healthy != Some(true) {
-        let why = if report.unhealthy_reason.is_empty() { "the agent has not reported yet" } else { &report.unhealthy_reason };
+        let why = if report.unhealthy_reason.is_empty() {
+            "the agent has not reported yet"
+        } else {
+            &report.unhealthy_reason
+        };
         let message = format!("not healthy: {why}");
         let reason = report.unhealthy_reason();
         if reason == UnhealthyReason::StoppedByOperator {
             findings.add(&ha_agent::STOPPED_ON_PURPOSE, &report.node, message, "healthy");
         } else if reason == UnhealthyReason::Switchover {
-            findings.add(&ha_agent::TAKEOVER_BUSY, &report.node, "a planned switchover is in progress", "none");
+            findings.add(
+                &ha_agent::TAKEOVER_BUSY,
+                &report.node,
+                "a planned switchover is in progress",
+                "none",
+            );
         } else {
             let fix = rules::unhealthy_agent_fix(&report.node, Some(reason));
             findings.add_with_fix(&ha_agent::AGENT_UNFIT, &report.node, message, "healthy", fix);
         }
     }
     if let Some(fault) = &report.fault {
-        let message = format!("locked out by a fault for another {}: {}", fault.format_remaining(), fault.reason);
+        let message = format!(
+            "locked out by a fault for another {}: {}",
+            fault.format_remaining(),
+            fault.reason
+        );
         findings.add(&ha_agent::TAKEOVER_FAULT, &report.node, message, "no fault");
     }
-    if let Some(definition) = drbd::explain_connection_state(&DrbdConnectionState::from_drbd_name(&report.connection)).definition {
+    if let Some(definition) =
+        drbd::explain_connection_state(&DrbdConnectionState::from_drbd_name(&report.connection))
+            .definition
+    {
         let lost_for = report.lost_seconds.map_or_else(String::new, |s| format!(" for {s} s"));
-        let message = format!("replication is {}{lost_for}, {}/{}", report.connection, report.disk, report.peer_disk);
-        let fix = "if a side is StandAlone, run `mfsctl split-brain show`; otherwise check the peer and the network";
-        findings.add_with_fix(definition, &report.node, message, "Connected, UpToDate/UpToDate", fix);
+        let message = format!(
+            "replication is {}{lost_for}, {}/{}",
+            report.connection, report.disk, report.peer_disk
+        );
+        let fix = "if a side is StandAlone, run `mfsctl split-brain show`; otherwise check the \
+                   peer and the network";
+        findings.add_with_fix(
+            definition,
+            &report.node,
+            message,
+            "Connected, UpToDate/UpToDate",
+            fix,
+        );
         findings.cap_last_severity(Severity::Warning);
     }
 }
 
-/// Reports a mount, virtual IP or mfsmaster that does not match the node's DRBD role, and a nearly full volume. During a promotion or
-/// demotion it only adds a notice.
+/// Reports a mount, virtual IP or mfsmaster that does not match the node's DRBD role, and a nearly
+/// full volume. During a promotion or demotion it only adds a notice.
 fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
     if report.busy {
-        findings.add(&ha_agent::TAKEOVER_BUSY, &report.node, "a promotion or demotion is in progress", "none");
+        findings.add(
+            &ha_agent::TAKEOVER_BUSY,
+            &report.node,
+            "a promotion or demotion is in progress",
+            "none",
+        );
         return;
     }
     let primary = report.role == "Primary";
     if let Some(space) = report.space.as_ref().filter(|s| primary && s.state != SpaceState::Ok) {
-        let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str) == ["Connected", "UpToDate", "UpToDate"];
+        let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str)
+            == ["Connected", "UpToDate", "UpToDate"];
         rules::add_volume_space_finding(findings, &report.node, space, in_sync);
     }
     if !primary && report.mounted {
         let message = "something is mounted at the mount point, but the node is not Primary";
         // Unless failover is paused, the HA agent does that by itself.
-        let fix = "check what is mounted (`findmnt`), then run `mfs-ha demote` on that node to unmount it";
-        findings.add_with_fix(&pair::MOUNTED_NOT_PRIMARY, &report.node, message, "mounted on the Primary only", fix);
+        let fix = "check what is mounted (`findmnt`), then run `mfs-ha demote` on that node to \
+                   unmount it";
+        findings.add_with_fix(
+            &pair::MOUNTED_NOT_PRIMARY,
+            &report.node,
+            message,
+            "mounted on the Primary only",
+            fix,
+        );
     }
-    let mut add_if = |condition: bool, definition: &FindingDefinition, message: &str, expected: &str| {
-        if condition {
-            findings.add(definition, &report.node, message, expected);
-        }
-    };
+    let mut add_if =
+        |condition: bool, definition: &FindingDefinition, message: &str, expected: &str| {
+            if condition {
+                findings.add(definition, &report.node, message, expected);
+            }
+        };
     if primary {
-        add_if(!report.mounted, &pair::PRIMARY_NOT_MOUNTED, "the node is Primary, but the volume is not mounted", "mounted on the Primary");
+        add_if(
+            !report.mounted,
+            &pair::PRIMARY_NOT_MOUNTED,
+            "the node is Primary, but the volume is not mounted",
+            "mounted on the Primary",
+        );
         add_if(
             !report.vip,
             &pair::MASTER_WITHOUT_VIP,
@@ -154,7 +241,12 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
             "mfsmaster listens on the Primary",
         );
     } else {
-        add_if(report.vip, &pair::VIP_NOT_ON_PRIMARY, "the node has the virtual IP, but is not Primary", "the virtual IP on the Primary");
+        add_if(
+            report.vip,
+            &pair::VIP_NOT_ON_PRIMARY,
+            "the node has the virtual IP, but is not Primary",
+            "the virtual IP on the Primary",
+        );
         add_if(
             report.listening,
             &pair::MASTER_ON_STANDBY,
@@ -164,50 +256,107 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
     }
 }
 
-/// Reports witnesses that do not answer or abstain, an unfinished or missed change of the witnesses, and votes that the node holds without
-/// need or only believes that it holds.
+/// Reports witnesses that do not answer or abstain, an unfinished or missed change of the
+/// witnesses, and votes that the node holds without need or only believes that it holds.
 fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
     if report.witness_change_pending {
         let message = "a quorum of the old witnesses is needed too";
-        findings.add(&ha_agent::WITNESSES_CHANGE, &report.node, message, "both masters use the same witnesses");
+        findings.add(
+            &ha_agent::WITNESSES_CHANGE,
+            &report.node,
+            message,
+            "both masters use the same witnesses",
+        );
     }
     if report.witness_list_outdated {
-        findings.add(&ha_agent::WITNESS_LIST_OUTDATED, &report.node, "its list of the witnesses is outdated", "the current list");
+        findings.add(
+            &ha_agent::WITNESS_LIST_OUTDATED,
+            &report.node,
+            "its list of the witnesses is outdated",
+            "the current list",
+        );
     }
     let Some(votes) = &report.votes else {
-        findings.add(&ha_agent::VOTES_ASKED, &report.node, "another query to the witnesses is running", "an answer");
+        findings.add(
+            &ha_agent::VOTES_ASKED,
+            &report.node,
+            "another query to the witnesses is running",
+            "an answer",
+        );
         return;
     };
     let majority_answered = report.has_majority_where(WitnessVoteState::can_vote);
-    let has_majority = report.has_majority_where(|v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node));
-    let silent: Vec<String> = votes.iter().filter(|(_, v)| **v == WitnessVoteState::Silent).map(|(a, _)| a.to_string()).collect();
+    let has_majority = report.has_majority_where(
+        |v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node),
+    );
+    let silent: Vec<String> = votes
+        .iter()
+        .filter(|(_, v)| **v == WitnessVoteState::Silent)
+        .map(|(a, _)| a.to_string())
+        .collect();
     if !silent.is_empty() {
-        let message = format!("{} of {} witnesses do not answer: {}", silent.len(), votes.len(), silent.join(", "));
+        let message = format!(
+            "{} of {} witnesses do not answer: {}",
+            silent.len(),
+            votes.len(),
+            silent.join(", ")
+        );
         if majority_answered {
             findings.add(&ha_agent::WITNESS_SILENT, &report.node, message, "all answer");
         } else {
             let message = format!("{message}; without quorum this master cannot continue alone");
-            findings.add(&ha_agent::WITNESS_MAJORITY_LOST, &report.node, message, "a quorum answers");
+            findings.add(
+                &ha_agent::WITNESS_MAJORITY_LOST,
+                &report.node,
+                message,
+                "a quorum answers",
+            );
         }
     }
-    let abstaining: Vec<String> = votes.iter().filter(|(_, v)| **v == WitnessVoteState::Abstains).map(|(a, _)| a.to_string()).collect();
+    let abstaining: Vec<String> = votes
+        .iter()
+        .filter(|(_, v)| **v == WitnessVoteState::Abstains)
+        .map(|(a, _)| a.to_string())
+        .collect();
     if !abstaining.is_empty() {
-        let message =
-            format!("{} of {} witnesses have lost their state and give no vote: {}", abstaining.len(), votes.len(), abstaining.join(", "));
+        let message = format!(
+            "{} of {} witnesses have lost their state and give no vote: {}",
+            abstaining.len(),
+            votes.len(),
+            abstaining.join(", ")
+        );
         findings.add(&ha_agent::WITNESS_ABSTAINS, &report.node, message, "all can vote");
         if !majority_answered && silent.is_empty() {
-            let message = "too few witnesses can vote: without quorum this master cannot continue alone";
+            let message = "too few witnesses can vote: without quorum this master cannot continue \
+                           alone";
             let fix = ha_agent::WITNESS_ABSTAINS.fix_for_node(&report.node);
-            findings.add_with_fix(&ha_agent::WITNESS_MAJORITY_LOST, &report.node, message, "a quorum can vote", fix);
+            findings.add_with_fix(
+                &ha_agent::WITNESS_MAJORITY_LOST,
+                &report.node,
+                message,
+                "a quorum can vote",
+                fix,
+            );
         }
     }
-    // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all has been reported above.
+    // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all
+    // has been reported above.
     let is_about_silent = |reason: &str| {
-        votes.iter().any(|(witness, vote)| *vote == WitnessVoteState::Silent && legacy::mentions_chunkserver(reason, *witness))
+        votes.iter().any(|(witness, vote)| {
+            *vote == WitnessVoteState::Silent && legacy::mentions_chunkserver(reason, *witness)
+        })
     };
-    if let Some(reason) = report.new_chunks_unknown_reason.as_ref().filter(|reason| !is_about_silent(reason)) {
-        let message = format!("after a crash the node could not determine which new chunks exist: {reason}");
-        findings.add(&ha_agent::NEW_CHUNKS_UNTOLD, &report.node, message, "all chunkservers answer");
+    if let Some(reason) =
+        report.new_chunks_unknown_reason.as_ref().filter(|reason| !is_about_silent(reason))
+    {
+        let message =
+            format!("after a crash the node could not determine which new chunks exist: {reason}");
+        findings.add(
+            &ha_agent::NEW_CHUNKS_UNTOLD,
+            &report.node,
+            message,
+            "all chunkservers answer",
+        );
     }
     if report.holds_votes && !has_majority && majority_answered {
         let others = votes.values().filter_map(|v| match v {
@@ -215,17 +364,30 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
             _ => None,
         });
         let others: std::collections::BTreeSet<String> = others.collect();
-        let others = if others.is_empty() { "nobody".to_owned() } else { others.into_iter().collect::<Vec<_>>().join(" and ") };
-        let message = format!("the node believes that it has quorum, but the witnesses vote for {others}");
+        let others = if others.is_empty() {
+            "nobody".to_owned()
+        } else {
+            others.into_iter().collect::<Vec<_>>().join(" and ")
+        };
+        let message =
+            format!("the node believes that it has quorum, but the witnesses vote for {others}");
         findings.add(&ha_agent::VOTES_TAKEN, &report.node, message, "the same holder everywhere");
     } else if report.holds_votes && report.connection == "Connected" {
-        findings.add(&ha_agent::VOTES_KEPT, &report.node, "the node holds the votes although the peer is connected", "released");
+        findings.add(
+            &ha_agent::VOTES_KEPT,
+            &report.node,
+            "the node holds the votes although the peer is connected",
+            "released",
+        );
     }
 }
 
-/// Reports two Primaries or none, two holders of the virtual IP, and masters that disagree about each other's DRBD role.
+/// Reports two Primaries or none, two holders of the virtual IP, and masters that disagree about
+/// each other's DRBD role.
 fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Findings) {
-    let nodes_where = |test: &dyn Fn(&HaReport) -> bool| reports.iter().filter(|r| test(r)).map(|r| r.node.as_str()).collect::<Vec<_>>();
+    let nodes_where = |test: &dyn Fn(&HaReport) -> bool| {
+        reports.iter().filter(|r| test(r)).map(|r| r.node.as_str()).collect::<Vec<_>>()
+    };
     let primaries = nodes_where(&|r| r.role == "Primary");
     let holders = nodes_where(&|r| r.vip);
     if primaries.len() > 1 {
@@ -239,16 +401,31 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
         );
     }
     if holders.len() > 1 {
-        findings.add(&pair::VIP_TWO, CLUSTER, format!("{} both have the virtual IP", holders.join(" and ")), "one holder");
+        findings.add(
+            &pair::VIP_TWO,
+            CLUSTER,
+            format!("{} both have the virtual IP", holders.join(" and ")),
+            "one holder",
+        );
     }
     if primaries.is_empty() && all_answered && !reports.iter().any(|r| r.busy) {
-        findings.add(&pair::DRBD_NO_PRIMARY, CLUSTER, "neither master is Primary: clients are not served", "one Primary");
+        findings.add(
+            &pair::DRBD_NO_PRIMARY,
+            CLUSTER,
+            "neither master is Primary: clients are not served",
+            "one Primary",
+        );
     }
     if let [a, b] = reports
         && reports.iter().all(|r| r.connection == "Connected" && !r.busy)
     {
-        for (here, there) in [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role) {
-            let message = format!("this node sees {} as {}, but that node reports {}", there.node, here.peer_role, there.role);
+        for (here, there) in
+            [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role)
+        {
+            let message = format!(
+                "this node sees {} as {}, but that node reports {}",
+                there.node, here.peer_role, there.role
+            );
             findings.add(&ha_agent::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
         }
     }
@@ -265,30 +442,46 @@ fn check_pauses(reports: &[&HaReport], findings: &mut Findings) {
         && a.hold.is_some() != b.hold.is_some()
     {
         let (paused, unpaused) = if a.hold.is_some() { (a, b) } else { (b, a) };
-        // After both masters served, one of them is paused on purpose to keep it from serving again.
+        // After both masters served, one of them is paused on purpose to keep it from serving
+        // again.
         if paused.hold.as_ref().is_some_and(|hold| hold.reason == TWO_MASTERS_HOLD_REASON) {
             return;
         }
         let message = format!(
-            "automatic failover is paused on {} only: {} was restarted, or was not reached; it may still take over",
+            "automatic failover is paused on {} only: {} was restarted, or was not reached; it may \
+             still take over",
             paused.node, unpaused.node
         );
         findings.add(&ha_agent::HOLD_ON_ONE, CLUSTER, message, "on both or on none");
     }
 }
 
-/// Reports if keepalived has elected both masters, or if a master does not have the role that keepalived requests.
+/// Reports if keepalived has elected both masters, or if a master does not have the role that
+/// keepalived requests.
 fn check_requested_roles(reports: &[&HaReport], findings: &mut Findings) {
-    let nodes_requesting = |role: &str| reports.iter().filter(|r| r.requested_role == role).map(|r| r.node.as_str()).collect::<Vec<_>>();
+    let nodes_requesting = |role: &str| {
+        reports
+            .iter()
+            .filter(|r| r.requested_role == role)
+            .map(|r| r.node.as_str())
+            .collect::<Vec<_>>()
+    };
     let masters = nodes_requesting("master");
     if masters.len() > 1 {
         let message = format!("keepalived has elected {} at the same time", masters.join(" and "));
         findings.add(&ha_agent::TWO_WISHES, CLUSTER, message, "one elected master");
     }
-    for report in reports.iter().filter(|r| !r.busy && r.unhealthy_reason() != UnhealthyReason::Switchover) {
+    for report in
+        reports.iter().filter(|r| !r.busy && r.unhealthy_reason() != UnhealthyReason::Switchover)
+    {
         let Some(transition) = describe_pending_transition(report) else { continue };
         if report.hold.is_some() {
-            findings.add(&ha_agent::WISH_AFTER_HOLD, &report.node, format!("when the pause ends: {transition}"), "the requested role");
+            findings.add(
+                &ha_agent::WISH_AFTER_HOLD,
+                &report.node,
+                format!("when the pause ends: {transition}"),
+                "the requested role",
+            );
         } else if report.role != "Primary" || report.requested_role != "master" {
             let message = format!("the node does not have the requested role: {transition}");
             findings.add(&ha_agent::WISH_DISAGREES, &report.node, message, "the requested role");
@@ -308,7 +501,12 @@ mod tests {
     /// Sets up a change from one witness to three, of which the one named `silent` does not answer.
     fn set_witness_change(report: &mut HaReport, silent: &str) {
         let address = |n: &str| format!("10.0.0.{n}").parse().unwrap();
-        let vote = |n: &str| (address(n), if n == silent { WitnessVoteState::Silent } else { WitnessVoteState::Free });
+        let vote = |n: &str| {
+            (
+                address(n),
+                if n == silent { WitnessVoteState::Silent } else { WitnessVoteState::Free },
+            )
+        };
         report.votes = Some(["1", "2", "3"].map(vote).into());
         report.witness_lists = vec![["1", "2", "3"].map(address).into(), vec![address("1")]];
     }
@@ -331,18 +529,35 @@ mod tests {
     fn every_contradiction_is_named() {
         type InjectFault = fn(&mut HaReport, &mut HaReport);
         fn sample_pause() -> Option<TimedSuspension> {
-            Some(TimedSuspension { seconds_left: 90, reason: "new switch".into(), set_by: "ann@desk".into() })
+            Some(TimedSuspension {
+                seconds_left: 90,
+                reason: "new switch".into(),
+                set_by: "ann@desk".into(),
+            })
         }
         let cases: &[(&str, InjectFault)] = &[
             ("critical cluster: m1 and m2 are both Primary", |_, b| b.role = "Primary".into()),
             ("critical m2: the node has the virtual IP, but is not Primary", |_, b| b.vip = true),
             ("neither master is Primary", |a, _| a.role = "Secondary".into()),
-            ("critical m1: the node is Primary, but the volume is not mounted", |a, _| a.mounted = false),
-            ("critical m1: the node is Primary, but mfsmaster does not listen", |a, _| a.listening = false),
-            ("critical m2: mfsmaster listens, but the node is not Primary", |_, b| b.listening = true),
-            ("critical cluster: keepalived has elected m1 and m2 at the same time", |_, b| b.requested_role = "master".into()),
-            ("warning m1: the node does not have the requested role: m1 stops mfsmaster", |a, _| a.requested_role = "backup".into()),
-            ("warning cluster: automatic failover is paused on m1 only", |a, _| a.hold = sample_pause()),
+            ("critical m1: the node is Primary, but the volume is not mounted", |a, _| {
+                a.mounted = false
+            }),
+            ("critical m1: the node is Primary, but mfsmaster does not listen", |a, _| {
+                a.listening = false
+            }),
+            ("critical m2: mfsmaster listens, but the node is not Primary", |_, b| {
+                b.listening = true
+            }),
+            ("critical cluster: keepalived has elected m1 and m2 at the same time", |_, b| {
+                b.requested_role = "master".into()
+            }),
+            (
+                "warning m1: the node does not have the requested role: m1 stops mfsmaster",
+                |a, _| a.requested_role = "backup".into(),
+            ),
+            ("warning cluster: automatic failover is paused on m1 only", |a, _| {
+                a.hold = sample_pause()
+            }),
             ("warning m2: paused for another 90 s, by ann@desk: new switch", |a, b| {
                 a.hold = sample_pause();
                 b.hold = sample_pause();
@@ -354,27 +569,50 @@ mod tests {
             ("warning m1: keepalived is failed", |a, _| a.keepalived = "failed".into()),
             ("warning m2: mfs-ha-agent is inactive", |_, b| b.agent = "inactive".into()),
             ("warning m2: replication is StandAlone", |_, b| b.connection = "StandAlone".into()),
-            ("critical m1: the node believes that it has quorum, but the witnesses vote for m2", |a, _| {
-                a.holds_votes = true;
-                a.votes = Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Held("m2".into()))].into());
-            }),
+            (
+                "critical m1: the node believes that it has quorum, but the witnesses vote for m2",
+                |a, _| {
+                    a.holds_votes = true;
+                    a.votes = Some(
+                        [("10.0.0.1".parse().unwrap(), WitnessVoteState::Held("m2".into()))].into(),
+                    );
+                },
+            ),
             ("without quorum this master cannot continue alone", |a, _| {
                 a.votes = Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Silent)].into())
             }),
             ("without quorum this master cannot continue alone", |_, b| set_witness_change(b, "1")),
             ("1 of 3 witnesses do not answer: 10.0.0.2", |_, b| set_witness_change(b, "2")),
-            ("warning m2: after a crash the node could not determine which new chunks exist: chunkserver 10.0.0.12 cannot tell", |_, b| {
-                b.new_chunks_unknown_reason = Some("chunkserver 10.0.0.12 cannot tell: see its journal".into())
+            (
+                "warning m2: after a crash the node could not determine which new chunks exist: \
+                 chunkserver 10.0.0.12 cannot tell",
+                |_, b| {
+                    b.new_chunks_unknown_reason =
+                        Some("chunkserver 10.0.0.12 cannot tell: see its journal".into())
+                },
+            ),
+            ("warning m2: its list of the witnesses is outdated", |_, b| {
+                b.witness_list_outdated = true
             }),
-            ("warning m2: its list of the witnesses is outdated", |_, b| b.witness_list_outdated = true),
-            ("warning m1: 1 of 1 witnesses have lost their state and give no vote: 10.0.0.1", |a, _| {
-                a.votes = Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Abstains)].into())
+            (
+                "warning m1: 1 of 1 witnesses have lost their state and give no vote: 10.0.0.1",
+                |a, _| {
+                    a.votes =
+                        Some([("10.0.0.1".parse().unwrap(), WitnessVoteState::Abstains)].into())
+                },
+            ),
+            ("warning m2: a quorum of the old witnesses is needed too", |_, b| {
+                b.witness_change_pending = true
             }),
-            ("warning m2: a quorum of the old witnesses is needed too", |_, b| b.witness_change_pending = true),
-            ("warning m1: this node sees m2 as Primary, but that node reports Secondary", |a, _| a.peer_role = "Primary".into()),
-            ("warning m1: the metadata volume is nearly full: 20 of 505 MiB free, 25 MiB in reserve", |a, _| {
-                a.space = MetadataVolumeSpace::parse("low 20 505 25")
-            }),
+            (
+                "warning m1: this node sees m2 as Primary, but that node reports Secondary",
+                |a, _| a.peer_role = "Primary".into(),
+            ),
+            (
+                "warning m1: the metadata volume is nearly full: 20 of 505 MiB free, 25 MiB in \
+                 reserve",
+                |a, _| a.space = MetadataVolumeSpace::parse("low 20 505 25"),
+            ),
             ("critical m1: the metadata volume is FULL: 3 of 505 MiB free, no reserve", |a, _| {
                 a.space = MetadataVolumeSpace::parse("full 3 505 0")
             }),
@@ -391,8 +629,14 @@ mod tests {
             ("m1".into(), Ok(healthy_agent_reports("m1", "m2").0)),
             ("m2".into(), Err(AgentQueryError::Failed("unreachable".into()))),
         ]);
-        assert!(lost[0].message.contains("could not be reached: unreachable") && !is_healthy(&lost));
-        assert!(lost[0].fix.contains("at its console") && !lost[0].fix.contains("provision"), "{}", lost[0].fix);
+        assert!(
+            lost[0].message.contains("could not be reached: unreachable") && !is_healthy(&lost)
+        );
+        assert!(
+            lost[0].fix.contains("at its console") && !lost[0].fix.contains("provision"),
+            "{}",
+            lost[0].fix
+        );
         let old = evaluate_agent_reports(&[
             ("m1".into(), Ok(healthy_agent_reports("m1", "m2").0)),
             ("m2".into(), Err(AgentQueryError::AgentMissing)),
@@ -410,7 +654,10 @@ mod tests {
             }));
             findings.into_iter().find(|f| f.id == Some("drbd-two-primaries")).unwrap().fix
         };
-        assert_eq!([fix(false), fix(true)], [1, 2].map(crate::health::rules::pair::two_primaries_fix));
+        assert_eq!(
+            [fix(false), fix(true)],
+            [1, 2].map(crate::health::rules::pair::two_primaries_fix)
+        );
     }
 
     /// That pause belongs on one master only.
@@ -418,7 +665,11 @@ mod tests {
     fn pause_after_two_primaries_is_not_to_be_released() {
         let advice = |why: &str| {
             let findings = evaluate_agent_reports(&agent_reports_with(|_, b| {
-                b.hold = Some(TimedSuspension { seconds_left: 90, reason: why.into(), set_by: "root@m2".into() })
+                b.hold = Some(TimedSuspension {
+                    seconds_left: 90,
+                    reason: why.into(),
+                    set_by: "root@m2".into(),
+                })
             }));
             findings.into_iter().map(|f| f.fix).collect::<Vec<_>>().join("; ")
         };
@@ -429,7 +680,12 @@ mod tests {
     #[test]
     fn healthy_pair_verification_and_running_transition_are_not_faults() {
         assert_eq!(describe_findings(|_, _| ()), "");
-        assert_eq!(describe_findings(|a, b| (a.connection, b.connection) = ("VerifyS".into(), "VerifyT".into())), "");
+        assert_eq!(
+            describe_findings(
+                |a, b| (a.connection, b.connection) = ("VerifyS".into(), "VerifyT".into())
+            ),
+            ""
+        );
         let text = describe_findings(|a, _| {
             a.busy = true;
             a.mounted = false;
@@ -451,10 +707,17 @@ mod tests {
             a.requested_role = "undecided".into();
             b.requested_role = "master".into();
         }));
-        assert!(transitions[0].contains("keepalived was restarted") && transitions[1].contains("m2 becomes active"), "{transitions:?}");
-        let transitions = describe_moves_after_release(&agent_reports_with(|a, _| a.disk = "Diskless".into()));
         assert!(
-            transitions.len() == 1 && transitions[0].contains("m1 stops mfsmaster and releases the volume: it has no disk"),
+            transitions[0].contains("keepalived was restarted")
+                && transitions[1].contains("m2 becomes active"),
+            "{transitions:?}"
+        );
+        let transitions =
+            describe_moves_after_release(&agent_reports_with(|a, _| a.disk = "Diskless".into()));
+        assert!(
+            transitions.len() == 1
+                && transitions[0]
+                    .contains("m1 stops mfsmaster and releases the volume: it has no disk"),
             "{transitions:?}"
         );
     }

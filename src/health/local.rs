@@ -1,5 +1,6 @@
-//! A node's own files, units and packages, compared with the inventory, as `mfsctl status --format json` shows them. The entry point is
-//! [`NodeLocalState::from_facts`]. The result contains no secrets.
+//! A node's own files, units and packages, compared with the inventory, as
+//! `mfsctl status --format json` shows them. The entry point is [`NodeLocalState::from_facts`]. The
+//! result contains no secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -16,14 +17,17 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::ha_agent::installation::{
-    GENERATION_LINE, HA_WRAPPER_SCRIPT, WITNESS_WRAPPER_SCRIPT, node_program, old_vip, script_generation,
+    GENERATION_LINE, HA_WRAPPER_SCRIPT, WITNESS_WRAPPER_SCRIPT, node_program, old_vip,
+    script_generation,
 };
-use crate::step::lifecycle::doctor::{running_but_disabled_units, units_needing_daemon_reload, world_readable_secret_files};
+use crate::step::lifecycle::doctor::{
+    running_but_disabled_units, units_needing_daemon_reload, world_readable_secret_files,
+};
 use crate::step::moosefs::chunk_disk::{parse_hdd_line_path, unmounted_disks};
 use crate::step::moosefs::daemon_config::read_setting;
 
-/// The state of a node's own files, units and packages. Lists are empty and options are `None` if the node does not have the role that they
-/// belong to.
+/// The state of a node's own files, units and packages. Lists are empty and options are `None` if
+/// the node does not have the role that they belong to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct NodeLocalState {
     /// Masters: metadata found in the DATA_PATH while the volume is not mounted over it.
@@ -44,7 +48,8 @@ pub struct NodeLocalState {
     pub drbd_secret_matches: Option<bool>,
     /// Masters: CHANGELOG_SAVE_MODE as written; empty when the file has none.
     pub changelog_mode: Option<String>,
-    /// Masters: a sentence about the installed version, if that cannot flush changes to disk before it acknowledges them.
+    /// Masters: a sentence about the installed version, if that cannot flush changes to disk before
+    /// it acknowledges them.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(rename = "unsynced")]
     pub unsynced_changes_reason: Option<String>,
@@ -68,7 +73,8 @@ pub struct NodeLocalState {
     pub directory_count: Option<usize>,
     /// Chunkservers: directories with a device of their own that are not mounted.
     pub unmounted_disks: Vec<String>,
-    /// The `MASTER_HOST` of daemons that are configured with another master than the inventory's, by configuration file.
+    /// The `MASTER_HOST` of daemons that are configured with another master than the inventory's,
+    /// by configuration file.
     #[serde(rename = "master_hosts")]
     pub wrong_master_hosts: BTreeMap<String, String>,
     /// Bytes free of `/`, `/var`, and of `/run` where that is a file system of its own.
@@ -121,7 +127,9 @@ impl NodeLocalState {
             free_bytes: free_bytes_by_path(facts),
             read_only: read_only_system_mounts(facts),
             readable_secrets: world_readable_secret_files(cluster, node, facts),
-            fstab_passwords: find_fstab_password_lines(facts.files.content(moosefs_layout::FSTAB).unwrap_or_default()),
+            fstab_passwords: find_fstab_password_lines(
+                facts.files.content(moosefs_layout::FSTAB).unwrap_or_default(),
+            ),
             old_scripts,
             newer_scripts,
             not_at_boot: running_but_disabled_units(cluster, node, facts),
@@ -131,7 +139,12 @@ impl NodeLocalState {
                 .pending
                 .iter()
                 .filter(|marker| {
-                    ![ha_layout::DRBD_COMPARE_MARKER, layout::REBOOT_MARKER, layout::FAILOVER_TEST_MARKER].contains(&marker.as_str())
+                    ![
+                        ha_layout::DRBD_COMPARE_MARKER,
+                        layout::REBOOT_MARKER,
+                        layout::FAILOVER_TEST_MARKER,
+                    ]
+                    .contains(&marker.as_str())
                 })
                 .cloned()
                 .collect(),
@@ -154,45 +167,69 @@ impl NodeLocalState {
         let data = &facts.moosefs.data;
         if facts.mounts.mounted_at(&cluster.mount_point).is_none() {
             self.stale_metadata = data.master_file_names().map(str::to_owned).collect();
-            let listed = facts.mounts.dir_entries.get(&cluster.mount_point).map(Vec::as_slice).unwrap_or_default();
-            let names: BTreeSet<&String> = facts.moosefs.under_mount_point.iter().chain(listed).collect();
+            let listed = facts
+                .mounts
+                .dir_entries
+                .get(&cluster.mount_point)
+                .map(Vec::as_slice)
+                .unwrap_or_default();
+            let names: BTreeSet<&String> =
+                facts.moosefs.under_mount_point.iter().chain(listed).collect();
             self.under_mount_point = names.into_iter().cloned().collect();
         }
-        // Until the HA agent is installed, keepalived has its package's default configuration and must not be started.
+        // Until the HA agent is installed, keepalived has its package's default configuration and
+        // must not be started.
         let is_set_up = facts.units.get(ha_layout::HA_UNIT).exists();
         let stopped = |unit: &&str| {
             let fact = facts.units.get(unit);
             // A daemon that was started by hand works, and it gets a finding of its own.
-            is_set_up && fact.exists() && !fact.is_active() && facts.moosefs.process_blocking_unit(unit, &fact).is_none()
+            is_set_up
+                && fact.exists()
+                && !fact.is_active()
+                && facts.moosefs.process_blocking_unit(unit, &fact).is_none()
         };
-        self.stopped_units = [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT]
-            .into_iter()
-            .filter(stopped)
-            .map(str::to_owned)
-            .collect();
+        self.stopped_units =
+            [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT]
+                .into_iter()
+                .filter(stopped)
+                .map(str::to_owned)
+                .collect();
         self.previous_vips = old_vip::leftover_vips(cluster, node, facts);
         self.has_metadata_template = data.files.contains_key("metadata.mfs.empty");
-        let saved = |(path, header): (&String, &MetadataHeader)| matches!(header, MetadataHeader::Saved { .. }).then(|| path.clone());
-        self.metadata_in_package_dir = facts.moosefs.default_dir_headers.iter().filter_map(saved).collect();
+        let saved = |(path, header): (&String, &MetadataHeader)| {
+            matches!(header, MetadataHeader::Saved { .. }).then(|| path.clone())
+        };
+        self.metadata_in_package_dir =
+            facts.moosefs.default_dir_headers.iter().filter_map(saved).collect();
         self.volume_bytes = facts.drbd.bytes;
         self.drbd_version = facts.drbd.status.version.clone();
         let resource = facts.files.content(&ha_layout::drbd_resource_file(cluster));
-        self.drbd_secret_matches = resource.and_then(parse_shared_secret).map(|secret| secret == cluster.drbd.secret.expose());
+        self.drbd_secret_matches = resource
+            .and_then(parse_shared_secret)
+            .map(|secret| secret == cluster.drbd.secret.expose());
         let config = facts.files.content(moosefs_layout::MASTER_CFG);
-        self.changelog_mode = config.map(|text| read_setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
-        let lack = facts.missing_capability(&capability::SYNCED_CHANGES).filter(|_| !facts.ha_agent.has_proven_flushes());
-        self.unsynced_changes_reason = lack.map(|lack| format!("{lack}: {}", lack.capability.without));
+        self.changelog_mode = config
+            .map(|text| read_setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
+        let lack = facts
+            .missing_capability(&capability::SYNCED_CHANGES)
+            .filter(|_| !facts.ha_agent.has_proven_flushes());
+        self.unsynced_changes_reason =
+            lack.map(|lack| format!("{lack}: {}", lack.capability.without));
         let version = facts.version_of(capability::ExternalProgram::Master);
-        self.non_rotating_version =
-            version.filter(|version| capability::master_never_rotates_changelogs(*version)).map(|version| version.to_string());
-        self.exports_missing = config.is_some() && facts.files.get(moosefs_layout::EXPORTS_CFG) == Some(&FileFact::Missing);
+        self.non_rotating_version = version
+            .filter(|version| capability::master_never_rotates_changelogs(*version))
+            .map(|version| version.to_string());
+        self.exports_missing = config.is_some()
+            && facts.files.get(moosefs_layout::EXPORTS_CFG) == Some(&FileFact::Missing);
     }
 
     /// Fills in the fields that apply to chunkservers.
     fn fill_chunkserver_fields(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
         let config = facts.files.content(moosefs_layout::CHUNKSERVER_CFG);
-        self.auth_matches = config.map(|text| read_setting(text, "AUTH_CODE") == Some(cluster.moosefs.auth.expose()));
-        self.directory_count = facts.files.content(moosefs_layout::HDD_CFG).map(|text| hdd_cfg_entries(text).count());
+        self.auth_matches = config
+            .map(|text| read_setting(text, "AUTH_CODE") == Some(cluster.moosefs.auth.expose()));
+        self.directory_count =
+            facts.files.content(moosefs_layout::HDD_CFG).map(|text| hdd_cfg_entries(text).count());
         if self.directory_count.is_some() {
             self.unmounted_disks = unmounted_disks(node, facts);
         }
@@ -206,7 +243,8 @@ fn hdd_cfg_entries(hdd_cfg: &str) -> impl Iterator<Item = &str> {
 
 /// Returns the directories that a chunkserver's mfshdd.cfg lists.
 pub fn configured_disk_paths(facts: &HostFacts) -> impl Iterator<Item = &str> {
-    hdd_cfg_entries(facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default()).filter_map(parse_hdd_line_path)
+    hdd_cfg_entries(facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default())
+        .filter_map(parse_hdd_line_path)
 }
 
 /// Extracts the value of `shared-secret` from a DRBD resource file.
@@ -215,35 +253,45 @@ fn parse_shared_secret(text: &str) -> Option<&str> {
     Some(line.trim().trim_end_matches(';').trim().trim_matches('"'))
 }
 
-/// Returns the numbers, counted from 1, of the MooseFS lines in fstab that have a password option (`mfspassword` or `mfsmd5pass`, see man
-/// mfsmount).
+/// Returns the numbers, counted from 1, of the MooseFS lines in fstab that have a password option
+/// (`mfspassword` or `mfsmd5pass`, see man mfsmount).
 fn find_fstab_password_lines(fstab: &str) -> Vec<usize> {
     let has_password = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let is_moosefs = fields.first().is_some_and(|f| f.contains("mfs")) || fields.get(2).is_some_and(|f| *f == "moosefs");
-        let secret = |option: &str| ["mfspassword=", "mfsmd5pass="].iter().any(|s| option.starts_with(s));
+        let is_moosefs = fields.first().is_some_and(|f| f.contains("mfs"))
+            || fields.get(2).is_some_and(|f| *f == "moosefs");
+        let secret =
+            |option: &str| ["mfspassword=", "mfsmd5pass="].iter().any(|s| option.starts_with(s));
         is_moosefs && fields.iter().any(|field| field.split(',').any(secret))
     };
-    fstab.lines().enumerate().filter(|(_, l)| !l.trim_start().starts_with('#') && has_password(l)).map(|(index, _)| index + 1).collect()
+    fstab
+        .lines()
+        .enumerate()
+        .filter(|(_, l)| !l.trim_start().starts_with('#') && has_password(l))
+        .map(|(index, _)| index + 1)
+        .collect()
 }
 
 /// Returns the free bytes of `/`, `/var` and, if it was measured, `/run`.
 fn free_bytes_by_path(facts: &HostFacts) -> BTreeMap<String, u64> {
-    let disks = [("/".to_owned(), facts.system.free_root), ("/var".to_owned(), facts.system.free_var)];
+    let disks =
+        [("/".to_owned(), facts.system.free_root), ("/var".to_owned(), facts.system.free_var)];
     let run = facts.system.free.get("/run").map(|free| ("/run".to_owned(), *free));
     disks.into_iter().chain(run).collect()
 }
 
 /// Returns which of `/` and `/var` are mounted read-only.
 fn read_only_system_mounts(facts: &HostFacts) -> Vec<String> {
-    let is_read_only = |path: &&str| facts.mounts.mounted_at(path).is_some_and(MountEntry::is_read_only);
+    let is_read_only =
+        |path: &&str| facts.mounts.mounted_at(path).is_some_and(MountEntry::is_read_only);
     ["/", "/var"].into_iter().filter(is_read_only).map(str::to_owned).collect()
 }
 
 /// Returns the daemons of the node's roles that run outside their systemd units.
 fn find_stray_daemons(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<StrayDaemonView> {
     let units = layout::managed_units(cluster, node);
-    let expected_daemons = DAEMON_UNITS.into_iter().filter(|(_, unit)| units.iter().any(|own| own == unit));
+    let expected_daemons =
+        DAEMON_UNITS.into_iter().filter(|(_, unit)| units.iter().any(|own| own == unit));
     let stray = |(_, unit): (&str, &'static str)| {
         let process = facts.moosefs.process_blocking_unit(unit, &facts.units.get(unit))?;
         Some(StrayDaemonView { process: process.name.clone(), pid: process.pid, unit })
@@ -251,18 +299,29 @@ fn find_stray_daemons(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<
     expected_daemons.filter_map(stray).collect()
 }
 
-/// Returns the paths of the HA and witness scripts that differ from this version's: first those that are older or edited, then those of a
-/// newer mfsctl. The first list includes the node program if a current script calls another version of it.
+/// Returns the paths of the HA and witness scripts that differ from this version's: first those
+/// that are older or edited, then those of a newer mfsctl. The first list includes the node program
+/// if a current script calls another version of it.
 fn find_mismatched_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
     let mut old = Vec::new();
     let mut newer = Vec::new();
-    let scripts = [(ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT), (ha_layout::WITNESS_SCRIPT, WITNESS_WRAPPER_SCRIPT)];
+    let scripts = [
+        (ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT),
+        (ha_layout::WITNESS_SCRIPT, WITNESS_WRAPPER_SCRIPT),
+    ];
     for (path, expected) in scripts {
-        let Some(actual) = facts.files.content(path).filter(|actual| *actual != expected) else { continue };
-        let list = if script_generation(actual) > script_generation(GENERATION_LINE) { &mut newer } else { &mut old };
+        let Some(actual) = facts.files.content(path).filter(|actual| *actual != expected) else {
+            continue;
+        };
+        let list = if script_generation(actual) > script_generation(GENERATION_LINE) {
+            &mut newer
+        } else {
+            &mut old
+        };
         list.push(path.to_owned());
     }
-    let has_current_script = scripts.into_iter().any(|(path, expected)| facts.files.content(path) == Some(expected));
+    let has_current_script =
+        scripts.into_iter().any(|(path, expected)| facts.files.content(path) == Some(expected));
     if has_current_script && facts.node_program.version.as_deref() != Some(node_program::VERSION) {
         old.push(ha_layout::HA_PROGRAM.to_owned());
     }
@@ -275,8 +334,13 @@ fn moosefs_package_versions(facts: &HostFacts) -> BTreeMap<String, String> {
     packages.map(|(name, version)| (name.clone(), version.clone())).collect()
 }
 
-/// Returns, by configuration file, each `MASTER_HOST` that is neither the virtual IP, its name, nor the inventory's explicit setting.
-fn find_wrong_master_hosts(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeMap<String, String> {
+/// Returns, by configuration file, each `MASTER_HOST` that is neither the virtual IP, its name, nor
+/// the inventory's explicit setting.
+fn find_wrong_master_hosts(
+    cluster: &Cluster,
+    node: &Node,
+    facts: &HostFacts,
+) -> BTreeMap<String, String> {
     let is_expected = |host: &str, settings: &crate::inventory::model::DaemonSettings| {
         host == cluster.vip.name
             || host == cluster.vip.address.to_string()
@@ -317,7 +381,11 @@ mod tests {
         let world = StepFixture::new();
         for name in ["node1", "node3", "node6"] {
             let NodeLocalState { free_bytes: free, .. } = local_state_of(&world, name);
-            assert_eq!(local_state_of(&world, name), NodeLocalState { free_bytes: free, ..NodeLocalState::default() }, "{name}");
+            assert_eq!(
+                local_state_of(&world, name),
+                NodeLocalState { free_bytes: free, ..NodeLocalState::default() },
+                "{name}"
+            );
         }
     }
 
@@ -336,7 +404,11 @@ mod tests {
         assert!(local.has_metadata_template);
         world.add_mount("node2", "/dev/drbd0", "/data/drbd", "xfs");
         let local = local_state_of(&world, "node2");
-        assert!(local.stale_metadata.is_empty() && local.under_mount_point.is_empty() && local.has_metadata_template);
+        assert!(
+            local.stale_metadata.is_empty()
+                && local.under_mount_point.is_empty()
+                && local.has_metadata_template
+        );
     }
 
     #[test]
@@ -344,9 +416,18 @@ mod tests {
         let mut world = StepFixture::new();
         let mounted = |options: &str| {
             let options = options.split(',').map(str::to_owned).collect();
-            MountEntry { source: "/dev/sda1".into(), target: "/".into(), fs: "ext4".into(), options }
+            MountEntry {
+                source: "/dev/sda1".into(),
+                target: "/".into(),
+                fs: "ext4".into(),
+                options,
+            }
         };
-        for (options, expected) in [("rw,errors=remount-ro", false), ("ro,errors=remount-ro", true), ("rw,emergency_ro", true)] {
+        for (options, expected) in [
+            ("rw,errors=remount-ro", false),
+            ("ro,errors=remount-ro", true),
+            ("rw,emergency_ro", true),
+        ] {
             world.facts_mut("node1").mounts.mounted = vec![mounted(options)];
             assert_eq!(local_state_of(&world, "node1").read_only == ["/"], expected, "{options}");
         }
@@ -357,16 +438,36 @@ mod tests {
     #[test]
     fn settings_are_compared_with_inventory_without_exposing_secrets() {
         let mut world = StepFixture::new();
-        world.set_file("node1", "/etc/drbd.d/mfs.res", "net {\n  shared-secret \"drbd-secret\";\n}\n", 0o600);
-        world.set_file("node2", "/etc/drbd.d/mfs.res", "net {\n  shared-secret \"other-secret\";\n}\n", 0o644);
+        world.set_file(
+            "node1",
+            "/etc/drbd.d/mfs.res",
+            "net {\n  shared-secret \"drbd-secret\";\n}\n",
+            0o600,
+        );
+        world.set_file(
+            "node2",
+            "/etc/drbd.d/mfs.res",
+            "net {\n  shared-secret \"other-secret\";\n}\n",
+            0o644,
+        );
         world.set_file(
             "node1",
             moosefs_layout::MASTER_CFG,
             "# CHANGELOG_SAVE_MODE = 2\nCHANGELOG_SAVE_MODE = 1\nCHANGELOG_SAVE_MODE = 2\n",
             0o640,
         );
-        world.set_file("node3", moosefs_layout::CHUNKSERVER_CFG, "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n", 0o640);
-        world.set_file("node4", moosefs_layout::CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n", 0o640);
+        world.set_file(
+            "node3",
+            moosefs_layout::CHUNKSERVER_CFG,
+            "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n",
+            0o640,
+        );
+        world.set_file(
+            "node4",
+            moosefs_layout::CHUNKSERVER_CFG,
+            "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n",
+            0o640,
+        );
         world.set_file("node4", moosefs_layout::HDD_CFG, "# only a comment\n\n", 0o640);
         let one = local_state_of(&world, "node1");
         let two = local_state_of(&world, "node2");
@@ -377,21 +478,33 @@ mod tests {
         assert_eq!(two.readable_secrets, ["/etc/drbd.d/mfs.res"]);
         assert_eq!((three.auth_matches, four.auth_matches), (Some(false), Some(true)));
         assert_eq!(three.wrong_master_hosts[moosefs_layout::CHUNKSERVER_CFG], "node1");
-        assert_eq!((four.directory_count, four.unmounted_disks), (Some(0), vec!["/mnt/mfs1".to_owned()]));
+        assert_eq!(
+            (four.directory_count, four.unmounted_disks),
+            (Some(0), vec!["/mnt/mfs1".to_owned()])
+        );
         for name in ["node1", "node2", "node3"] {
-            let view =
-                NodeView::from_facts(&world.cluster, world.cluster.node(name).unwrap(), world.state[name].as_ref().unwrap(), 0.0, 0.0);
+            let view = NodeView::from_facts(
+                &world.cluster,
+                world.cluster.node(name).unwrap(),
+                world.state[name].as_ref().unwrap(),
+                0.0,
+                0.0,
+            );
             let text = serde_json::to_string(&view).unwrap();
             assert!(!text.contains("-secret\"") && !text.contains("wrong-code"), "{text}");
         }
     }
 
-    /// While failover is paused, the active master keeps serving without keepalived until the pause ends.
+    /// While failover is paused, the active master keeps serving without keepalived until the pause
+    /// ends.
     #[test]
     fn a_keepalived_that_does_not_run_is_among_the_stopped_units() {
         let mut world = StepFixture::new();
         world.set_unit("node2", ha_layout::KEEPALIVED_UNIT, "inactive", "disabled");
-        assert!(local_state_of(&world, "node2").stopped_units.is_empty(), "`provision` has only installed it");
+        assert!(
+            local_state_of(&world, "node2").stopped_units.is_empty(),
+            "`provision` has only installed it"
+        );
         for unit in [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT] {
             world.set_unit("node1", unit, "active", "enabled");
         }
@@ -405,8 +518,12 @@ mod tests {
 
     #[test]
     fn passwords_in_fstab_are_found_on_lines_of_moosefs_only() {
-        let text = "/dev/sda1 / ext4 defaults 0 0\nmfsmount /mnt/a fuse rw,mfsmaster=m,mfspassword=x 0 0\n# mfsmount /b fuse mfspassword=x 0 0\n\
-                    m:/sub /mnt/c moosefs mfsmd5pass=00ff,_netdev 0 0\n//nas/x /mnt/d cifs password=y 0 0\nmfsmount /mnt/e fuse mfsmaster=m 0 0\n";
+        let text = "/dev/sda1 / ext4 defaults 0 0\n\
+                    mfsmount /mnt/a fuse rw,mfsmaster=m,mfspassword=x 0 0\n\
+                    # mfsmount /b fuse mfspassword=x 0 0\n\
+                    m:/sub /mnt/c moosefs mfsmd5pass=00ff,_netdev 0 0\n\
+                    //nas/x /mnt/d cifs password=y 0 0\n\
+                    mfsmount /mnt/e fuse mfsmaster=m 0 0\n";
         assert_eq!(find_fstab_password_lines(text), [2, 4]);
     }
 
@@ -426,12 +543,17 @@ mod tests {
             (vec![ha_layout::WITNESS_SCRIPT.to_owned()], Vec::new())
         );
         // A script that was edited by hand does not count as newer.
-        for (text, newer) in
-            [(format!("{HA_WRAPPER_SCRIPT}# mine\n"), false), ("#!/bin/sh\n# Generation of these scripts: 999\n# mine\n".to_owned(), true)]
-        {
+        for (text, newer) in [
+            (format!("{HA_WRAPPER_SCRIPT}# mine\n"), false),
+            ("#!/bin/sh\n# Generation of these scripts: 999\n# mine\n".to_owned(), true),
+        ] {
             world.set_file("node1", ha_layout::HA_SCRIPT, &text, 0o755);
             let local = local_state_of(&world, "node1");
-            assert_eq!((local.old_scripts.len(), local.newer_scripts.len()), (usize::from(!newer), usize::from(newer)), "{text}");
+            assert_eq!(
+                (local.old_scripts.len(), local.newer_scripts.len()),
+                (usize::from(!newer), usize::from(newer)),
+                "{text}"
+            );
         }
     }
 }

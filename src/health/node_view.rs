@@ -19,9 +19,15 @@ use crate::step::moosefs::departure::{self, DepartureStage};
 use crate::step::os::firewall::{self, FirewallOpening};
 
 impl NodeView {
-    /// Builds the view of a node from its facts. `sent` and `received` are the operator's clock before and after the survey, in seconds
-    /// since 1970.
-    pub fn from_facts(cluster: &Cluster, node: &Node, facts: &HostFacts, sent: f64, received: f64) -> Self {
+    /// Builds the view of a node from its facts. `sent` and `received` are the operator's clock
+    /// before and after the survey, in seconds since 1970.
+    pub fn from_facts(
+        cluster: &Cluster,
+        node: &Node,
+        facts: &HostFacts,
+        sent: f64,
+        received: f64,
+    ) -> Self {
         let mut view = Self::new(node);
         let departure = departure::recorded_departures(facts);
         view.facts = Arc::new(facts.clone());
@@ -31,9 +37,17 @@ impl NodeView {
         if node.has_role(NodeRole::Master) {
             view.drbd = facts.drbd.resource(cluster).cloned();
             view.drbd_log = facts.drbd.kernel_log.last().cloned();
-            view.agent = Some(build_agent_view(&facts.ha_agent, find_promotion_obstacles(facts, view.is_primary())));
+            view.agent = Some(build_agent_view(
+                &facts.ha_agent,
+                find_promotion_obstacles(facts, view.is_primary()),
+            ));
             view.vip_present = Some(facts.network.has_address(cluster.vip.address));
-            view.volume_mounted = Some(facts.mounts.mounted_at(&cluster.mount_point).is_some_and(|m| m.source == cluster.drbd.device));
+            view.volume_mounted = Some(
+                facts
+                    .mounts
+                    .mounted_at(&cluster.mount_point)
+                    .is_some_and(|m| m.source == cluster.drbd.device),
+            );
             view.master_running = Some(facts.moosefs.is_running("mfsmaster"));
             view.maintenance_expiries = facts.maintenance.clone();
             view.switchover = facts.switchover.clone();
@@ -46,14 +60,18 @@ impl NodeView {
         }
         if node.has_role(NodeRole::Chunkserver) {
             view.chunkserver_running = Some(facts.moosefs.is_running("mfschunkserver"));
-            view.expected_disks.retain(|path| departure.stage(Some(path)) != Some(DepartureStage::Left));
+            view.expected_disks
+                .retain(|path| departure.stage(Some(path)) != Some(DepartureStage::Left));
         }
         view.local = Some(NodeLocalState::from_facts(cluster, node, facts));
         for mount in &mut view.mounts {
             let mounted = facts.client_mount(&mount.path).is_some();
             mount.mounted = Some(mounted || facts.mounts.has_automount_at(&mount.path));
-            mount.responds = facts.moosefs.mount_space.get(&mount.path).filter(|_| mounted).map(Option::is_some);
-            mount.served = node.mounts.iter().any(|expected| expected.path == mount.path && is_mount_served(cluster, expected, facts));
+            mount.responds =
+                facts.moosefs.mount_space.get(&mount.path).filter(|_| mounted).map(Option::is_some);
+            mount.served = node.mounts.iter().any(|expected| {
+                expected.path == mount.path && is_mount_served(cluster, expected, facts)
+            });
         }
         view
     }
@@ -62,14 +80,20 @@ impl NodeView {
 /// The maximum age of a standby's readiness check, which runs every minute.
 const MAX_READINESS_AGE_SECS: u64 = 300;
 
-/// Returns what would prevent a healthy standby from taking over, according to its own readiness check and keepalived's last request. It is
-/// empty for a master that is Primary, unhealthy, stopped or paused.
+/// Returns what would prevent a healthy standby from taking over, according to its own readiness
+/// check and keepalived's last request. It is empty for a master that is Primary, unhealthy,
+/// stopped or paused.
 fn find_promotion_obstacles(facts: &HostFacts, primary: Option<bool>) -> Vec<PromotionObstacle> {
     let agent_facts = &facts.ha_agent;
-    if primary != Some(false) || agent_facts.healthy != Some(true) || agent_facts.planned_stop.is_some() || agent_facts.hold.is_some() {
+    if primary != Some(false)
+        || agent_facts.healthy != Some(true)
+        || agent_facts.planned_stop.is_some()
+        || agent_facts.hold.is_some()
+    {
         return Vec::new();
     }
-    let mut obstacles = agent_facts.readiness.as_ref().map(|r| r.obstacles.clone()).unwrap_or_default();
+    let mut obstacles =
+        agent_facts.readiness.as_ref().map(|r| r.obstacles.clone()).unwrap_or_default();
     // The readiness check may be a minute old, so take the rejected settings from the latest trial.
     obstacles.retain(|l| l.kind != REJECTED_SETTINGS_KIND);
     obstacles.extend(
@@ -82,7 +106,10 @@ fn find_promotion_obstacles(facts: &HostFacts, primary: Option<bool>) -> Vec<Pro
     if let Some(ready) = agent_facts.readiness.as_ref().filter(|r| r.age > MAX_READINESS_AGE_SECS) {
         obstacles.push(PromotionObstacle::new(
             "look",
-            format!("the node has not checked for {} min whether it could take over", ready.age / 60),
+            format!(
+                "the node has not checked for {} min whether it could take over",
+                ready.age / 60
+            ),
         ));
     }
     if obstacles.iter().any(|l| l.kind == "keepalived") {
@@ -91,63 +118,111 @@ fn find_promotion_obstacles(facts: &HostFacts, primary: Option<bool>) -> Vec<Pro
     let keepalived = facts.units.get(KEEPALIVED_UNIT);
     match agent_facts.requested_role.as_deref() {
         _ if !keepalived.is_active() => {
-            obstacles.push(PromotionObstacle::new("keepalived", "keepalived is not running, so this node cannot be elected".to_owned()));
+            obstacles.push(PromotionObstacle::new(
+                "keepalived",
+                "keepalived is not running, so this node cannot be elected".to_owned(),
+            ));
         }
         Some("master" | "backup" | "undecided") => {}
         requested_role => {
-            let last_message = requested_role.map_or_else(|| "no message yet".to_owned(), |w| format!("its last message: {w}"));
+            let last_message = requested_role
+                .map_or_else(|| "no message yet".to_owned(), |w| format!("its last message: {w}"));
             obstacles.push(PromotionObstacle::new(
                 "keepalived",
-                format!("keepalived would not elect this node although it is healthy ({last_message})"),
+                format!(
+                    "keepalived would not elect this node although it is healthy ({last_message})"
+                ),
             ));
         }
     }
     obstacles
 }
 
-/// Returns an obstacle if the standby's firewall blocks ports of the master role that the active master's does not.
+/// Returns an obstacle if the standby's firewall blocks ports of the master role that the active
+/// master's does not.
 ///
-/// Nothing listens on the standby, so only its rules can show this. mfsctl does not understand all hand-written rules, but it reads those
-/// of both masters in the same way, so only a difference counts.
-pub fn standby_firewall_obstacle(report: &ClusterReport, active: &NodeView, standby: &NodeView) -> Option<PromotionObstacle> {
-    let closed =
-        |view: &NodeView| Some(blocked_master_ports(&report.inventory, view.local.as_ref().and(report.inventory_node(view))?, &view.facts));
+/// Nothing listens on the standby, so only its rules can show this. mfsctl does not understand all
+/// hand-written rules, but it reads those of both masters in the same way, so only a difference
+/// counts.
+pub fn standby_firewall_obstacle(
+    report: &ClusterReport,
+    active: &NodeView,
+    standby: &NodeView,
+) -> Option<PromotionObstacle> {
+    let closed = |view: &NodeView| {
+        Some(blocked_master_ports(
+            &report.inventory,
+            view.local.as_ref().and(report.inventory_node(view))?,
+            &view.facts,
+        ))
+    };
     let blocked: Vec<String> = closed(standby)?.difference(&closed(active)?).cloned().collect();
-    let reason = format!("its firewall blocks {}, that of {} does not", blocked.join(", "), active.name);
+    let reason =
+        format!("its firewall blocks {}, that of {} does not", blocked.join(", "), active.name);
     (!blocked.is_empty()).then(|| PromotionObstacle::new("firewall", reason))
 }
 
-/// Returns the ports of the master role that a node's firewall blocks. It is empty if mfsctl does not manage firewalls.
+/// Returns the ports of the master role that a node's firewall blocks. It is empty if mfsctl does
+/// not manage firewalls.
 ///
-/// The ports of the web monitor, the witnesses and the jobs are left out, because no file access depends on them. So are the ports of other
-/// roles, which may differ between the masters, and the metalogger port if only a warm standby or a backup needs it.
+/// The ports of the web monitor, the witnesses and the jobs are left out, because no file access
+/// depends on them. So are the ports of other roles, which may differ between the masters, and the
+/// metalogger port if only a warm standby or a backup needs it.
 fn blocked_master_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
     let master = Node { roles: BTreeSet::from([NodeRole::Master]), ..node.clone() };
-    let closed = firewall::find_closed_openings(cluster, &master, &facts.firewall).filter(|_| cluster.firewall).map(|(_, closed)| closed);
-    let is_metalogger = |source| cluster.nodes_with_role(NodeRole::Metalogger).any(|node| Some(node.address) == source);
+    let closed = firewall::find_closed_openings(cluster, &master, &facts.firewall)
+        .filter(|_| cluster.firewall)
+        .map(|(_, closed)| closed);
+    let is_metalogger = |source| {
+        cluster.nodes_with_role(NodeRole::Metalogger).any(|node| Some(node.address) == source)
+    };
     let needed = closed
         .into_iter()
         .flatten()
-        .filter(|opening| opening.port != Some(port_for_metaloggers(cluster)) || is_metalogger(opening.source))
         .filter(|opening| {
-            ![Some(cluster.moosefs.cgi_port), Some(cluster.ha.witness_port), Some(cluster.jobs_port())].contains(&opening.port)
+            opening.port != Some(port_for_metaloggers(cluster)) || is_metalogger(opening.source)
+        })
+        .filter(|opening| {
+            ![
+                Some(cluster.moosefs.cgi_port),
+                Some(cluster.ha.witness_port),
+                Some(cluster.jobs_port()),
+            ]
+            .contains(&opening.port)
         });
     needed.map(|opening| FirewallOpening { source: None, ..opening }.to_string()).collect()
 }
 
 /// Builds the view of a master's HA agent, including the note that summarizes its state.
 fn build_agent_view(agent_facts: &HaAgentFacts, obstacles: Vec<PromotionObstacle>) -> HaAgentView {
-    let requested_role = agent_facts.requested_role.as_deref().map_or_else(String::new, |w| format!(", requested role {w}"));
+    let requested_role = agent_facts
+        .requested_role
+        .as_deref()
+        .map_or_else(String::new, |w| format!(", requested role {w}"));
     let votes = if agent_facts.holds_votes { ", holds the votes" } else { "" };
-    let paused = agent_facts.hold.as_ref().map_or_else(String::new, |h| format!(", paused ({} left)", h.format_remaining()));
+    let paused = agent_facts
+        .hold
+        .as_ref()
+        .map_or_else(String::new, |h| format!(", paused ({} left)", h.format_remaining()));
     let (healthy, note) = match agent_facts.healthy {
         Some(true) => (true, format!("healthy{requested_role}{votes}{paused}")),
-        Some(false) => (false, format!("NOT healthy: {}{requested_role}{votes}{paused}", agent_facts.unhealthy_reason)),
+        Some(false) => (
+            false,
+            format!("NOT healthy: {}{requested_role}{votes}{paused}", agent_facts.unhealthy_reason),
+        ),
         None => (false, "does not run".to_owned()),
     };
     // Settings that mfsmaster rejects have a rule of their own.
-    let others: Vec<PromotionObstacle> = obstacles.iter().filter(|obstacle| obstacle.kind != REJECTED_SETTINGS_KIND).cloned().collect();
-    let note = if others.is_empty() { note } else { format!("{note}, but could not take over: {}", join_obstacle_reasons(&others)) };
+    let others: Vec<PromotionObstacle> = obstacles
+        .iter()
+        .filter(|obstacle| obstacle.kind != REJECTED_SETTINGS_KIND)
+        .cloned()
+        .collect();
+    let note = if others.is_empty() {
+        note
+    } else {
+        format!("{note}, but could not take over: {}", join_obstacle_reasons(&others))
+    };
     let unhealthy_reason = agent_facts.unhealthy_reason();
     let holds_votes = agent_facts.holds_votes && agent_facts.healthy.is_some();
     HaAgentView {
@@ -170,15 +245,25 @@ pub fn join_obstacle_reasons(obstacles: &[PromotionObstacle]) -> String {
 fn build_metalogger_copy_view(facts: &HostFacts) -> MetaloggerCopyView {
     let directory = &facts.moosefs.metalogger;
     // `as` saturates
-    let age = |name: &str| directory.files.get(name).map(|f| (facts.system.epoch as i64).saturating_sub(f.modified).max(0));
+    let age = |name: &str| {
+        directory
+            .files
+            .get(name)
+            .map(|f| (facts.system.epoch as i64).saturating_sub(f.modified).max(0))
+    };
     let saved_version = match directory.headers.get("metadata_ml.mfs.back") {
         Some(MetadataHeader::Saved { version, .. }) => Some(*version),
         _ => None,
     };
-    let finished =
-        directory.files.keys().filter(|name| matches!(MetadataFileKind::from_name(name), MetadataFileKind::MetaloggerChangelog(1..)));
+    let finished = directory.files.keys().filter(|name| {
+        matches!(MetadataFileKind::from_name(name), MetadataFileKind::MetaloggerChangelog(1..))
+    });
     MetaloggerCopyView {
-        next_change: facts.moosefs.metalogger_last_change.map(|id| id.saturating_add(1)).max(saved_version),
+        next_change: facts
+            .moosefs
+            .metalogger_last_change
+            .map(|id| id.saturating_add(1))
+            .max(saved_version),
         change_age: age("changelog_ml.0.mfs").or_else(|| age("changelog_ml.1.mfs")),
         saved_version,
         saved_age: saved_version.and_then(|_| age("metadata_ml.mfs.back")),
@@ -186,8 +271,8 @@ fn build_metalogger_copy_view(facts: &HostFacts) -> MetaloggerCopyView {
     }
 }
 
-/// Returns the smallest offset in milliseconds that explains a clock value which was `read` at some moment between `sent` and `received`.
-/// It is 0 if the value lies within that interval.
+/// Returns the smallest offset in milliseconds that explains a clock value which was `read` at some
+/// moment between `sent` and `received`. It is 0 if the value lies within that interval.
 pub fn clock_offset_ms(read: f64, sent: f64, received: f64) -> i64 {
     let offset = if read > received {
         read - received
@@ -206,7 +291,12 @@ mod tests {
 
     #[test]
     fn agent_note_summarizes_its_state() {
-        let fit = HaAgentFacts { healthy: Some(true), requested_role: Some("master".into()), holds_votes: true, ..HaAgentFacts::default() };
+        let fit = HaAgentFacts {
+            healthy: Some(true),
+            requested_role: Some("master".into()),
+            holds_votes: true,
+            ..HaAgentFacts::default()
+        };
         let view = |healthy: bool, note: &str| HaAgentView {
             healthy,
             note: note.into(),
@@ -216,28 +306,51 @@ mod tests {
             space: None,
             obstacles: Vec::new(),
         };
-        assert_eq!(build_agent_view(&fit, Vec::new()), view(true, "healthy, requested role master, holds the votes"));
-        let unfit = HaAgentFacts { healthy: Some(false), unhealthy_reason: "disk Diskless".into(), ..HaAgentFacts::default() };
+        assert_eq!(
+            build_agent_view(&fit, Vec::new()),
+            view(true, "healthy, requested role master, holds the votes")
+        );
+        let unfit = HaAgentFacts {
+            healthy: Some(false),
+            unhealthy_reason: "disk Diskless".into(),
+            ..HaAgentFacts::default()
+        };
         assert_eq!(build_agent_view(&unfit, Vec::new()), view(false, "NOT healthy: disk Diskless"));
         assert!(!build_agent_view(&HaAgentFacts::default(), Vec::new()).healthy);
     }
 
-    /// A healthy standby cannot take over if keepalived would not elect it, or if its promotion would fail.
+    /// A healthy standby cannot take over if keepalived would not elect it, or if its promotion
+    /// would fail.
     #[test]
     fn healthy_standby_may_still_have_promotion_obstacles() {
-        let takeover = HaAgentFacts { healthy: Some(true), requested_role: Some("backup".into()), ..HaAgentFacts::default() };
+        let takeover = HaAgentFacts {
+            healthy: Some(true),
+            requested_role: Some("backup".into()),
+            ..HaAgentFacts::default()
+        };
         let mut facts = HostFacts { ha_agent: takeover, ..HostFacts::default() };
-        let reasons = |facts: &HostFacts| join_obstacle_reasons(&find_promotion_obstacles(facts, Some(false)));
+        let reasons = |facts: &HostFacts| {
+            join_obstacle_reasons(&find_promotion_obstacles(facts, Some(false)))
+        };
         assert!(reasons(&facts).contains("keepalived is not running"));
-        let running = crate::fact::unit::UnitFacts { load: "loaded".into(), active: "active".into(), ..Default::default() };
+        let running = crate::fact::unit::UnitFacts {
+            load: "loaded".into(),
+            active: "active".into(),
+            ..Default::default()
+        };
         facts.units.0.insert(KEEPALIVED_UNIT.to_owned(), running);
         assert_eq!(reasons(&facts), "");
-        for (wish, expected) in
-            [(Some("fault"), "its last message: fault"), (Some("stop"), "its last message: stop"), (None, "no message yet")]
-        {
+        for (wish, expected) in [
+            (Some("fault"), "its last message: fault"),
+            (Some("stop"), "its last message: stop"),
+            (None, "no message yet"),
+        ] {
             facts.ha_agent.requested_role = wish.map(str::to_owned);
             assert!(reasons(&facts).contains(expected), "{}", reasons(&facts));
-            assert!(find_promotion_obstacles(&facts, Some(true)).is_empty(), "whoever serves is judged otherwise");
+            assert!(
+                find_promotion_obstacles(&facts, Some(true)).is_empty(),
+                "whoever serves is judged otherwise"
+            );
         }
         facts.ha_agent.requested_role = Some("backup".into());
         let ready = |age, kind: &str| crate::fact::ha_report::StandbyReadiness {
@@ -252,9 +365,15 @@ mod tests {
                 .ends_with("but could not take over: there is no user mfs")
         );
         facts.ha_agent.readiness = Some(ready(601, ""));
-        assert_eq!(reasons(&facts), "the node has not checked for 10 min whether it could take over");
+        assert_eq!(
+            reasons(&facts),
+            "the node has not checked for 10 min whether it could take over"
+        );
         facts.ha_agent.healthy = Some(false);
-        assert!(find_promotion_obstacles(&facts, Some(false)).is_empty(), "that it is not healthy is reported already");
+        assert!(
+            find_promotion_obstacles(&facts, Some(false)).is_empty(),
+            "that it is not healthy is reported already"
+        );
     }
 
     #[test]
@@ -271,11 +390,20 @@ mod tests {
         .unwrap();
         let view = NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0);
         assert_eq!(*view.facts, facts);
-        assert_eq!((view.is_primary(), view.volume_mounted, view.vip_present), (Some(true), Some(true), Some(false)));
-        assert_eq!((view.master_running, view.master_enabled, view.metalogger_running), (Some(false), Some(false), Some(false)));
+        assert_eq!(
+            (view.is_primary(), view.volume_mounted, view.vip_present),
+            (Some(true), Some(true), Some(false))
+        );
+        assert_eq!(
+            (view.master_running, view.master_enabled, view.metalogger_running),
+            (Some(false), Some(false), Some(false))
+        );
         assert_eq!((view.chunkserver_running, view.clock_offset_ms), (None, Some(0)));
         facts.mounts.mounted[0].source = "/dev/sdb1".into();
-        assert_eq!(NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0).volume_mounted, Some(false));
+        assert_eq!(
+            NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0).volume_mounted,
+            Some(false)
+        );
     }
 
     #[test]
@@ -302,9 +430,15 @@ mod tests {
             facts.moosefs.masters = [(9421, [address].into())].into();
             let source = format!("mfs#{master}:9421");
             let target = "/mnt/mfs".into();
-            facts.mounts.mounted = vec![crate::fact::mount::MountEntry { source, target, fs: "fuse".into(), options: Vec::new() }];
+            facts.mounts.mounted = vec![crate::fact::mount::MountEntry {
+                source,
+                target,
+                fs: "fuse".into(),
+                options: Vec::new(),
+            }];
             facts.moosefs.mount_space.insert("/mnt/mfs".into(), space);
-            let view = NodeView::from_facts(&cluster, cluster.node("node7").unwrap(), &facts, 0.0, 0.0);
+            let view =
+                NodeView::from_facts(&cluster, cluster.node("node7").unwrap(), &facts, 0.0, 0.0);
             (view.mounts[0].responds, view.mounts[0].served)
         };
         let vip = cluster.vip.address;
@@ -312,8 +446,16 @@ mod tests {
         let full = Some(FilesystemSpace { total: 1, available: 0 });
         assert_eq!(observe("mfsmaster", vip, full), (Some(true), true));
         assert_eq!(observe("archive", vip, full), (Some(true), false), "another cluster serves it");
-        assert_eq!(observe("mfsmaster", other, full), (Some(true), false), "another cluster serves it, whose master has the same name");
-        assert_eq!(observe("mfsmaster", vip, Some(FilesystemSpace::default())), (Some(true), false), "the master refuses it");
+        assert_eq!(
+            observe("mfsmaster", other, full),
+            (Some(true), false),
+            "another cluster serves it, whose master has the same name"
+        );
+        assert_eq!(
+            observe("mfsmaster", vip, Some(FilesystemSpace::default())),
+            (Some(true), false),
+            "the master refuses it"
+        );
         assert_eq!(observe("mfsmaster", vip, None), (Some(false), false));
     }
 
@@ -329,15 +471,25 @@ mod tests {
         facts.moosefs.metalogger_last_change = Some(41);
         // Without a full copy nothing can be restored, but the received changes are still reported.
         let view = build_metalogger_copy_view(&facts);
-        assert_eq!((view.next_change, view.change_age, view.saved_version, view.saved_age), (Some(42), Some(10), None, None));
+        assert_eq!(
+            (view.next_change, view.change_age, view.saved_version, view.saved_age),
+            (Some(42), Some(10), None, None)
+        );
         let saved = MetadataHeader::Saved { format: "MFSM 2.0".into(), version: 50, id: 1 };
         facts.moosefs.metalogger.headers.insert("metadata_ml.mfs.back".into(), saved);
         let view = build_metalogger_copy_view(&facts);
-        assert_eq!((view.next_change, view.saved_version, view.saved_age), (Some(50), Some(50), Some(600)));
+        assert_eq!(
+            (view.next_change, view.saved_version, view.saved_age),
+            (Some(50), Some(50), Some(600))
+        );
         assert_eq!((view.changes_behind(60), view.changes_behind(49)), (Some(10), Some(0)));
         // MooseFS 4.56.5 to 4.57.4 never starts a second changelog, so nothing is deleted.
         assert_eq!(view.oldest_age, None);
-        for (name, modified) in [("changelog_ml.1.mfs", 800), ("changelog_ml.10.mfs", 300), ("changelog_ml_back.1.mfs", 200)] {
+        for (name, modified) in [
+            ("changelog_ml.1.mfs", 800),
+            ("changelog_ml.10.mfs", 300),
+            ("changelog_ml_back.1.mfs", 200),
+        ] {
             facts.moosefs.metalogger.files.insert(name.into(), file(modified));
         }
         assert_eq!(build_metalogger_copy_view(&facts).oldest_age, Some(700));
@@ -355,7 +507,10 @@ mod tests {
         let mut world = crate::step::testing::StepFixture::new();
         world.facts_mut("node1").firewall.backend = crate::fact::firewall::FirewallBackend::Ufw;
         let facts = world.facts_mut("node1").clone();
-        let is_blocked = |cluster: &Cluster| blocked_master_ports(cluster, cluster.node("node1").unwrap(), &facts).contains("9419/tcp");
+        let is_blocked = |cluster: &Cluster| {
+            blocked_master_ports(cluster, cluster.node("node1").unwrap(), &facts)
+                .contains("9419/tcp")
+        };
         assert!(is_blocked(&world.cluster));
         world.node_mut("node2").roles.remove(&NodeRole::Metalogger);
         assert!(!is_blocked(&world.cluster));

@@ -1,8 +1,10 @@
-//! Decides whether a set of nodes may stop together, and what would be affected meanwhile. The entry point is [`assess_stop`].
+//! Decides whether a set of nodes may stop together, and what would be affected meanwhile. The
+//! entry point is [`assess_stop`].
 //!
-//! The master reports how many chunks have how many copies, and how many copies each chunkserver has, but not which chunk is stored where.
-//! Neither 3.0 nor 4.x reports that, and a chunkserver does not know how many copies a chunk has elsewhere. So the effect on chunks is
-//! given as bounds, and the worst case decides.
+//! The master reports how many chunks have how many copies, and how many copies each chunkserver
+//! has, but not which chunk is stored where. Neither 3.0 nor 4.x reports that, and a chunkserver
+//! does not know how many copies a chunk has elsewhere. So the effect on chunks is given as bounds,
+//! and the worst case decides.
 
 mod chunks;
 mod members;
@@ -27,19 +29,26 @@ pub struct StopRequest<'a> {
 }
 
 impl<'a> StopRequest<'a> {
-    /// Creates a request to stop whole machines, including the vote service of any witness among them.
+    /// Creates a request to stop whole machines, including the vote service of any witness among
+    /// them.
     pub fn machines(nodes: &'a BTreeSet<String>) -> Self {
         Self { nodes, roles: None }
     }
 
-    /// Creates a request to stop only the MooseFS services of these roles. The machines keep running and keep their votes.
-    pub fn services(nodes: &'a BTreeSet<String>, roles: impl IntoIterator<Item = NodeRole>) -> Self {
+    /// Creates a request to stop only the MooseFS services of these roles. The machines keep
+    /// running and keep their votes.
+    pub fn services(
+        nodes: &'a BTreeSet<String>,
+        roles: impl IntoIterator<Item = NodeRole>,
+    ) -> Self {
         Self { nodes, roles: Some(roles.into_iter().collect()) }
     }
 
     /// Returns whether the request stops this node's service for `role`.
     pub fn stops_role(&self, node: &NodeView, role: NodeRole) -> bool {
-        node.has_role(role) && self.nodes.contains(&node.name) && self.roles.as_ref().is_none_or(|r| r.contains(&role))
+        node.has_role(role)
+            && self.nodes.contains(&node.name)
+            && self.roles.as_ref().is_none_or(|r| r.contains(&role))
     }
 
     /// Returns whether the request stops the whole machine with this name.
@@ -78,10 +87,11 @@ pub struct StopImpact {
     pub chunks: Option<ChunksAtRisk>,
     /// The number of connected chunkservers that keep running.
     pub chunkservers_left: usize,
-    /// For how many seconds the master does not replace the copies of the stopped chunkservers. `None` if it starts at once, or if that is
-    /// unknown.
+    /// For how many seconds the master does not replace the copies of the stopped chunkservers.
+    /// `None` if it starts at once, or if that is unknown.
     pub replication_held_seconds: Option<u32>,
-    /// Whether all chunkservers that stop are in maintenance mode. No copies are made until that mode ends, regardless of how they stop.
+    /// Whether all chunkservers that stop are in maintenance mode. No copies are made until that
+    /// mode ends, regardless of how they stop.
     pub in_maintenance: bool,
     /// The witness votes that remain available.
     pub votes: RemainingVotes,
@@ -109,7 +119,8 @@ pub struct StopAssessment {
 }
 
 impl StopAssessment {
-    /// Removes the result of one check and recomputes the rating. Callers use it when they examine that matter more closely themselves.
+    /// Removes the result of one check and recomputes the rating. Callers use it when they examine
+    /// that matter more closely themselves.
     pub fn without_check(mut self, name: CheckName) -> Self {
         self.checks.retain(|r| r.name != name);
         self.safety = worst_safety(&self.checks);
@@ -122,22 +133,47 @@ impl StopAssessment {
     }
 }
 
-/// Serializes the results with a `verdict` field instead of the `passed` field that preflight checks have.
-fn serialize_with_verdicts<S: Serializer>(results: &[CheckResult], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(results.iter().map(
-        |a| json!({ "name": a.name, "verdict": StopSafety::from_result(a), "measured": a.measured, "wanted": a.expected, "fix": a.fix }),
-    ))
+/// Serializes the results with a `verdict` field instead of the `passed` field that preflight
+/// checks have.
+fn serialize_with_verdicts<S: Serializer>(
+    results: &[CheckResult],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(results.iter().map(|a| {
+        json!({
+            "name": a.name,
+            "verdict": StopSafety::from_result(a),
+            "measured": a.measured,
+            "wanted": a.expected,
+            "fix": a.fix,
+        })
+    }))
 }
 
 /// Decides whether everything in `request` may stop now and at the same time.
-pub fn assess_stop(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> StopAssessment {
+pub fn assess_stop(
+    cluster: &Cluster,
+    report: &ClusterReport,
+    request: &StopRequest,
+) -> StopAssessment {
     let mut impact = StopImpact::default();
     let mut results = chunks::check_chunkserver_stop(report, request, &mut impact);
     results.extend(pair::check_master_and_witness_stop(cluster, report, request, &mut impact));
-    results.extend(members::check_metalogger_stop(report, request, &mut impact).map(|result| result.with_name(CheckName::MetaloggersLeft)));
-    results.extend(members::check_client_stop(report, request, &mut impact).map(|result| result.with_name(CheckName::Clients)));
+    results.extend(
+        members::check_metalogger_stop(report, request, &mut impact)
+            .map(|result| result.with_name(CheckName::MetaloggersLeft)),
+    );
+    results.extend(
+        members::check_client_stop(report, request, &mut impact)
+            .map(|result| result.with_name(CheckName::Clients)),
+    );
     let safety = worst_safety(&results);
-    let nodes = report.nodes.iter().filter(|n| request.nodes.contains(&n.name)).map(|n| n.name.clone()).collect();
+    let nodes = report
+        .nodes
+        .iter()
+        .filter(|n| request.nodes.contains(&n.name))
+        .map(|n| n.name.clone())
+        .collect();
     StopAssessment { nodes, safety, checks: results, impact }
 }
 
@@ -162,7 +198,8 @@ mod tests {
         nodes.iter().map(|n| (*n).to_owned()).collect()
     }
 
-    /// Returns the reference cluster with `chunks` given as (goal, copies present, count), and with that many `copies` on each chunkserver.
+    /// Returns the reference cluster with `chunks` given as (goal, copies present, count), and with
+    /// that many `copies` on each chunkserver.
     fn report_with_chunks(chunks: &[(usize, usize, u32)], copies: [u32; 3]) -> ClusterReport {
         let mut report = healthy_report();
         let master_report = report.master_report_mut();
@@ -185,7 +222,11 @@ mod tests {
 
     /// Assesses the stop of one service on these nodes.
     fn assess_service(report: &ClusterReport, nodes: &[&str], role: NodeRole) -> StopAssessment {
-        assess_stop(&testing::reference_cluster(), report, &StopRequest::services(&name_set(nodes), [role]))
+        assess_stop(
+            &testing::reference_cluster(),
+            report,
+            &StopRequest::services(&name_set(nodes), [role]),
+        )
     }
 
     fn failed_check_names(assessment: &StopAssessment) -> Vec<&'static str> {
@@ -196,10 +237,20 @@ mod tests {
     fn one_of_three_chunkservers_with_goal_two_is_safe() {
         let report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
         let assessment = assess_machines(&report, &["node3"]);
-        assert_eq!((assessment.safety, failed_check_names(&assessment)), (StopSafety::Safe, vec![]), "{assessment:#?}");
+        assert_eq!(
+            (assessment.safety, failed_check_names(&assessment)),
+            (StopSafety::Safe, vec![]),
+            "{assessment:#?}"
+        );
         let chunks = assessment.impact.chunks.unwrap_or_default();
-        assert_eq!((chunks.missing, chunks.max_endangered, chunks.max_undergoal), (CountBounds::default(), 20, 20));
-        assert_eq!((assessment.impact.chunkservers_left, assessment.impact.replication_held_seconds), (2, Some(1800)));
+        assert_eq!(
+            (chunks.missing, chunks.max_endangered, chunks.max_undergoal),
+            (CountBounds::default(), 20, 20)
+        );
+        assert_eq!(
+            (assessment.impact.chunkservers_left, assessment.impact.replication_held_seconds),
+            (2, Some(1800))
+        );
         assert_eq!(assessment.impact.votes, RemainingVotes { remaining: 2, needed: 2, total: 3 });
     }
 
@@ -208,7 +259,8 @@ mod tests {
         let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
         report.master_report_mut().chunks.all.undergoal = 9;
         let assessment = assess_machines(&report, &["node3"]);
-        let chunks = assessment.failed_checks().find(|reason| reason.name == CheckName::Chunks).unwrap();
+        let chunks =
+            assessment.failed_checks().find(|reason| reason.name == CheckName::Chunks).unwrap();
         assert_eq!(chunks.measured, "0 missing, 0 endangered, 9 under goal");
         assert_eq!(chunks.stable_measurement.as_deref(), Some("0 missing, 0 endangered"));
     }
@@ -216,20 +268,39 @@ mod tests {
     #[test]
     fn replication_is_not_delayed_before_3_0_75() {
         let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
-        for (version, held) in [(ReleaseVersion::new(2, 0, 91), None), (ReleaseVersion::new(3, 0, 97), Some(1800))] {
+        for (version, held) in
+            [(ReleaseVersion::new(2, 0, 91), None), (ReleaseVersion::new(3, 0, 97), Some(1800))]
+        {
             report.master_report_mut().version = version;
-            assert_eq!(assess_machines(&report, &["node3"]).impact.replication_held_seconds, held, "{version}");
+            assert_eq!(
+                assess_machines(&report, &["node3"]).impact.replication_held_seconds,
+                held,
+                "{version}"
+            );
         }
     }
 
     #[test]
     fn stopping_two_of_three_loses_chunks_and_quorum() {
-        let assessment = assess_machines(&report_with_chunks(&[(2, 2, 30)], [20, 20, 20]), &["node3", "node4"]);
+        let assessment =
+            assess_machines(&report_with_chunks(&[(2, 2, 30)], [20, 20, 20]), &["node3", "node4"]);
         assert_eq!(failed_check_names(&assessment), ["chunks-lost", "witnesses"]);
         let chunks = assessment.impact.chunks.unwrap_or_default();
-        assert_eq!((chunks.missing.min, chunks.missing.max), (0, 20), "40 copies make 20 chunks of two");
-        let services = assess_service(&report_with_chunks(&[(3, 3, 7)], [7, 7, 7]), &["node3", "node4"], NodeRole::Chunkserver);
-        assert_eq!(failed_check_names(&services), Vec::<&str>::new(), "a service that stops leaves the machine its vote");
+        assert_eq!(
+            (chunks.missing.min, chunks.missing.max),
+            (0, 20),
+            "40 copies make 20 chunks of two"
+        );
+        let services = assess_service(
+            &report_with_chunks(&[(3, 3, 7)], [7, 7, 7]),
+            &["node3", "node4"],
+            NodeRole::Chunkserver,
+        );
+        assert_eq!(
+            failed_check_names(&services),
+            Vec::<&str>::new(),
+            "a service that stops leaves the machine its vote"
+        );
     }
 
     #[test]
@@ -237,10 +308,19 @@ mod tests {
         let report = report_with_chunks(&[(2, 2, 30), (1, 1, 6)], [22, 22, 22]);
         let assessment = assess_machines(&report, &["node3"]);
         assert_eq!(failed_check_names(&assessment), ["chunks-lost"]);
-        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 0, max: 6 }));
+        assert_eq!(
+            assessment.impact.chunks.map(|c| c.single_copy),
+            Some(CountBounds { min: 0, max: 6 })
+        );
         // 25 copies, of which 20 at most can be copies of the 20 chunks with two
-        let assessment = assess_machines(&report_with_chunks(&[(2, 2, 20), (1, 1, 6)], [25, 11, 10]), &["node3"]);
-        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 5, max: 6 }));
+        let assessment = assess_machines(
+            &report_with_chunks(&[(2, 2, 20), (1, 1, 6)], [25, 11, 10]),
+            &["node3"],
+        );
+        assert_eq!(
+            assessment.impact.chunks.map(|c| c.single_copy),
+            Some(CountBounds { min: 5, max: 6 })
+        );
         // no copy at all there
         let assessment = assess_machines(&report_with_chunks(&[(1, 1, 6)], [0, 3, 3]), &["node3"]);
         assert_eq!(assessment.safety, StopSafety::Safe, "{assessment:#?}");
@@ -249,7 +329,10 @@ mod tests {
     #[test]
     fn chunk_count_of_just_connected_server_is_not_trusted() {
         let assessment = assess_machines(&report_with_chunks(&[(1, 1, 6)], [0, 2, 2]), &["node3"]);
-        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 0, max: 6 }));
+        assert_eq!(
+            assessment.impact.chunks.map(|c| c.single_copy),
+            Some(CountBounds { min: 0, max: 6 })
+        );
         let mut report = report_with_chunks(&[(2, 2, 3)], [2, 2, 2]);
         report.master_report_mut().chunks.progress.connecting = true;
         assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Unknown);
@@ -267,7 +350,10 @@ mod tests {
         report.master_report_mut().chunks.all.endangered = 4;
         let assessment = assess_machines(&report, &["node3"]);
         assert_eq!(failed_check_names(&assessment), ["chunks", "chunks-lost"]);
-        assert_eq!(assessment.impact.chunks.map(|c| (c.missing.max, c.single_copy.max)), Some((4, 0)));
+        assert_eq!(
+            assessment.impact.chunks.map(|c| (c.missing.max, c.single_copy.max)),
+            Some((4, 0))
+        );
     }
 
     #[test]
@@ -276,35 +362,59 @@ mod tests {
         report.master_report_mut().chunkservers[1].connected = false;
         let assessment = assess_machines(&report, &["node3"]);
         assert!(failed_check_names(&assessment).contains(&"other-chunkservers"), "{assessment:#?}");
-        assert_eq!(assessment.impact.replication_held_seconds, None, "it is away without maintenance");
+        assert_eq!(
+            assessment.impact.replication_held_seconds, None,
+            "it is away without maintenance"
+        );
         report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::Temporary(None);
-        assert_eq!(assess_machines(&report, &["node3"]).impact.replication_held_seconds, Some(1800));
+        assert_eq!(
+            assess_machines(&report, &["node3"]).impact.replication_held_seconds,
+            Some(1800)
+        );
         let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
         report.master_report_mut().chunkservers[2].removal = DiskRemovalState::InProgress;
         report.master_report_mut().chunks.regular.undergoal = 2;
         assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["removal"]);
         report.master_report_mut().chunks.regular.undergoal = 0;
-        assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe, "nobody needs what is left there");
+        assert_eq!(
+            assess_machines(&report, &["node3"]).safety,
+            StopSafety::Safe,
+            "nobody needs what is left there"
+        );
         let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
         let mut stranger = report.master_report_mut().chunkservers[0].clone();
         stranger.address = std::net::Ipv4Addr::new(10, 9, 9, 9);
         stranger.connected = false;
         report.master_report_mut().chunkservers.push(stranger);
-        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["other-chunkservers"]);
+        assert_eq!(
+            failed_check_names(&assess_machines(&report, &["node3"])),
+            ["other-chunkservers"]
+        );
     }
 
-    /// With two chunkservers and goal 2, no copies can be made elsewhere, but the machine must be repairable.
+    /// With two chunkservers and goal 2, no copies can be made elsewhere, but the machine must be
+    /// repairable.
     #[test]
     fn node_with_stopped_chunkserver_may_stop() {
         let mut report = report_with_chunks(&[(2, 1, 30)], [0, 15, 15]);
         report.master_report_mut().chunkservers[0].connected = false;
         report.master_report_mut().chunks.all.endangered = 30;
-        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["chunks"], "it runs, and is on its way back");
+        assert_eq!(
+            failed_check_names(&assess_machines(&report, &["node3"])),
+            ["chunks"],
+            "it runs, and is on its way back"
+        );
         report.node_mut("node3").chunkserver_running = Some(false);
         assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe);
-        assert!(failed_check_names(&assess_machines(&report, &["node3", "node4"])).contains(&"chunks"));
+        assert!(
+            failed_check_names(&assess_machines(&report, &["node3", "node4"])).contains(&"chunks")
+        );
         report.master_report_mut().chunks.all.missing = 1;
-        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["chunks"], "only its disks may have that one");
+        assert_eq!(
+            failed_check_names(&assess_machines(&report, &["node3"])),
+            ["chunks"],
+            "only its disks may have that one"
+        );
     }
 
     /// Otherwise two operators who both check before their work could take both copies offline.
@@ -313,12 +423,26 @@ mod tests {
         let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
         report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::On;
         let key = std::net::SocketAddrV4::new(std::net::Ipv4Addr::new(172, 16, 0, 44), 9422);
-        let limit = MaintenanceExpiry { seconds_left: 3000, started_by: "ann@desk".to_owned(), note: "new memory".to_owned() };
+        let limit = MaintenanceExpiry {
+            seconds_left: 3000,
+            started_by: "ann@desk".to_owned(),
+            note: "new memory".to_owned(),
+        };
         report.node_mut("node1").maintenance_expiries.insert(key, limit);
         let assessment = assess_machines(&report, &["node3"]);
         assert_eq!(failed_check_names(&assessment), ["maintenance"]);
-        assert!(assessment.checks.iter().any(|r| r.measured == "node4 (by ann@desk: new memory; ends in 50 min)"), "{assessment:#?}");
-        assert_eq!(assess_machines(&report, &["node4"]).safety, StopSafety::Safe, "its own is what it is for");
+        assert!(
+            assessment
+                .checks
+                .iter()
+                .any(|r| r.measured == "node4 (by ann@desk: new memory; ends in 50 min)"),
+            "{assessment:#?}"
+        );
+        assert_eq!(
+            assess_machines(&report, &["node4"]).safety,
+            StopSafety::Safe,
+            "its own is what it is for"
+        );
     }
 
     #[test]
@@ -328,9 +452,14 @@ mod tests {
         assert_eq!(failed_check_names(&assessment), ["master"]);
         assert!(assessment.checks.iter().any(|r| r.fix.contains("switchover --to node2")));
         assert_eq!(assess_machines(&report, &["node2"]).safety, StopSafety::Safe);
-        assert!(failed_check_names(&assess_machines(&report, &["node1", "node2"])).contains(&"master"));
+        assert!(
+            failed_check_names(&assess_machines(&report, &["node1", "node2"])).contains(&"master")
+        );
         let mut syncing = report.clone();
-        syncing.set_drbd_state("node1", "cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----");
+        syncing.set_drbd_state(
+            "node1",
+            "cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----",
+        );
         assert_eq!(failed_check_names(&assess_machines(&syncing, &["node2"])), ["master"]);
         let mut lost = report.clone();
         lost.make_unreachable("node1");
@@ -338,7 +467,11 @@ mod tests {
         let mut alone = report;
         alone.make_unreachable("node3");
         alone.make_unreachable("node4");
-        assert_eq!(failed_check_names(&assess_machines(&alone, &["node2"])), ["witnesses"], "the one that stays would fence itself");
+        assert_eq!(
+            failed_check_names(&assess_machines(&alone, &["node2"])),
+            ["witnesses"],
+            "the one that stays would fence itself"
+        );
     }
 
     #[test]
@@ -347,7 +480,12 @@ mod tests {
             let mut cluster = testing::reference_cluster();
             cluster.ha.witnesses.truncate(count);
             let failed = |report: &ClusterReport, nodes: &[&str]| {
-                failed_check_names(&assess_stop(&cluster, report, &StopRequest::machines(&name_set(nodes)))).contains(&"witnesses")
+                failed_check_names(&assess_stop(
+                    &cluster,
+                    report,
+                    &StopRequest::machines(&name_set(nodes)),
+                ))
+                .contains(&"witnesses")
             };
             let healthy = || report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
             assert!(!failed(&healthy(), &["node3"]) && !failed(&healthy(), &["node2"]));
@@ -355,7 +493,12 @@ mod tests {
             assert_eq!(failed(&healthy(), &["node3", "node4"]), count == 2);
             let second_failures: [fn(&mut ClusterReport); 3] = [
                 |report| report.make_unreachable("node2"),
-                |report| report.set_drbd_state("node1", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"),
+                |report| {
+                    report.set_drbd_state(
+                        "node1",
+                        "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----",
+                    )
+                },
                 |report| report.facts_mut("node1").ha_agent.holds_votes = true,
             ];
             for inject in second_failures {
@@ -375,20 +518,30 @@ mod tests {
         let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
         report.set_unit("node4", WITNESS_SOCKET, "failed");
         let assessment = assess_machines(&report, &["node3"]);
-        assert_eq!((failed_check_names(&assessment), assessment.impact.votes.remaining), (vec!["witnesses"], 1));
+        assert_eq!(
+            (failed_check_names(&assessment), assessment.impact.votes.remaining),
+            (vec!["witnesses"], 1)
+        );
     }
 
     #[test]
     fn last_metalogger_and_open_files_block_a_stop() {
         let mut report = report_with_chunks(&[], [0, 0, 0]);
-        assert_eq!(failed_check_names(&assess_service(&report, &["node1", "node2"], NodeRole::Metalogger)), ["metaloggers-left"]);
+        assert_eq!(
+            failed_check_names(&assess_service(&report, &["node1", "node2"], NodeRole::Metalogger)),
+            ["metaloggers-left"]
+        );
         let one = assess_service(&report, &["node2"], NodeRole::Metalogger);
         assert_eq!((one.safety, one.impact.metaloggers_left), (StopSafety::Safe, 1));
         assert_eq!(assess_machines(&report, &["node6"]).impact.mounts, ["node6:/mnt/mfs"]);
         report.master_report_mut().sessions[0].open_files = 2;
         assert_eq!(failed_check_names(&assess_machines(&report, &["node6"])), ["clients"]);
         std::sync::Arc::make_mut(&mut report.node_mut("node6").facts).mounts_idle = true;
-        assert_eq!(assess_machines(&report, &["node6"]).safety, StopSafety::Safe, "the master counts closed files for minutes");
+        assert_eq!(
+            assess_machines(&report, &["node6"]).safety,
+            StopSafety::Safe,
+            "the master counts closed files for minutes"
+        );
     }
 
     #[test]

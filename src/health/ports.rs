@@ -1,5 +1,6 @@
-//! The TCP connections that the roles need: which node must reach which port, which ports are expected to be closed now, and the results of
-//! probing them. Start with [`required_port_probes`] and [`evaluate_port_probes`].
+//! The TCP connections that the roles need: which node must reach which port, which ports are
+//! expected to be closed now, and the results of probing them. Start with [`required_port_probes`]
+//! and [`evaluate_port_probes`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -19,7 +20,8 @@ use crate::inventory::model::{Cluster, Node, NodeRole};
 pub enum ExpectedPortState {
     /// A daemon must accept the connection.
     Open,
-    /// Nothing listens now, for the given reason. The machine must still refuse the connection instead of dropping it.
+    /// Nothing listens now, for the given reason. The machine must still refuse the connection
+    /// instead of dropping it.
     Closed(String),
     /// The expected state is unknown, for the given reason.
     Either(String),
@@ -51,24 +53,40 @@ impl PortProbe {
             (ExpectedPortState::Open, Some(actual)) => Some(actual == PortReachability::Open),
             // Something else listens there, which is not a matter for this rule.
             (ExpectedPortState::Closed(_), Some(PortReachability::Open)) => None,
-            (ExpectedPortState::Closed(_), Some(actual)) => Some(actual == PortReachability::Refused),
+            (ExpectedPortState::Closed(_), Some(actual)) => {
+                Some(actual == PortReachability::Refused)
+            }
         }
     }
 }
 
-/// Returns a probe without a result for every connection that the reachable nodes need, in the order of the nodes.
+/// Returns a probe without a result for every connection that the reachable nodes need, in the
+/// order of the nodes.
 pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<PortProbe> {
     let mut probes = Vec::new();
     for node in &cluster.nodes {
         let Some(view) = report.node(&node.name).filter(|v| v.reachable) else { continue };
-        let mut add = |to: &str, address: Ipv4Addr, port: u16, service: &'static str, expected: ExpectedPortState| {
-            probes.push(PortProbe { from: node.name.clone(), to: to.to_owned(), address, port, service, expected, actual: None });
+        let mut add = |to: &str,
+                       address: Ipv4Addr,
+                       port: u16,
+                       service: &'static str,
+                       expected: ExpectedPortState| {
+            probes.push(PortProbe {
+                from: node.name.clone(),
+                to: to.to_owned(),
+                address,
+                port,
+                service,
+                expected,
+                actual: None,
+            });
         };
         for (role, key, default, service) in MASTER_PORTS {
             if node.has_role(role) {
                 let port = moosefs::master_port(cluster, key, default);
                 add(&cluster.vip.name, cluster.vip.address, port, service, expected_at_vip(report));
-                // If the standby refuses the connection, the port is not filtered and will work after a failover.
+                // If the standby refuses the connection, the port is not filtered and will work
+                // after a failover.
                 for standby in known_standbys(cluster, report).filter(|s| s.name != node.name) {
                     add(
                         &standby.name,
@@ -82,45 +100,80 @@ pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<Po
         }
         if node.has_role(NodeRole::Master) {
             let peer = cluster.peer(node);
-            add(&peer.name, peer.address, cluster.drbd.port, "replication", expected_at_drbd_port(report, view, peer));
+            add(
+                &peer.name,
+                peer.address,
+                cluster.drbd.port,
+                "replication",
+                expected_at_drbd_port(report, view, peer),
+            );
             if view.vip_present != Some(true) {
-                add(&cluster.vip.name, cluster.vip.address, cluster.moosefs.cgi_port, "web monitor", expected_at_vip(report));
+                add(
+                    &cluster.vip.name,
+                    cluster.vip.address,
+                    cluster.moosefs.cgi_port,
+                    "web monitor",
+                    expected_at_vip(report),
+                );
             }
         }
         if node.has_role(NodeRole::Client) || node.has_role(NodeRole::Chunkserver) {
-            for server in cluster.nodes_with_role(NodeRole::Chunkserver).filter(|s| s.name != node.name) {
-                add(&server.name, server.address, moosefs::chunkserver_port(server), "chunks", expected_at_chunkserver(report, server));
+            for server in
+                cluster.nodes_with_role(NodeRole::Chunkserver).filter(|s| s.name != node.name)
+            {
+                add(
+                    &server.name,
+                    server.address,
+                    moosefs::chunkserver_port(server),
+                    "chunks",
+                    expected_at_chunkserver(report, server),
+                );
             }
         }
     }
     probes
 }
 
-/// The master's ports: the role that connects, the name of the setting, its default (man mfsmaster.cfg), and a label.
+/// The master's ports: the role that connects, the name of the setting, its default (man
+/// mfsmaster.cfg), and a label.
 const MASTER_PORTS: [(NodeRole, &str, u16, &str); 3] = [
     (NodeRole::Metalogger, "MATOML_LISTEN_PORT", 9419, "metaloggers"),
     (NodeRole::Chunkserver, "MATOCS_LISTEN_PORT", 9420, "chunkservers"),
     (NodeRole::Client, "MATOCL_LISTEN_PORT", moosefs::CLIENT_PORT, "clients"),
 ];
 
-/// Returns the expected state of the master's ports at the virtual IP: open if its holder runs mfsmaster, otherwise unknown.
+/// Returns the expected state of the master's ports at the virtual IP: open if its holder runs
+/// mfsmaster, otherwise unknown.
 fn expected_at_vip(report: &ClusterReport) -> ExpectedPortState {
     let holder = report.with_role(NodeRole::Master).find(|n| n.vip_present == Some(true));
     match holder {
         Some(holder) if holder.master_running == Some(true) => ExpectedPortState::Open,
-        Some(holder) => ExpectedPortState::Either(format!("no MooseFS master runs on {}", holder.name)),
-        None => ExpectedPortState::Either("it is not known which node holds the virtual IP".to_owned()),
+        Some(holder) => {
+            ExpectedPortState::Either(format!("no MooseFS master runs on {}", holder.name))
+        }
+        None => {
+            ExpectedPortState::Either("it is not known which node holds the virtual IP".to_owned())
+        }
     }
 }
 
 /// Returns the masters that are known to hold no virtual IP and to run no mfsmaster.
-fn known_standbys<'a>(cluster: &'a Cluster, report: &'a ClusterReport) -> impl Iterator<Item = &'a Node> {
+fn known_standbys<'a>(
+    cluster: &'a Cluster,
+    report: &'a ClusterReport,
+) -> impl Iterator<Item = &'a Node> {
     let is_passive = |v: &NodeView| v.vip_present == Some(false) && v.master_running == Some(false);
-    cluster.nodes_with_role(NodeRole::Master).filter(move |n| report.node(&n.name).is_some_and(is_passive))
+    cluster
+        .nodes_with_role(NodeRole::Master)
+        .filter(move |n| report.node(&n.name).is_some_and(is_passive))
 }
 
 /// Returns the expected state of the peer's DRBD port, as seen from the master `view`.
-fn expected_at_drbd_port(report: &ClusterReport, view: &NodeView, peer: &Node) -> ExpectedPortState {
+fn expected_at_drbd_port(
+    report: &ClusterReport,
+    view: &NodeView,
+    peer: &Node,
+) -> ExpectedPortState {
     if view.drbd.as_ref().is_some_and(|d| d.connection.is_connected()) {
         return ExpectedPortState::InUse;
     }
@@ -128,8 +181,12 @@ fn expected_at_drbd_port(report: &ClusterReport, view: &NodeView, peer: &Node) -
         None => ExpectedPortState::Either(format!("{} cannot be reached", peer.name)),
         // DRBD 8.4 listens only while it waits for its peer (drbd_receiver.c, conn_connect).
         Some(peer) => match &peer.drbd {
-            Some(drbd) if drbd.connection == DrbdConnectionState::WFConnection => ExpectedPortState::Open,
-            Some(drbd) => ExpectedPortState::Closed(format!("DRBD on {} is {}", peer.name, drbd.connection)),
+            Some(drbd) if drbd.connection == DrbdConnectionState::WFConnection => {
+                ExpectedPortState::Open
+            }
+            Some(drbd) => {
+                ExpectedPortState::Closed(format!("DRBD on {} is {}", peer.name, drbd.connection))
+            }
             None => ExpectedPortState::Closed(format!("DRBD is not up on {}", peer.name)),
         },
     }
@@ -139,12 +196,15 @@ fn expected_at_drbd_port(report: &ClusterReport, view: &NodeView, peer: &Node) -
 fn expected_at_chunkserver(report: &ClusterReport, server: &Node) -> ExpectedPortState {
     match report.node(&server.name).and_then(|v| v.chunkserver_running) {
         Some(true) => ExpectedPortState::Open,
-        Some(false) => ExpectedPortState::Closed(format!("the chunkserver on {} does not run", server.name)),
+        Some(false) => {
+            ExpectedPortState::Closed(format!("the chunkserver on {} does not run", server.name))
+        }
         None => ExpectedPortState::Either(format!("{} cannot be reached", server.name)),
     }
 }
 
-/// Returns the distinct addresses and ports that each node must probe. Connections that are in use are left out.
+/// Returns the distinct addresses and ports that each node must probe. Connections that are in use
+/// are left out.
 pub fn probe_targets_by_node(probes: &[PortProbe]) -> BTreeMap<String, Vec<(Ipv4Addr, u16)>> {
     let mut by_node: BTreeMap<String, BTreeSet<(Ipv4Addr, u16)>> = BTreeMap::new();
     for probe in probes.iter().filter(|a| a.expected != ExpectedPortState::InUse) {
@@ -154,13 +214,18 @@ pub fn probe_targets_by_node(probes: &[PortProbe]) -> BTreeMap<String, Vec<(Ipv4
 }
 
 /// Stores the results that the nodes reported in the matching probes.
-pub fn record_probe_results(probes: &mut [PortProbe], results: &BTreeMap<String, ReachabilityByTarget>) {
+pub fn record_probe_results(
+    probes: &mut [PortProbe],
+    results: &BTreeMap<String, ReachabilityByTarget>,
+) {
     for probe in probes {
-        probe.actual = results.get(&probe.from).and_then(|r| r.get(&(probe.address, probe.port)).copied());
+        probe.actual =
+            results.get(&probe.from).and_then(|r| r.get(&(probe.address, probe.port)).copied());
     }
 }
 
-/// Returns one finding for each port and kind of failure, naming all nodes that cannot reach the port.
+/// Returns one finding for each port and kind of failure, naming all nodes that cannot reach the
+/// port.
 pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec<Finding> {
     let mut findings = Findings { rule: "ports", items: Vec::new() };
     let mut groups: BTreeMap<(&str, Ipv4Addr, u16), Vec<&PortProbe>> = BTreeMap::new();
@@ -169,7 +234,8 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
     }
     for ((to, address, port), group) in groups {
         let failing_nodes = |reach: PortReachability| -> Vec<&str> {
-            let fails_so = |a: &&&PortProbe| a.is_as_expected() == Some(false) && a.actual == Some(reach);
+            let fails_so =
+                |a: &&&PortProbe| a.is_as_expected() == Some(false) && a.actual == Some(reach);
             group.iter().filter(fails_so).map(|a| a.from.as_str()).collect()
         };
         let service = group.first().map_or("", |a| a.service);
@@ -179,24 +245,41 @@ pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec
             (&node::PORT_BLOCKED, PortReachability::Unreachable, "finds no route"),
         ];
         // A finding about the virtual IP is attributed to its holder.
-        let holder = report.nodes.iter().find(|n| address == report.vip && n.vip_present == Some(true)).map(|n| n.name.as_str());
+        let holder = report
+            .nodes
+            .iter()
+            .find(|n| address == report.vip && n.vip_present == Some(true))
+            .map(|n| n.name.as_str());
         let subject = holder.unwrap_or(to);
         for (definition, reach, how) in rows {
             let from = failing_nodes(reach);
             if from.is_empty() {
                 continue;
             }
-            let closed = group.iter().any(|a| from.contains(&a.from.as_str()) && matches!(a.expected, ExpectedPortState::Closed(_)));
-            let later = if closed { "; nothing listens there now, but the port would be blocked when it is needed" } else { "" };
-            let message = format!("{} {how} at {address}:{port} ({service}){later}", from.join(", "));
-            let expected = if closed { "refused now, open when the node is active" } else { "open" };
+            let closed = group.iter().any(|a| {
+                from.contains(&a.from.as_str())
+                    && matches!(a.expected, ExpectedPortState::Closed(_))
+            });
+            let later = if closed {
+                "; nothing listens there now, but the port would be blocked when it is needed"
+            } else {
+                ""
+            };
+            let message =
+                format!("{} {how} at {address}:{port} ({service}){later}", from.join(", "));
+            let expected =
+                if closed { "refused now, open when the node is active" } else { "open" };
             let fix = match reach {
                 PortReachability::Refused => {
-                    format!("on {subject}: `ss -ltnp | grep :{port}`; start the daemon, or make it listen on {address}")
+                    format!(
+                        "on {subject}: `ss -ltnp | grep :{port}`; start the daemon, or make it \
+                         listen on {address}"
+                    )
                 }
                 _ => format!(
-                    "allow {} to connect to {address} port {port}/tcp in the firewalls between them, also for outgoing packets (on {subject} \
-                     and the sender: `iptables -S`, `nft list ruleset`)",
+                    "allow {} to connect to {address} port {port}/tcp in the firewalls between \
+                     them, also for outgoing packets (on {subject} and the sender: `iptables -S`, \
+                     `nft list ruleset`)",
                     from.join(", ")
                 ),
             };
@@ -214,7 +297,10 @@ mod tests {
     use crate::health::testing::healthy_report;
     use crate::step::testing;
 
-    fn probes_with_results(report: &ClusterReport, result_of: impl Fn(&PortProbe) -> PortReachability) -> Vec<PortProbe> {
+    fn probes_with_results(
+        report: &ClusterReport,
+        result_of: impl Fn(&PortProbe) -> PortReachability,
+    ) -> Vec<PortProbe> {
         let mut all = required_port_probes(&testing::reference_cluster(), report);
         for probe in &mut all {
             probe.actual = (probe.expected != ExpectedPortState::InUse).then(|| result_of(probe));
@@ -224,13 +310,18 @@ mod tests {
 
     fn expected_result(probe: &PortProbe) -> PortReachability {
         match probe.expected {
-            ExpectedPortState::Open | ExpectedPortState::InUse | ExpectedPortState::Either(_) => PortReachability::Open,
+            ExpectedPortState::Open | ExpectedPortState::InUse | ExpectedPortState::Either(_) => {
+                PortReachability::Open
+            }
             ExpectedPortState::Closed(_) => PortReachability::Refused,
         }
     }
 
     fn describe_findings(report: &ClusterReport, probes: &[PortProbe]) -> Vec<String> {
-        evaluate_port_probes(report, probes).iter().map(|f| format!("{} {}: {}", f.id.unwrap(), f.subject, f.message)).collect()
+        evaluate_port_probes(report, probes)
+            .iter()
+            .map(|f| format!("{} {}: {}", f.id.unwrap(), f.subject, f.message))
+            .collect()
     }
 
     #[test]
@@ -239,8 +330,9 @@ mod tests {
         let all = probes_with_results(&report, expected_result);
         assert_eq!(describe_findings(&report, &all), Vec::<String>::new());
         assert!(all.iter().all(|a| a.is_as_expected() == Some(true)));
-        let has =
-            |from: &str, to: &str, port: u16| all.iter().find(|a| a.from == from && a.to == to && a.port == port).map(|a| &a.expected);
+        let has = |from: &str, to: &str, port: u16| {
+            all.iter().find(|a| a.from == from && a.to == to && a.port == port).map(|a| &a.expected)
+        };
         assert_eq!(has("node3", "mfsmaster", 9420), Some(&ExpectedPortState::Open));
         assert!(matches!(has("node6", "node2", 9421), Some(ExpectedPortState::Closed(_))));
         assert_eq!(has("node6", "node5", 9422), Some(&ExpectedPortState::Open));
@@ -251,7 +343,10 @@ mod tests {
         assert_eq!(has("node2", "mfsmaster", 9419), Some(&ExpectedPortState::Open));
         assert_eq!(has("node3", "mfsmaster", 9421), None);
         let targets = probe_targets_by_node(&all);
-        assert!(!targets["node1"].contains(&([172, 16, 0, 42].into(), 7788)), "a connection in use is not touched");
+        assert!(
+            !targets["node1"].contains(&([172, 16, 0, 42].into(), 7788)),
+            "a connection in use is not touched"
+        );
         assert_eq!(targets["node6"].len(), 5);
     }
 
@@ -276,19 +371,40 @@ mod tests {
         });
         let problems = describe_findings(&report, &all);
         assert_eq!(problems.len(), 3, "{problems:#?}");
-        assert!(problems[0].starts_with("port-closed node1: node6, node7, node8 is refused at 172.16.0.47:9421"), "{problems:#?}");
         assert!(
-            problems[1].starts_with("port-blocked node2: node3, node4, node5 finds no route") && problems[1].contains("when it is needed")
-        );
-        assert!(
-            problems[2].starts_with("port-blocked node4: node5, node6, node7, node8 gets no answer at 172.16.0.44:9422"),
+            problems[0].starts_with(
+                "port-closed node1: node6, node7, node8 is refused at 172.16.0.47:9421"
+            ),
             "{problems:#?}"
         );
-        let fixes: Vec<String> = evaluate_port_probes(&report, &all).into_iter().map(|f| f.fix).collect();
-        assert!(fixes[0].contains("`ss -ltnp | grep :9421`") && fixes[2].contains("to 172.16.0.44 port 9422/tcp"), "{fixes:#?}");
+        assert!(
+            problems[1].starts_with("port-blocked node2: node3, node4, node5 finds no route")
+                && problems[1].contains("when it is needed")
+        );
+        assert!(
+            problems[2].starts_with(
+                "port-blocked node4: node5, node6, node7, node8 gets no answer at 172.16.0.44:9422"
+            ),
+            "{problems:#?}"
+        );
+        let fixes: Vec<String> =
+            evaluate_port_probes(&report, &all).into_iter().map(|f| f.fix).collect();
+        assert!(
+            fixes[0].contains("`ss -ltnp | grep :9421`")
+                && fixes[2].contains("to 172.16.0.44 port 9422/tcp"),
+            "{fixes:#?}"
+        );
         // Enterprise Linux 7 has no nft.
-        let blocked: Vec<Finding> = evaluate_port_probes(&report, &all).into_iter().filter(|f| f.id == Some("port-blocked")).collect();
-        assert!(blocked.iter().all(|f| f.fix.contains("`iptables -S`") && f.fix.contains("outgoing packets")), "{blocked:#?}");
+        let blocked: Vec<Finding> = evaluate_port_probes(&report, &all)
+            .into_iter()
+            .filter(|f| f.id == Some("port-blocked"))
+            .collect();
+        assert!(
+            blocked
+                .iter()
+                .all(|f| f.fix.contains("`iptables -S`") && f.fix.contains("outgoing packets")),
+            "{blocked:#?}"
+        );
     }
 
     #[test]
@@ -297,7 +413,9 @@ mod tests {
         report.make_unreachable("node5");
         report.node_mut("node4").chunkserver_running = Some(false);
         report.node_mut("node1").master_running = Some(false);
-        let all = probes_with_results(&report, |a| if a.to == "node5" { PortReachability::Timeout } else { PortReachability::Refused });
+        let all = probes_with_results(&report, |a| {
+            if a.to == "node5" { PortReachability::Timeout } else { PortReachability::Refused }
+        });
         let problems = describe_findings(&report, &all);
         assert!(
             problems.iter().all(|t| t.contains("9422") && t.contains("node3")),
@@ -311,16 +429,25 @@ mod tests {
     fn replication_is_tried_only_while_it_is_not_connected() {
         let mut report = healthy_report();
         for node in ["node1", "node2"] {
-            report.set_drbd_state(node, "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----");
+            report.set_drbd_state(
+                node,
+                "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----",
+            );
         }
-        let all = probes_with_results(&report, |a| if a.port == 7788 { PortReachability::Timeout } else { expected_result(a) });
+        let all = probes_with_results(&report, |a| {
+            if a.port == 7788 { PortReachability::Timeout } else { expected_result(a) }
+        });
         let problems = describe_findings(&report, &all);
         assert_eq!(problems.len(), 2, "{problems:#?}");
         assert!(
-            problems[0].contains("172.16.0.41:7788 (replication)") || problems[1].contains("172.16.0.41:7788 (replication)"),
+            problems[0].contains("172.16.0.41:7788 (replication)")
+                || problems[1].contains("172.16.0.41:7788 (replication)"),
             "{problems:#?}"
         );
-        report.set_drbd_state("node2", "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
+        report.set_drbd_state(
+            "node2",
+            "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----",
+        );
         let expected = required_port_probes(&testing::reference_cluster(), &report)
             .into_iter()
             .find(|a| a.from == "node1" && a.port == 7788)

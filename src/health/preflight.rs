@@ -1,7 +1,8 @@
-//! Preflight checks, which run before a change touches anything, and post-change checks, which must pass
-//! afterwards. The entry points are [`run_preflight_checks`] and [`run_post_change_checks`].
+//! Preflight checks, which run before a change touches anything, and post-change checks, which must
+//! pass afterwards. The entry points are [`run_preflight_checks`] and [`run_post_change_checks`].
 //!
-//! Each [`CheckResult`] states what was measured, what is expected and how to correct the difference.
+//! Each [`CheckResult`] states what was measured, what is expected and how to correct the
+//! difference.
 
 mod after_switchover;
 mod before_switchover;
@@ -14,7 +15,9 @@ mod stop;
 use std::borrow::Borrow;
 use std::fmt;
 
-pub use before_switchover::{check_metadata_format_reversible, target_can_take_over, version_differences};
+pub use before_switchover::{
+    check_metadata_format_reversible, target_can_take_over, version_differences,
+};
 use moosefs::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport};
 pub use name::CheckName;
 use serde::{Deserialize, Serialize};
@@ -38,7 +41,8 @@ pub struct CheckContext<'a> {
     pub to: &'a Node,
 }
 
-/// The result of a preflight check, a post-change check, or a check of whether nodes may be stopped.
+/// The result of a preflight check, a post-change check, or a check of whether nodes may be
+/// stopped.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct CheckResult {
     pub name: CheckName,
@@ -51,7 +55,8 @@ pub struct CheckResult {
     #[serde(skip)]
     pub has_caveat: bool,
     pub measured: String,
-    /// `measured` without the figures that change with every write, if it has any. Results from different times are compared by this.
+    /// `measured` without the figures that change with every write, if it has any. Results from
+    /// different times are compared by this.
     #[serde(skip)]
     pub stable_measurement: Option<String>,
     /// The expected state or threshold.
@@ -69,7 +74,12 @@ impl fmt::Display for CheckResult {
 
 impl CheckResult {
     /// Creates a result that has no name yet. `fix` is discarded if the check passed.
-    pub(super) fn new(passed: bool, measured: impl Into<String>, expected: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub(super) fn new(
+        passed: bool,
+        measured: impl Into<String>,
+        expected: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         let fix = if passed { String::new() } else { fix.into() };
         Self {
             name: CheckName::Unnamed,
@@ -84,16 +94,25 @@ impl CheckResult {
     }
 
     /// Creates a passed result that is displayed even without `-v`.
-    pub(super) fn passed_with_caveat(measured: impl Into<String>, expected: impl Into<String>) -> Self {
+    pub(super) fn passed_with_caveat(
+        measured: impl Into<String>,
+        expected: impl Into<String>,
+    ) -> Self {
         Self { has_caveat: true, ..Self::new(true, measured, expected, "") }
     }
 
-    /// Creates a failed result that is flagged as inconclusive, because the relevant state could not be determined.
-    pub(super) fn inconclusive(measured: impl Into<String>, expected: impl Into<String>, fix: impl Into<String>) -> Self {
+    /// Creates a failed result that is flagged as inconclusive, because the relevant state could
+    /// not be determined.
+    pub(super) fn inconclusive(
+        measured: impl Into<String>,
+        expected: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         Self { inconclusive: true, ..Self::new(false, measured, expected, fix) }
     }
 
-    /// Creates a result that passes with `ok_message` if there are no `offenders`. Otherwise it fails and lists them after `label`.
+    /// Creates a result that passes with `ok_message` if there are no `offenders`. Otherwise it
+    /// fails and lists them after `label`.
     pub(super) fn fail_if_any(
         label: &str,
         offenders: &[impl Borrow<str>],
@@ -101,27 +120,46 @@ impl CheckResult {
         expected: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        let measured = if offenders.is_empty() { ok_message.into() } else { format!("{label}: {}", offenders.join(", ")) };
+        let measured = if offenders.is_empty() {
+            ok_message.into()
+        } else {
+            format!("{label}: {}", offenders.join(", "))
+        };
         Self::new(offenders.is_empty(), measured, expected, fix)
     }
 
-    /// Creates a result that passes with `ok_message` if there are no `faults`. Otherwise it fails and lists them; each fault is a complete
-    /// clause.
+    /// Creates a result that passes with `ok_message` if there are no `faults`. Otherwise it fails
+    /// and lists them; each fault is a complete clause.
     pub(super) fn from_faults(
         faults: &[String],
         ok_message: impl Into<String>,
         expected: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self::new(faults.is_empty(), if faults.is_empty() { ok_message.into() } else { faults.join("; ") }, expected, fix)
+        Self::new(
+            faults.is_empty(),
+            if faults.is_empty() { ok_message.into() } else { faults.join("; ") },
+            expected,
+            fix,
+        )
     }
 
     /// Checks that none of these chunkservers was put into maintenance mode.
-    pub(super) fn check_none_in_maintenance<'a>(report: &ClusterReport, others: impl Iterator<Item = &'a ChunkserverInfo>) -> Self {
-        let in_maintenance: Vec<String> =
-            others.filter(|s| s.maintenance == MaintenanceMode::On).map(|s| report.describe_maintenance(s)).collect();
+    pub(super) fn check_none_in_maintenance<'a>(
+        report: &ClusterReport,
+        others: impl Iterator<Item = &'a ChunkserverInfo>,
+    ) -> Self {
+        let in_maintenance: Vec<String> = others
+            .filter(|s| s.maintenance == MaintenanceMode::On)
+            .map(|s| report.describe_maintenance(s))
+            .collect();
         let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
-        Self::new(in_maintenance.is_empty(), join_or_none(&in_maintenance), "no other chunkserver in maintenance", fix)
+        Self::new(
+            in_maintenance.is_empty(),
+            join_or_none(&in_maintenance),
+            "no other chunkserver in maintenance",
+            fix,
+        )
     }
 
     /// Creates the failed result for a node that could not be surveyed.
@@ -136,7 +174,14 @@ impl CheckResult {
 
     /// Completes the result of a check with its name, and writes it to the debug log.
     pub(super) fn with_name(self, name: CheckName) -> Self {
-        tracing::debug!(target: "check", %name, passed = self.passed, measured = self.measured, wanted = self.expected, "evaluated");
+        tracing::debug!(
+            target: "check",
+            %name,
+            passed = self.passed,
+            measured = self.measured,
+            wanted = self.expected,
+            "evaluated"
+        );
         Self { name, ..self }
     }
 }
@@ -146,8 +191,8 @@ pub(super) fn join_or_none(names: &[impl Borrow<str>]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// Declares an enum of the checks that playbooks can name. Each variant has the [`CheckName`] of the same identifier and a function that
-/// evaluates it. Deserializing any other name fails.
+/// Declares an enum of the checks that playbooks can name. Each variant has the [`CheckName`] of
+/// the same identifier and a function that evaluates it. Deserializing any other name fails.
 macro_rules! playbook_checks {
     ($(#[$doc:meta])* $kind:ident, $noun:literal, $function:ty { $($variant:ident => $evaluate:path,)* }) => {
         $(#[$doc])*
@@ -209,7 +254,8 @@ playbook_checks! {
 }
 
 playbook_checks! {
-    /// A check that a playbook can list under `verify`. It compares the state before the change with the current one.
+    /// A check that a playbook can list under `verify`. It compares the state before the change
+    /// with the current one.
     PostChangeCheck, "check", fn(&CheckContext, &CheckContext) -> CheckResult {
         OneMasterAnswers => after_switchover::check_master_answers_at_vip,
         TargetIsActive => after_switchover::check_target_is_active,
@@ -231,8 +277,13 @@ pub fn run_preflight_checks(checks: &[PreflightCheck], context: &CheckContext) -
     checks.iter().map(|&check| check.evaluator()(context).with_name(check.into())).collect()
 }
 
-/// Evaluates the post-change checks, which compare the state `before` a change with the state `now`, and returns one result for each.
-pub fn run_post_change_checks(checks: &[PostChangeCheck], before: &CheckContext, now: &CheckContext) -> Vec<CheckResult> {
+/// Evaluates the post-change checks, which compare the state `before` a change with the state
+/// `now`, and returns one result for each.
+pub fn run_post_change_checks(
+    checks: &[PostChangeCheck],
+    before: &CheckContext,
+    now: &CheckContext,
+) -> Vec<CheckResult> {
     checks.iter().map(|&check| check.evaluator()(before, now).with_name(check.into())).collect()
 }
 
@@ -252,8 +303,8 @@ impl CheckContext<'_> {
         self.report.master_report()
     }
 
-    /// Returns the id of the file system. MooseFS 4 reports it; otherwise it comes from the header of the metadata on the volume that
-    /// `node` has mounted.
+    /// Returns the id of the file system. MooseFS 4 reports it; otherwise it comes from the header
+    /// of the metadata on the volume that `node` has mounted.
     fn metadata_id(&self, node: &Node) -> Option<u64> {
         let on_volume = || self.facts(node).and_then(|f| f.moosefs.data.filesystem_id());
         self.master_report().and_then(|t| t.info.metadata_id).or_else(on_volume)
@@ -267,7 +318,9 @@ mod tests {
     use moosefs::protocol::MetadataSaveStatus;
 
     use super::*;
-    use crate::fact::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, TimedSuspension};
+    use crate::fact::ha_report::{
+        MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, TimedSuspension,
+    };
     use crate::fact::moosefs::MetadataFileStat;
     use crate::health::testing::{self, saved_header};
     use crate::inventory::layout::high_availability as ha_layout;
@@ -285,19 +338,25 @@ mod tests {
         fn healthy() -> Self {
             let mut world = StepFixture::new();
             for node in ["node1", "node2"] {
-                for unit in [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT] {
+                for unit in
+                    [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT]
+                {
                     world.set_unit(node, unit, "active", "");
                 }
-                world.facts_mut(node).moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved_header(ID));
+                world
+                    .facts_mut(node)
+                    .moosefs
+                    .metalogger
+                    .headers
+                    .insert("metadata_ml.mfs.back".to_owned(), saved_header(ID));
                 world.set_file(node, "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = x\n", 0o640);
             }
             let active = world.facts_mut("node1");
             active.moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(ID));
-            active
-                .moosefs
-                .data
-                .files
-                .insert("metadata.mfs.back".to_owned(), MetadataFileStat { size: 100 << 20, ..MetadataFileStat::default() });
+            active.moosefs.data.files.insert(
+                "metadata.mfs.back".to_owned(),
+                MetadataFileStat { size: 100 << 20, ..MetadataFileStat::default() },
+            );
             active.system.free.insert("/data/drbd".to_owned(), 300 << 20);
             Self { world, report: testing::healthy_report() }
         }
@@ -331,8 +390,12 @@ mod tests {
 
         /// Evaluates one post-change check against a cluster that was healthy before.
         fn post_change_result(&self, name: &str) -> CheckResult {
-            run_post_change_checks(&[name.to_owned().try_into().unwrap()], &SwitchoverFixture::healthy().context(), &self.context())
-                .remove(0)
+            run_post_change_checks(
+                &[name.to_owned().try_into().unwrap()],
+                &SwitchoverFixture::healthy().context(),
+                &self.context(),
+            )
+            .remove(0)
         }
 
         /// Returns the names and messages of the failing preflight checks of a switchover.
@@ -341,10 +404,15 @@ mod tests {
             summarize_failures(run_preflight_checks(&names, &self.context()))
         }
 
-        /// Returns the names and messages of the failing checks after a switchover from a healthy cluster.
+        /// Returns the names and messages of the failing checks after a switchover from a healthy
+        /// cluster.
         fn failed_post_change_checks(&self) -> (Vec<&'static str>, String) {
             let names = crate::playbook::load_embedded_playbook("failover").unwrap().verify;
-            summarize_failures(run_post_change_checks(&names, &SwitchoverFixture::healthy().context(), &self.context()))
+            summarize_failures(run_post_change_checks(
+                &names,
+                &SwitchoverFixture::healthy().context(),
+                &self.context(),
+            ))
         }
     }
 
@@ -354,18 +422,33 @@ mod tests {
         assert!(PostChangeCheck::try_from("sessions-bakc".to_owned()).is_err());
         let fixture = SwitchoverFixture::healthy();
         let context = fixture.context();
-        assert_eq!(run_preflight_checks(PreflightCheck::ALL, &context).len(), PreflightCheck::ALL.len());
-        assert_eq!(run_post_change_checks(PostChangeCheck::ALL, &context, &context).len(), PostChangeCheck::ALL.len());
+        assert_eq!(
+            run_preflight_checks(PreflightCheck::ALL, &context).len(),
+            PreflightCheck::ALL.len()
+        );
+        assert_eq!(
+            run_post_change_checks(PostChangeCheck::ALL, &context, &context).len(),
+            PostChangeCheck::ALL.len()
+        );
     }
 
-    /// Returns the names and messages of the failed results, and asserts that each of them is fully described.
+    /// Returns the names and messages of the failed results, and asserts that each of them is fully
+    /// described.
     fn summarize_failures(results: Vec<CheckResult>) -> (Vec<&'static str>, String) {
         let failed: Vec<CheckResult> = results.into_iter().filter(|a| !a.passed).collect();
-        assert!(failed.iter().all(|a| !a.fix.is_empty() && !a.expected.is_empty() && !a.measured.is_empty()));
-        (failed.iter().map(|a| a.name.as_str()).collect(), failed.iter().map(|a| format!("{}\n", a.measured)).collect())
+        assert!(
+            failed
+                .iter()
+                .all(|a| !a.fix.is_empty() && !a.expected.is_empty() && !a.measured.is_empty())
+        );
+        (
+            failed.iter().map(|a| a.name.as_str()).collect(),
+            failed.iter().map(|a| format!("{}\n", a.measured)).collect(),
+        )
     }
 
-    /// The checks that must fail, a part of their messages, and the function that injects the fault.
+    /// The checks that must fail, a part of their messages, and the function that injects the
+    /// fault.
     type FailureCase = (&'static [&'static str], &'static str, fn(&mut SwitchoverFixture));
 
     fn assert_failure_cases(
@@ -377,7 +460,10 @@ mod tests {
             let mut fixture = start();
             inject_fault(&mut fixture);
             let (failed, messages) = evaluate(&fixture);
-            assert!(failed == *names && messages.contains(text), "{names:?}, {text:?}: {failed:?}, {messages}");
+            assert!(
+                failed == *names && messages.contains(text),
+                "{names:?}, {text:?}: {failed:?}, {messages}"
+            );
         }
     }
 
@@ -386,31 +472,56 @@ mod tests {
         let cases: &[FailureCase] = &[
             (&[], "", |_| {}),
             (&["replication-in-sync"], "SyncSource", |s| {
-                s.report.set_drbd_state("node1", "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----")
+                s.report.set_drbd_state(
+                    "node1",
+                    "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----",
+                )
             }),
-            (&["one-active"], "virtual IP: node1 and node2", |s| s.report.node_mut("node2").vip_present = Some(true)),
+            (&["one-active"], "virtual IP: node1 and node2", |s| {
+                s.report.node_mut("node2").vip_present = Some(true)
+            }),
             (&["one-active"], "Primary: nobody", |s| {
-                s.report.set_drbd_state("node1", "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----")
+                s.report.set_drbd_state(
+                    "node1",
+                    "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----",
+                )
             }),
             (&["standby-ready"], "neither the peer", |s| {
                 let agent = s.report.agent_mut("node2");
                 agent.healthy = false;
-                agent.note = "neither the peer nor a majority of the witnesses can be reached".to_owned();
+                agent.note =
+                    "neither the peer nor a majority of the witnesses can be reached".to_owned();
                 agent.unhealthy_reason = Some(agent_status::UnhealthyReason::NoQuorum);
             }),
             (&["standby-ready"], "node2 could not take over: there is no user mfs", |s| {
-                s.report.agent_mut("node2").obstacles.extend(PromotionObstacle::parse("account there is no user mfs", &Default::default()));
+                s.report.agent_mut("node2").obstacles.extend(PromotionObstacle::parse(
+                    "account there is no user mfs",
+                    &Default::default(),
+                ));
             }),
-            (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| s.report.block_client_port("node2")),
+            (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| {
+                s.report.block_client_port("node2")
+            }),
             (&["takeover-runs"], "keepalived.service on node2", |s| {
                 s.world.facts_mut("node2").units.0.remove(ha_layout::KEEPALIVED_UNIT);
             }),
-            (&["takeover-runs"], "automatic failover on node1 is paused for another 90 s (patching)", |s| {
-                s.world.facts_mut("node1").ha_agent.hold =
-                    Some(TimedSuspension { seconds_left: 90, reason: "patching".to_owned(), set_by: String::new() });
-            }),
+            (
+                &["takeover-runs"],
+                "automatic failover on node1 is paused for another 90 s (patching)",
+                |s| {
+                    s.world.facts_mut("node1").ha_agent.hold = Some(TimedSuspension {
+                        seconds_left: 90,
+                        reason: "patching".to_owned(),
+                        set_by: String::new(),
+                    });
+                },
+            ),
             (&["standby-clean"], "metadata.mfs", |s| {
-                s.world.facts_mut("node2").mounts.dir_entries.insert("/data/drbd".to_owned(), vec!["metadata.mfs".to_owned()]);
+                s.world
+                    .facts_mut("node2")
+                    .mounts
+                    .dir_entries
+                    .insert("/data/drbd".to_owned(), vec!["metadata.mfs".to_owned()]);
             }),
             (&["same-configuration"], "/etc/mfs/mfsmaster.cfg", |s| {
                 s.world.set_file("node2", "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = y\n", 0o640)
@@ -420,30 +531,52 @@ mod tests {
                 s.world.set_file("node1", ha_layout::HA_CONF, "VIP=172.16.0.47\n", 0o600);
                 s.world.set_file("node2", ha_layout::HA_CONF, "VIP=172.16.0.46\n", 0o600);
             }),
-            (&["configuration-tried"], "node2: mfsmaster would not start: no exports defined !!!", |s| {
-                let refused = vec!["mfsmaster would not start: no exports defined !!!".to_owned()];
-                s.world.facts_mut("node2").ha_agent.trial = Some(MasterTrialResult { skipped_reason: None, rejections: refused });
-            }),
+            (
+                &["configuration-tried"],
+                "node2: mfsmaster would not start: no exports defined !!!",
+                |s| {
+                    let refused =
+                        vec!["mfsmaster would not start: no exports defined !!!".to_owned()];
+                    s.world.facts_mut("node2").ha_agent.trial =
+                        Some(MasterTrialResult { skipped_reason: None, rejections: refused });
+                },
+            ),
             (&["volume-space"], "199.0 MiB free", |s| {
                 s.world.facts_mut("node1").system.free.insert("/data/drbd".to_owned(), 199 << 20);
             }),
             (&["volume-space"], "the volume is full: 20 of 505 MiB free, no reserve", |s| {
-                s.world.facts_mut("node1").ha_agent.space = MetadataVolumeSpace::parse("full 20 505 0");
+                s.world.facts_mut("node1").ha_agent.space =
+                    MetadataVolumeSpace::parse("full 20 505 0");
             }),
             (&["volume-space"], "not known", |s| {
                 s.world.facts_mut("node1").system.free.clear();
             }),
-            (&["metadata-stored"], "saving failed", |s| s.report.master_report_mut().info.last_save_status = MetadataSaveStatus::Checksum),
-            (&["chunkservers-connected"], "node4", |s| s.report.master_report_mut().chunkservers[1].connected = false),
+            (&["metadata-stored"], "saving failed", |s| {
+                s.report.master_report_mut().info.last_save_status = MetadataSaveStatus::Checksum
+            }),
+            (&["chunkservers-connected"], "node4", |s| {
+                s.report.master_report_mut().chunkservers[1].connected = false
+            }),
             (&["metaloggers-current"], "node2 is not connected", |s| {
                 s.report.master_report_mut().metaloggers.pop();
             }),
             (&["metaloggers-current"], "another file system", |s| {
-                s.world.facts_mut("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved_header(7));
+                s.world
+                    .facts_mut("node2")
+                    .moosefs
+                    .metalogger
+                    .headers
+                    .insert("metadata_ml.mfs.back".to_owned(), saved_header(7));
             }),
-            (&["metaloggers-current"], "no full copy", |s| s.world.facts_mut("node1").moosefs.metalogger.headers.clear()),
+            (&["metaloggers-current"], "no full copy", |s| {
+                s.world.facts_mut("node1").moosefs.metalogger.headers.clear()
+            }),
         ];
-        assert_failure_cases(cases, SwitchoverFixture::healthy, SwitchoverFixture::failed_preflight_checks);
+        assert_failure_cases(
+            cases,
+            SwitchoverFixture::healthy,
+            SwitchoverFixture::failed_preflight_checks,
+        );
     }
 
     /// With hundreds of millions of files, saving takes a quarter of each hour.
@@ -452,15 +585,21 @@ mod tests {
         let mut fixture = SwitchoverFixture::healthy();
         let facts = fixture.world.facts_mut("node1");
         facts.system.free.insert("/data/drbd".to_owned(), 150 << 20);
-        facts
-            .moosefs
-            .data
-            .files
-            .insert("metadata.mfs.back.tmp".to_owned(), MetadataFileStat { size: 60 << 20, ..MetadataFileStat::default() });
+        facts.moosefs.data.files.insert(
+            "metadata.mfs.back.tmp".to_owned(),
+            MetadataFileStat { size: 60 << 20, ..MetadataFileStat::default() },
+        );
         assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
         fixture.world.facts_mut("node1").moosefs.data.files.remove("metadata.mfs.back.tmp");
         let result = fixture.preflight_result("volume-space");
-        assert!(!result.passed && result.fix.contains("/data/drbd/.mfsctl-restore/RUN and /data/drbd/.mfs-ha/TIME"), "{}", result.fix);
+        assert!(
+            !result.passed
+                && result
+                    .fix
+                    .contains("/data/drbd/.mfsctl-restore/RUN and /data/drbd/.mfs-ha/TIME"),
+            "{}",
+            result.fix
+        );
     }
 
     /// A system update is applied to the standby first and to the other master after a switchover.
@@ -486,20 +625,29 @@ mod tests {
         );
         assert_eq!(fixture(four, old).failed_preflight_checks().0, ["same-versions"]);
         assert!(
-            target_can_take_over(&fixture(old, four).context()) && !target_can_take_over(&fixture(four, old).context()),
+            target_can_take_over(&fixture(old, four).context())
+                && !target_can_take_over(&fixture(four, old).context()),
             "nobody can accept that"
         );
-        assert!(!target_can_take_over(&SwitchoverFixture::healthy().context()), "without a version nothing is known");
+        assert!(
+            !target_can_take_over(&SwitchoverFixture::healthy().context()),
+            "without a version nothing is known"
+        );
         let fix = fixture(old, four).preflight_result("same-versions").fix;
         assert!(
-            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` switches over") && fix.contains("node1 too: it cannot read what node2"),
+            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` switches over")
+                && fix.contains("node1 too: it cannot read what node2"),
             "{fix}"
         );
         let fix = fixture(four, old).preflight_result("same-versions").fix;
-        assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"), "{fix}");
+        assert!(
+            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"),
+            "{fix}"
+        );
     }
 
-    /// A nightly update has replaced the packages on both masters, and the old mfsmaster is still running.
+    /// A nightly update has replaced the packages on both masters, and the old mfsmaster is still
+    /// running.
     #[test]
     fn irreversible_version_change_must_be_accepted_by_operator() {
         let mut fixture = SwitchoverFixture::healthy();
@@ -513,22 +661,42 @@ mod tests {
         assert_eq!(installed("4.57.6-1", "4.57.6-1"), ["same-versions"]);
         assert!(target_can_take_over(&fixture.context()));
         let restart = check_metadata_format_reversible(&fixture.context(), fixture.context().from);
-        assert!(restart.is_some_and(|result| result.measured == "MooseFS 3.0.117 runs, node1 would start 4.57.6"));
-        // Masters that were built by hand may have run so for years, and could not be upgraded before they are adopted.
+        assert!(restart.is_some_and(
+            |result| result.measured == "MooseFS 3.0.117 runs, node1 would start 4.57.6"
+        ));
+        // Masters that were built by hand may have run so for years, and could not be upgraded
+        // before they are adopted.
         let adoption = crate::playbook::load_embedded_playbook("adopt").unwrap().gates;
-        assert_eq!(summarize_failures(run_preflight_checks(&adoption, &fixture.context())).0, Vec::<&str>::new());
+        assert_eq!(
+            summarize_failures(run_preflight_checks(&adoption, &fixture.context())).0,
+            Vec::<&str>::new()
+        );
         let fix = fixture.preflight_result("same-versions").fix;
-        assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up") && fix.contains("MooseFS 3.0.117 cannot read"), "{fix}");
-        fixture.report.master_report_mut().version = moosefs::protocol::ReleaseVersion::new(4, 57, 6);
+        assert!(
+            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up")
+                && fix.contains("MooseFS 3.0.117 cannot read"),
+            "{fix}"
+        );
+        fixture.report.master_report_mut().version =
+            moosefs::protocol::ReleaseVersion::new(4, 57, 6);
         assert_eq!(fixture.failed_preflight_checks().0, Vec::<&str>::new(), "it runs already");
     }
 
     #[test]
     fn a_master_that_is_a_chunkserver_too_has_disks_of_its_own() {
         let mut fixture = SwitchoverFixture::healthy();
-        fixture.world.node_mut("node2").roles.insert(crate::inventory::model::NodeRole::Chunkserver);
+        fixture
+            .world
+            .node_mut("node2")
+            .roles
+            .insert(crate::inventory::model::NodeRole::Chunkserver);
         for node in ["node1", "node2"] {
-            fixture.world.set_file(node, "/etc/mfs/mfshdd.cfg", &format!("# mfshdd.cfg of {node}\n/mnt/mfs1\n"), 0o640);
+            fixture.world.set_file(
+                node,
+                "/etc/mfs/mfshdd.cfg",
+                &format!("# mfshdd.cfg of {node}\n/mnt/mfs1\n"),
+                0o640,
+            );
         }
         assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
     }
@@ -536,7 +704,8 @@ mod tests {
     #[test]
     fn a_secret_that_other_resources_have_on_one_master_is_no_difference() {
         let mut fixture = SwitchoverFixture::healthy();
-        let common = |more: &str| format!("common {{\n    net {{\n        protocol C;\n{more}    }}\n}}\n");
+        let common =
+            |more: &str| format!("common {{\n    net {{\n        protocol C;\n{more}    }}\n}}\n");
         fixture.world.set_file(
             "node1",
             ha_layout::DRBD_COMMON,
@@ -545,11 +714,17 @@ mod tests {
         );
         fixture.world.set_file("node2", ha_layout::DRBD_COMMON, &common(""), 0o644);
         assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
-        fixture.world.set_file("node2", ha_layout::DRBD_COMMON, &common("        timeout 30;\n"), 0o644);
+        fixture.world.set_file(
+            "node2",
+            ha_layout::DRBD_COMMON,
+            &common("        timeout 30;\n"),
+            0o644,
+        );
         assert_eq!(fixture.failed_preflight_checks().0, ["same-configuration"]);
     }
 
-    /// `provision` updates one master after the other, and the updated one may have to take over before the run ends.
+    /// `provision` updates one master after the other, and the updated one may have to take over
+    /// before the run ends.
     #[test]
     fn ha_script_may_differ_in_version_but_not_by_edits() {
         let mut fixture = SwitchoverFixture::healthy();
@@ -567,7 +742,12 @@ mod tests {
         let mut fixture = SwitchoverFixture::healthy();
         let path = ha_layout::drbd_resource_file(&fixture.world.cluster);
         fixture.world.set_file("node1", &path, "resource mfs {\n}\n", 0o600);
-        fixture.world.set_file("node2", &path, "resource mfs {\n    options {\n        auto-promote no;\n    }\n}\n", 0o600);
+        fixture.world.set_file(
+            "node2",
+            &path,
+            "resource mfs {\n    options {\n        auto-promote no;\n    }\n}\n",
+            0o600,
+        );
         for (version, failed) in [("8.4.11", vec!["same-configuration"]), ("9.2.8", vec![])] {
             fixture.world.facts_mut("node1").drbd.status.version = Some("8.4.11".to_owned());
             fixture.world.facts_mut("node2").drbd.status.version = Some(version.to_owned());
@@ -580,9 +760,14 @@ mod tests {
         let mut fixture = SwitchoverFixture::healthy();
         let active = fixture.report.node_mut("node1");
         active.vip_present = Some(false);
-        active.local.as_mut().unwrap().previous_vips = vec![std::net::Ipv4Addr::new(172, 16, 0, 46)];
+        active.local.as_mut().unwrap().previous_vips =
+            vec![std::net::Ipv4Addr::new(172, 16, 0, 46)];
         let fix = fixture.preflight_result("one-active").fix;
-        assert!(fix.starts_with("172.16.0.46 is still in use") && fix.contains("run `mfsctl provision`"), "{fix}");
+        assert!(
+            fix.starts_with("172.16.0.46 is still in use")
+                && fix.contains("run `mfsctl provision`"),
+            "{fix}"
+        );
     }
 
     #[test]
@@ -590,14 +775,24 @@ mod tests {
         let mut fixture = SwitchoverFixture::healthy();
         fixture.report.master = MasterQueryResult::silent("connection refused");
         let (failed, messages) = fixture.failed_preflight_checks();
-        assert_eq!(failed, ["master-answers", "metadata-stored", "chunkservers-connected", "metaloggers-current"], "{messages}");
+        assert_eq!(
+            failed,
+            ["master-answers", "metadata-stored", "chunkservers-connected", "metaloggers-current"],
+            "{messages}"
+        );
         let mut fixture = SwitchoverFixture::healthy();
         fixture.report.make_unreachable("node2");
         fixture.world.state.insert("node2".to_owned(), Err("no route to host".to_owned()));
         let (failed, messages) = fixture.failed_preflight_checks();
-        for check in
-            ["one-active", "standby-ready", "replication-in-sync", "takeover-runs", "standby-clean", "same-versions", "same-configuration"]
-        {
+        for check in [
+            "one-active",
+            "standby-ready",
+            "replication-in-sync",
+            "takeover-runs",
+            "standby-clean",
+            "same-versions",
+            "same-configuration",
+        ] {
             assert!(failed.contains(&check), "{check}: {messages}");
         }
     }
@@ -606,31 +801,67 @@ mod tests {
     fn each_post_change_check_fails_for_its_own_reason() {
         let cases: &[FailureCase] = &[
             (&[], "", |_| {}),
-            (&["target-is-active", "old-master-inactive", "metadata-id-same"], "", |s| *s = SwitchoverFixture::healthy()),
-            (&["old-master-inactive"], "still: mounted", |s| s.report.node_mut("node1").volume_mounted = Some(true)),
-            (&["target-is-active"], "not: address", |s| s.report.node_mut("node2").vip_present = Some(false)),
-            (&["metadata-id-same"], "0000000000000007", |s| {
-                s.world.facts_mut("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(7));
+            (&["target-is-active", "old-master-inactive", "metadata-id-same"], "", |s| {
+                *s = SwitchoverFixture::healthy()
             }),
-            (&["metadata-version-not-lower"], "10412", |s| s.report.master_report_mut().info.metadata_version = 10_412),
-            (&["chunkservers-back"], "node3", |s| s.report.master_report_mut().chunkservers[0].connected = false),
-            (&["sessions-back"], "/mnt/mfs on node7", |s| s.report.master_report_mut().sessions[1].connections = 0),
-            (&["chunks-not-worse"], "5 missing", |s| s.report.master_report_mut().chunks.all.missing = 5),
+            (&["old-master-inactive"], "still: mounted", |s| {
+                s.report.node_mut("node1").volume_mounted = Some(true)
+            }),
+            (&["target-is-active"], "not: address", |s| {
+                s.report.node_mut("node2").vip_present = Some(false)
+            }),
+            (&["metadata-id-same"], "0000000000000007", |s| {
+                s.world
+                    .facts_mut("node2")
+                    .moosefs
+                    .data
+                    .headers
+                    .insert("metadata.mfs.back".to_owned(), saved_header(7));
+            }),
+            (&["metadata-version-not-lower"], "10412", |s| {
+                s.report.master_report_mut().info.metadata_version = 10_412
+            }),
+            (&["chunkservers-back"], "node3", |s| {
+                s.report.master_report_mut().chunkservers[0].connected = false
+            }),
+            (&["sessions-back"], "/mnt/mfs on node7", |s| {
+                s.report.master_report_mut().sessions[1].connections = 0
+            }),
+            (&["chunks-not-worse"], "5 missing", |s| {
+                s.report.master_report_mut().chunks.all.missing = 5
+            }),
             (&["replication-in-sync-again"], "WFConnection", |s| {
-                s.report.set_drbd_state("node2", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----")
+                s.report.set_drbd_state(
+                    "node2",
+                    "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----",
+                )
             }),
         ];
-        assert_failure_cases(cases, SwitchoverFixture::after_switchover, SwitchoverFixture::failed_post_change_checks);
+        assert_failure_cases(
+            cases,
+            SwitchoverFixture::after_switchover,
+            SwitchoverFixture::failed_post_change_checks,
+        );
     }
 
-    /// The message "another file system" makes operators stop everything, so it appears only if another id was actually read.
+    /// The message "another file system" makes operators stop everything, so it appears only if
+    /// another id was actually read.
     #[test]
     fn unreadable_metadata_id_is_not_reported_as_another_file_system() {
         let mut now = SwitchoverFixture::after_switchover();
         now.world.facts_mut("node2").moosefs.data.headers.clear();
         assert!(!now.post_change_result("metadata-id-same").fix.contains("another file system"));
-        now.world.facts_mut("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(7));
-        assert!(now.post_change_result("metadata-id-same").fix.starts_with("STOP: this is another file system"));
+        now.world
+            .facts_mut("node2")
+            .moosefs
+            .data
+            .headers
+            .insert("metadata.mfs.back".to_owned(), saved_header(7));
+        assert!(
+            now.post_change_result("metadata-id-same")
+                .fix
+                .starts_with("STOP: this is another file system")
+        );
     }
 
     #[test]
@@ -652,17 +883,28 @@ mod tests {
         };
         let whole = format!("whole 10413 {ID:016x}");
         assert_eq!(failure_message(Some(&whole)), "");
-        assert_eq!(failure_message(Some(&whole.replace("10413", "10500"))), "", "a later version is what the last changes made");
+        assert_eq!(
+            failure_message(Some(&whole.replace("10413", "10500"))),
+            "",
+            "a later version is what the last changes made"
+        );
         assert!(failure_message(Some(&whole.replace("10413", "10412"))).contains("10412"));
-        assert!(failure_message(Some(&whole.replace("5b0e", "6b0e"))).contains("6B0E"), "another file system");
-        assert!(failure_message(Some("torn metadata.mfs is missing or incomplete")).contains("metadata.mfs is missing or incomplete"));
+        assert!(
+            failure_message(Some(&whole.replace("5b0e", "6b0e"))).contains("6B0E"),
+            "another file system"
+        );
+        assert!(
+            failure_message(Some("torn metadata.mfs is missing or incomplete"))
+                .contains("metadata.mfs is missing or incomplete")
+        );
         assert!(failure_message(None).contains("not known"));
     }
 
     #[test]
     fn a_split_brain_blocks_a_restore_while_the_masters_reconnect() {
         use crate::fact::drbd::BackingContent::{Blank, Drbd};
-        const SPLIT_BRAIN: &[&str] = &["block drbd0: Split-Brain detected but unresolved, dropping connection!"];
+        const SPLIT_BRAIN: &[&str] =
+            &["block drbd0: Split-Brain detected but unresolved, dropping connection!"];
         for (connection, log, peer_backing, passes) in [
             ("StandAlone", &[][..], Drbd, false),
             ("WFConnection", SPLIT_BRAIN, Drbd, false),
@@ -672,13 +914,22 @@ mod tests {
             ("Connected", SPLIT_BRAIN, Drbd, true),
         ] {
             let mut fixture = SwitchoverFixture::healthy();
-            let state = format!("cs:{connection} ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----");
+            let state =
+                format!("cs:{connection} ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----");
             for (node, backing) in [("node1", peer_backing), ("node2", Drbd)] {
-                fixture.world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"));
+                fixture.world.set_proc_drbd(
+                    node,
+                    &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"),
+                );
                 fixture.world.facts_mut(node).drbd.backing = backing;
             }
-            fixture.world.facts_mut("node2").drbd.kernel_log = log.iter().map(|line| (*line).to_owned()).collect();
-            assert_eq!(fixture.preflight_result("restore-no-split-brain").passed, passes, "{connection}, {log:?}");
+            fixture.world.facts_mut("node2").drbd.kernel_log =
+                log.iter().map(|line| (*line).to_owned()).collect();
+            assert_eq!(
+                fixture.preflight_result("restore-no-split-brain").passed,
+                passes,
+                "{connection}, {log:?}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Decides whether missing chunks are permanently lost. Only then may a file be repaired, which gives them up. Start with
-//! [`reasons_chunks_may_return`].
+//! Decides whether missing chunks are permanently lost. Only then may a file be repaired, which
+//! gives them up. Start with [`reasons_chunks_may_return`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -8,21 +8,34 @@ use moosefs::protocol::{ChunkMatrix, ChunkserverDisk, MaintenanceMode, MasterRep
 
 use crate::inventory::model::{Cluster, NodeRole};
 
-/// Returns advice for chunks that lack copies. The master replicates a chunk that still has a copy, but a chunk without any may be
-/// permanently lost.
+/// Returns advice for chunks that lack copies. The master replicates a chunk that still has a copy,
+/// but a chunk without any may be permanently lost.
 pub fn incomplete_chunks_fix(chunks: &ChunkMatrix) -> &'static str {
     if chunks.all.missing > 0 && chunks.progress.is_settled() {
-        "bring back offline chunkservers and disks (`mfsctl status`); if files are permanently lost: `mfsctl file check` lists them, and \
-         `mfsctl file repair PATH` recovers or gives up their missing chunks"
+        "bring back offline chunkservers and disks (`mfsctl status`); if files are permanently \
+         lost: `mfsctl file check` lists them, and `mfsctl file repair PATH` recovers or gives up \
+         their missing chunks"
     } else {
-        "bring missing chunkservers back and wait until every chunk is fully replicated (`mfsctl status`), then run this again"
+        "bring missing chunkservers back and wait until every chunk is fully replicated (`mfsctl \
+         status`), then run this again"
     }
 }
 
-/// Returns the reasons why missing chunks may still reappear. It is empty if every chunkserver is connected and has reported all its
-/// chunks. `given_up_nodes` names the chunkservers that will never return.
-pub fn reasons_chunks_may_return(cluster: &Cluster, master_report: &MasterReport, given_up_nodes: &[String]) -> Vec<String> {
-    let name = |address| cluster.nodes.iter().find(|n| n.address == address).map_or_else(|| format!("{address}"), |n| n.name.clone());
+/// Returns the reasons why missing chunks may still reappear. It is empty if every chunkserver is
+/// connected and has reported all its chunks. `given_up_nodes` names the chunkservers that will
+/// never return.
+pub fn reasons_chunks_may_return(
+    cluster: &Cluster,
+    master_report: &MasterReport,
+    given_up_nodes: &[String],
+) -> Vec<String> {
+    let name = |address| {
+        cluster
+            .nodes
+            .iter()
+            .find(|n| n.address == address)
+            .map_or_else(|| format!("{address}"), |n| n.name.clone())
+    };
     let mut reasons = Vec::new();
     for (server, node) in master_report.chunkservers.iter().map(|s| (s, name(s.address))) {
         let is_given_up = given_up_nodes.contains(&node);
@@ -34,34 +47,63 @@ pub fn reasons_chunks_may_return(cluster: &Cluster, master_report: &MasterReport
             reasons.push(format!("the chunkserver {node} is offline"));
         }
     }
-    for node in cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| !given_up_nodes.contains(&n.name)) {
-        if !master_report.chunkservers.iter().any(|s| cluster.source_addresses(node).any(|address| address == s.address)) {
-            reasons.push(format!("the chunkserver {} is in the inventory, but the master does not know it", node.name));
+    for node in
+        cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| !given_up_nodes.contains(&n.name))
+    {
+        if !master_report
+            .chunkservers
+            .iter()
+            .any(|s| cluster.source_addresses(node).any(|address| address == s.address))
+        {
+            reasons.push(format!(
+                "the chunkserver {} is in the inventory, but the master does not know it",
+                node.name
+            ));
         }
     }
     let progress = master_report.chunks.progress;
     if progress.connecting || progress.disconnecting {
-        reasons.push("the master is still counting the chunks of a chunkserver that connected or disconnected".to_owned());
+        reasons.push(
+            "the master is still counting the chunks of a chunkserver that connected or \
+             disconnected"
+                .to_owned(),
+        );
     }
     reasons
 }
 
-/// Returns the address and port of each connected chunkserver that is not in the inventory. Chunks may be on their disks too.
-pub fn unlisted_chunkservers(cluster: &Cluster, master_report: &MasterReport) -> Vec<(Ipv4Addr, u16)> {
-    let known: BTreeSet<Ipv4Addr> =
-        cluster.nodes_with_role(NodeRole::Chunkserver).flat_map(|node| cluster.source_addresses(node)).collect();
-    master_report.chunkservers.iter().filter(|s| s.connected && !known.contains(&s.address)).map(|s| (s.address, s.port)).collect()
+/// Returns the address and port of each connected chunkserver that is not in the inventory. Chunks
+/// may be on their disks too.
+pub fn unlisted_chunkservers(
+    cluster: &Cluster,
+    master_report: &MasterReport,
+) -> Vec<(Ipv4Addr, u16)> {
+    let known: BTreeSet<Ipv4Addr> = cluster
+        .nodes_with_role(NodeRole::Chunkserver)
+        .flat_map(|node| cluster.source_addresses(node))
+        .collect();
+    master_report
+        .chunkservers
+        .iter()
+        .filter(|s| s.connected && !known.contains(&s.address))
+        .map(|s| (s.address, s.port))
+        .collect()
 }
 
-/// The disks of each chunkserver, or the reason why they are unknown. The key is the node's name, or the address of a chunkserver outside
-/// the inventory.
+/// The disks of each chunkserver, or the reason why they are unknown. The key is the node's name,
+/// or the address of a chunkserver outside the inventory.
 pub type DisksByChunkserver = BTreeMap<String, Result<Vec<ChunkserverDisk>, String>>;
 
-/// Describes each disk that may hold chunks but is not in use. `given_up_disks` names the disks that will never return, such as
-/// `node5:/mnt/mfs2`.
+/// Describes each disk that may hold chunks but is not in use. `given_up_disks` names the disks
+/// that will never return, such as `node5:/mnt/mfs2`.
 ///
-/// A chunkserver connects before it has scanned its disks, and also without those that are not mounted.
-pub fn describe_unavailable_disks(cluster: &Cluster, reported: &DisksByChunkserver, given_up_disks: &[String]) -> Vec<String> {
+/// A chunkserver connects before it has scanned its disks, and also without those that are not
+/// mounted.
+pub fn describe_unavailable_disks(
+    cluster: &Cluster,
+    reported: &DisksByChunkserver,
+    given_up_disks: &[String],
+) -> Vec<String> {
     let mut reasons = Vec::new();
     for (name, disks) in reported {
         let disks = match disks {
@@ -71,9 +113,15 @@ pub fn describe_unavailable_disks(cluster: &Cluster, reported: &DisksByChunkserv
                 continue;
             }
         };
-        let expected = cluster.node(name).into_iter().flat_map(|n| &n.disks).map(|d| d.path.as_str());
-        let paths: BTreeSet<&str> = expected.chain(disks.iter().map(|d| d.path.as_str())).map(|p| p.trim_end_matches('/')).collect();
-        for path in paths.into_iter().filter(|path| !given_up_disks.contains(&format!("{name}:{path}"))) {
+        let expected =
+            cluster.node(name).into_iter().flat_map(|n| &n.disks).map(|d| d.path.as_str());
+        let paths: BTreeSet<&str> = expected
+            .chain(disks.iter().map(|d| d.path.as_str()))
+            .map(|p| p.trim_end_matches('/'))
+            .collect();
+        for path in
+            paths.into_iter().filter(|path| !given_up_disks.contains(&format!("{name}:{path}")))
+        {
             let state = match disks.iter().find(|d| d.is_at(path)) {
                 None => "is not used by the chunkserver",
                 Some(disk) if disk.scanning => "is still being scanned",
@@ -101,16 +149,30 @@ mod tests {
         let reasons_for = |change: &dyn Fn(&mut MasterReport), without: &[&str]| {
             let mut report = healthy_master_report();
             change(&mut report);
-            reasons_chunks_may_return(&reference_cluster(), &report, &to_strings(without)).join("; ")
+            reasons_chunks_may_return(&reference_cluster(), &report, &to_strings(without))
+                .join("; ")
         };
         assert_eq!(reasons_for(&|_| {}, &[]), "");
-        assert_eq!(reasons_for(&|t| t.chunkservers[2].connected = false, &[]), "the chunkserver node5 is offline");
+        assert_eq!(
+            reasons_for(&|t| t.chunkservers[2].connected = false, &[]),
+            "the chunkserver node5 is offline"
+        );
         assert_eq!(reasons_for(&|t| t.chunkservers[2].connected = false, &["node5"]), "");
-        assert_eq!(reasons_for(&|_| {}, &["node5"]), "the chunkserver node5 is connected: it cannot be given up");
-        assert_eq!(reasons_for(&|t| t.chunkservers[0].maintenance = MaintenanceMode::On, &[]), "the chunkserver node3 is in maintenance");
-        assert!(reasons_for(&|t| t.chunkservers.truncate(2), &[]).contains("node5 is in the inventory"));
+        assert_eq!(
+            reasons_for(&|_| {}, &["node5"]),
+            "the chunkserver node5 is connected: it cannot be given up"
+        );
+        assert_eq!(
+            reasons_for(&|t| t.chunkservers[0].maintenance = MaintenanceMode::On, &[]),
+            "the chunkserver node3 is in maintenance"
+        );
+        assert!(
+            reasons_for(&|t| t.chunkservers.truncate(2), &[]).contains("node5 is in the inventory")
+        );
         assert_eq!(reasons_for(&|t| t.chunkservers.truncate(2), &["node5"]), "");
-        assert!(reasons_for(&|t| t.chunks.progress.connecting = true, &[]).contains("still counting"));
+        assert!(
+            reasons_for(&|t| t.chunks.progress.connecting = true, &[]).contains("still counting")
+        );
     }
 
     #[test]
@@ -121,7 +183,10 @@ mod tests {
         chunks.all.missing = 1;
         assert!(incomplete_chunks_fix(&chunks).contains("`mfsctl file repair PATH`"));
         chunks.progress.connecting = true;
-        assert!(incomplete_chunks_fix(&chunks).contains("wait until every chunk"), "its chunkserver is just connecting");
+        assert!(
+            incomplete_chunks_fix(&chunks).contains("wait until every chunk"),
+            "its chunkserver is just connecting"
+        );
     }
 
     #[test]
@@ -132,24 +197,40 @@ mod tests {
         report.chunkservers.push(healthy_chunkserver(address, 9));
         assert_eq!(unlisted_chunkservers(&reference_cluster(), &report), [(address, 9422)]);
         let scanning = ChunkserverDisk { scanning: true, ..healthy_disk("/mnt/mfs1/") };
-        let reasons =
-            describe_unavailable_disks(&reference_cluster(), &DisksByChunkserver::from([(address.to_string(), Ok(vec![scanning]))]), &[]);
+        let reasons = describe_unavailable_disks(
+            &reference_cluster(),
+            &DisksByChunkserver::from([(address.to_string(), Ok(vec![scanning]))]),
+            &[],
+        );
         assert_eq!(reasons, ["the disk 172.16.0.99:/mnt/mfs1 is still being scanned"]);
     }
 
     #[test]
     fn chunks_may_be_on_disks_that_are_not_in_use() {
         let reasons_for = |disks: Result<Vec<ChunkserverDisk>, String>, without: &[&str]| {
-            describe_unavailable_disks(&reference_cluster(), &DisksByChunkserver::from([("node3".to_owned(), disks)]), &to_strings(without))
-                .join("; ")
+            describe_unavailable_disks(
+                &reference_cluster(),
+                &DisksByChunkserver::from([("node3".to_owned(), disks)]),
+                &to_strings(without),
+            )
+            .join("; ")
         };
         assert_eq!(reasons_for(Ok(vec![healthy_disk("/mnt/mfs1/")]), &[]), "");
-        assert_eq!(reasons_for(Ok(Vec::new()), &[]), "the disk node3:/mnt/mfs1 is not used by the chunkserver");
+        assert_eq!(
+            reasons_for(Ok(Vec::new()), &[]),
+            "the disk node3:/mnt/mfs1 is not used by the chunkserver"
+        );
         assert_eq!(reasons_for(Ok(Vec::new()), &["node3:/mnt/mfs1"]), "");
         let scanning = ChunkserverDisk { scanning: true, ..healthy_disk("/mnt/mfs1/") };
-        assert_eq!(reasons_for(Ok(vec![scanning]), &[]), "the disk node3:/mnt/mfs1 is still being scanned");
+        assert_eq!(
+            reasons_for(Ok(vec![scanning]), &[]),
+            "the disk node3:/mnt/mfs1 is still being scanned"
+        );
         let damaged = ChunkserverDisk { damaged: true, ..healthy_disk("/mnt/mfs1/") };
-        assert_eq!(reasons_for(Ok(vec![damaged]), &[]), "the disk node3:/mnt/mfs1 is out of use after errors");
+        assert_eq!(
+            reasons_for(Ok(vec![damaged]), &[]),
+            "the disk node3:/mnt/mfs1 is out of use after errors"
+        );
         assert!(reasons_for(Err("refused".to_owned()), &[]).contains("not known: refused"));
     }
 }

@@ -1,6 +1,8 @@
-//! Checks the nodes against the requirements in the manual. The entry points are [`check_node`] and [`check_clocks`].
+//! Checks the nodes against the requirements in the manual. The entry points are [`check_node`] and
+//! [`check_clocks`].
 //!
-//! The steps check the other requirements while they plan: host names, disks, the distribution and the CPU architecture.
+//! The steps check the other requirements while they plan: host names, disks, the distribution and
+//! the CPU architecture.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -17,15 +19,21 @@ use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::os::firewall::required_openings;
 
 /// The checks that can refuse a new cluster, unless the operator accepts them.
-pub const BLOCKING_CHECKS: [CheckName; 5] =
-    [CheckName::Programs, CheckName::Kernel, CheckName::FreeSpace, CheckName::Addresses, CheckName::Ports];
+pub const BLOCKING_CHECKS: [CheckName; 5] = [
+    CheckName::Programs,
+    CheckName::Kernel,
+    CheckName::FreeSpace,
+    CheckName::Addresses,
+    CheckName::Ports,
+];
 const MIN_FREE_MIB: u64 = 200;
 /// mfsmaster allocates 210 MB for an empty file system, and so does the trial of its configuration.
 const MIN_MASTER_MEMORY_MIB: u64 = 512;
 /// What the kernel leaves of 768 MiB, with which semodule is known to work.
 const MIN_SEMODULE_MEMORY_MIB: u64 = 700;
 const MAX_CLOCK_DIFFERENCE_SECS: f64 = 2.0;
-/// How many chunkservers are tried from a node that is not a master, so that the number of attempts grows linearly with the cluster.
+/// How many chunkservers are tried from a node that is not a master, so that the number of attempts
+/// grows linearly with the cluster.
 const CHUNKSERVERS_PER_NODE: usize = 3;
 
 /// A requirement that a node does not meet.
@@ -40,7 +48,12 @@ pub struct UnmetRequirement {
 }
 
 impl UnmetRequirement {
-    pub fn warning(name: CheckName, node: &str, found: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub fn warning(
+        name: CheckName,
+        node: &str,
+        found: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         Self { name, node: node.to_owned(), found: found.into(), fix: fix.into(), blocks: false }
     }
 
@@ -49,63 +62,113 @@ impl UnmetRequirement {
     }
 }
 
-/// Returns whether `node` may reach the masters only in the network of the virtual IP, where their addresses are unknown.
+/// Returns whether `node` may reach the masters only in the network of the virtual IP, where their
+/// addresses are unknown.
 fn uses_separate_network(cluster: &Cluster, node: &Node) -> bool {
     cluster.vip.interface.is_some() && !node.has_role(NodeRole::Master)
 }
 
-/// Returns the nodes that identify `node` by its address: the masters and, for a master, the witnesses.
-pub fn route_destinations<'a>(cluster: &'a Cluster, node: &'a Node) -> impl Iterator<Item = &'a Node> {
-    let is_destination =
-        |other: &&Node| other.has_role(NodeRole::Master) || (node.has_role(NodeRole::Master) && is_witness(cluster, other));
-    cluster.nodes.iter().filter(|other| other.name != node.name).filter(|_| !uses_separate_network(cluster, node)).filter(is_destination)
+/// Returns the nodes that identify `node` by its address: the masters and, for a master, the
+/// witnesses.
+pub fn route_destinations<'a>(
+    cluster: &'a Cluster,
+    node: &'a Node,
+) -> impl Iterator<Item = &'a Node> {
+    let is_destination = |other: &&Node| {
+        other.has_role(NodeRole::Master)
+            || (node.has_role(NodeRole::Master) && is_witness(cluster, other))
+    };
+    cluster
+        .nodes
+        .iter()
+        .filter(|other| other.name != node.name)
+        .filter(|_| !uses_separate_network(cluster, node))
+        .filter(is_destination)
 }
 
 /// Returns the nodes and TCP ports to which `node` must be able to connect.
 pub fn port_destinations<'a>(cluster: &'a Cluster, node: &Node) -> Vec<(&'a Node, u16)> {
     let is_master = node.has_role(NodeRole::Master);
-    let others = cluster.nodes.iter().cycle().skip_while(|other| other.name != node.name).take(cluster.nodes.len()).skip(1);
+    let others = cluster
+        .nodes
+        .iter()
+        .cycle()
+        .skip_while(|other| other.name != node.name)
+        .take(cluster.nodes.len())
+        .skip(1);
     let mut destinations = Vec::new();
-    for other in others.clone().filter(|other| is_master || (other.has_role(NodeRole::Master) && !uses_separate_network(cluster, node))) {
+    for other in others.clone().filter(|other| {
+        is_master || (other.has_role(NodeRole::Master) && !uses_separate_network(cluster, node))
+    }) {
         let uses_public_port = |port: u16| match port {
             _ if port == port_for_chunkservers(cluster) => node.has_role(NodeRole::Chunkserver),
             _ => is_master || node.has_role(NodeRole::Client),
         };
         let ports = required_openings(cluster, other).into_iter().filter_map(|opening| {
-            opening.port.filter(|port| opening.source.map_or_else(|| uses_public_port(*port), |source| source == node.address))
+            opening.port.filter(|port| {
+                opening
+                    .source
+                    .map_or_else(|| uses_public_port(*port), |source| source == node.address)
+            })
         });
         // The cluster works without its web monitor.
-        destinations.extend(ports.filter(|port| *port != cluster.moosefs.cgi_port).map(|port| (other, port)));
+        destinations.extend(
+            ports.filter(|port| *port != cluster.moosefs.cgi_port).map(|port| (other, port)),
+        );
     }
     if node.has_role(NodeRole::Client) || node.has_role(NodeRole::Chunkserver) {
-        let servers = others.filter(|other| other.has_role(NodeRole::Chunkserver)).take(CHUNKSERVERS_PER_NODE);
+        let servers = others
+            .filter(|other| other.has_role(NodeRole::Chunkserver))
+            .take(CHUNKSERVERS_PER_NODE);
         destinations.extend(servers.map(|server| (server, chunkserver_port(server))));
     }
     destinations
 }
 
 /// Returns the requirements that `node` does not meet.
-pub fn check_node(cluster: &Cluster, node: &Node, system: &SystemFacts, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
+pub fn check_node(
+    cluster: &Cluster,
+    node: &Node,
+    system: &SystemFacts,
+    facts: &RequirementFacts,
+) -> Vec<UnmetRequirement> {
     let mut unmet = check_machine(node, system, facts);
     if cluster.ha.watchdog && node.has_role(NodeRole::Master) && !facts.has_watchdog_device {
-        let fix = "load its driver or `softdog`, also at boot in /etc/modules-load.d, or remove `ha.watchdog`";
-        unmet.push(UnmetRequirement::warning(CheckName::Kernel, &node.name, "`ha.watchdog` is set, but /dev/watchdog is missing", fix));
+        let fix = "load its driver or `softdog`, also at boot in /etc/modules-load.d, or remove \
+                   `ha.watchdog`";
+        unmet.push(UnmetRequirement::warning(
+            CheckName::Kernel,
+            &node.name,
+            "`ha.watchdog` is set, but /dev/watchdog is missing",
+            fix,
+        ));
     }
     if !facts.missing_programs.iter().any(|program| program == "ip") {
         unmet.extend(check_addresses(cluster, node, facts));
     }
     if node.has_role(NodeRole::Master) || node.has_role(NodeRole::Chunkserver) {
-        unmet.extend(facts.interference.iter().map(|interference| describe_interference(node, *interference)));
+        unmet.extend(
+            facts
+                .interference
+                .iter()
+                .map(|interference| describe_interference(node, *interference)),
+        );
     }
     unmet
 }
 
-fn check_machine(node: &Node, system: &SystemFacts, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
+fn check_machine(
+    node: &Node,
+    system: &SystemFacts,
+    facts: &RequirementFacts,
+) -> Vec<UnmetRequirement> {
     let mut unmet = Vec::new();
     let is_master = node.has_role(NodeRole::Master);
-    let mut add =
-        |name, blocks, found: String, fix: &str| unmet.push(UnmetRequirement::warning(name, &node.name, found, fix).blocking_if(blocks));
-    let needs_policy_module = system.selinux == SelinuxState::WithoutModule && (is_master || node.has_role(NodeRole::Client));
+    let mut add = |name, blocks, found: String, fix: &str| {
+        unmet.push(UnmetRequirement::warning(name, &node.name, found, fix).blocking_if(blocks))
+    };
+    let needs_policy_module = system.selinux == SelinuxState::WithoutModule
+        && (is_master || node.has_role(NodeRole::Client));
     if needs_policy_module && system.memory >> 20 < MIN_SEMODULE_MEMORY_MIB {
         add(
             CheckName::Memory,
@@ -114,13 +177,32 @@ fn check_machine(node: &Node, system: &SystemFacts, facts: &RequirementFacts) ->
             "add memory or swap",
         );
     }
-    for program in facts.missing_programs.iter().filter(|program| needs_policy_module || *program != "semodule") {
-        add(CheckName::Programs, is_master || program != "ip", format!("`{program}` is not installed"), "install it");
+    for program in facts
+        .missing_programs
+        .iter()
+        .filter(|program| needs_policy_module || *program != "semodule")
+    {
+        add(
+            CheckName::Programs,
+            is_master || program != "ip",
+            format!("`{program}` is not installed"),
+            "install it",
+        );
     }
-    let no_modules = facts.container.as_ref().map(|kind| format!("it is a container ({kind}), which cannot load kernel modules"));
-    if let Some(reason) = no_modules.or_else(|| (!facts.has_module_support).then(|| "its kernel cannot load modules".to_owned())) {
+    let no_modules = facts
+        .container
+        .as_ref()
+        .map(|kind| format!("it is a container ({kind}), which cannot load kernel modules"));
+    if let Some(reason) = no_modules.or_else(|| {
+        (!facts.has_module_support).then(|| "its kernel cannot load modules".to_owned())
+    }) {
         if is_master && !facts.has_drbd {
-            add(CheckName::Kernel, true, format!("a master needs DRBD, but {reason}"), "use a physical or a virtual machine");
+            add(
+                CheckName::Kernel,
+                true,
+                format!("a master needs DRBD, but {reason}"),
+                "use a physical or a virtual machine",
+            );
         }
         if !node.mounts.is_empty() && !facts.has_fuse_device {
             let fix = "load the module fuse on its host, and pass /dev/fuse to the container";
@@ -137,40 +219,90 @@ fn check_machine(node: &Node, system: &SystemFacts, facts: &RequirementFacts) ->
         );
     }
     if is_master && system.memory >> 20 < MIN_MASTER_MEMORY_MIB {
-        let fix = format!("give a master {MIN_MASTER_MEMORY_MIB} MiB, and 350 MiB more for each million files");
-        add(CheckName::Memory, false, format!("the node has {} MiB of memory", system.memory >> 20), &fix);
+        let fix = format!(
+            "give a master {MIN_MASTER_MEMORY_MIB} MiB, and 350 MiB more for each million files"
+        );
+        add(
+            CheckName::Memory,
+            false,
+            format!("the node has {} MiB of memory", system.memory >> 20),
+            &fix,
+        );
     }
     unmet
 }
 
-/// Checks the node's address and its routes. Only a master blocks the run, because other nodes may be behind NAT.
-fn check_addresses(cluster: &Cluster, node: &Node, facts: &RequirementFacts) -> Vec<UnmetRequirement> {
+/// Checks the node's address and its routes. Only a master blocks the run, because other nodes may
+/// be behind NAT.
+fn check_addresses(
+    cluster: &Cluster,
+    node: &Node,
+    facts: &RequirementFacts,
+) -> Vec<UnmetRequirement> {
     let address = node.address;
     let is_master = node.has_role(NodeRole::Master);
-    let warning = |found: String, fix: &str| UnmetRequirement::warning(CheckName::Addresses, &node.name, found, fix);
+    let warning = |found: String, fix: &str| {
+        UnmetRequirement::warning(CheckName::Addresses, &node.name, found, fix)
+    };
     let Some(is_dynamic) = facts.is_dynamic_by_address.get(&address) else {
         return vec![
-            warning(format!("no interface has its address {address}"), "correct its `address` in the inventory").blocking_if(is_master),
+            warning(
+                format!("no interface has its address {address}"),
+                "correct its `address` in the inventory",
+            )
+            .blocking_if(is_master),
         ];
     };
     let fix = "configure it as a static address, or reserve it on the DHCP server";
-    let mut unmet = Vec::from_iter(is_dynamic.then(|| warning(format!("its address {address} comes from DHCP"), fix)));
+    let mut unmet = Vec::from_iter(
+        is_dynamic.then(|| warning(format!("its address {address} comes from DHCP"), fix)),
+    );
     for other in route_destinations(cluster, node) {
         let name = &other.name;
         unmet.extend(match facts.routes.get(&other.address) {
             None if facts.is_dynamic_by_address.contains_key(&other.address) => {
-                let fix = format!("remove that address from this node, or correct the `address` of {name} in the inventory");
-                Some(warning(format!("the node also has the address of {name} ({})", other.address), &fix).blocking_if(is_master))
+                let fix = format!(
+                    "remove that address from this node, or correct the `address` of {name} in the \
+                     inventory"
+                );
+                Some(
+                    warning(
+                        format!("the node also has the address of {name} ({})", other.address),
+                        &fix,
+                    )
+                    .blocking_if(is_master),
+                )
             }
-            None => Some(warning(format!("the node has no route to {name} ({})", other.address), "add a route").blocking_if(is_master)),
+            None => Some(
+                warning(
+                    format!("the node has no route to {name} ({})", other.address),
+                    "add a route",
+                )
+                .blocking_if(is_master),
+            ),
             Some(route) if route.source != address => {
-                let fix = "give all nodes their addresses in one network, and put the management address into `ssh.host`";
-                let found = format!("the node reaches {name} from {} instead of its address {address}", route.source);
+                let fix = "give all nodes their addresses in one network, and put the management \
+                           address into `ssh.host`";
+                let found = format!(
+                    "the node reaches {name} from {} instead of its address {address}",
+                    route.source
+                );
                 Some(warning(found, fix).blocking_if(is_master && is_witness(cluster, other)))
             }
-            Some(route) if route.has_gateway && is_master && other.has_role(NodeRole::Master) && cluster.vip.command.is_none() => {
+            Some(route)
+                if route.has_gateway
+                    && is_master
+                    && other.has_role(NodeRole::Master)
+                    && cluster.vip.command.is_none() =>
+            {
                 let fix = "put both masters into one subnet, or set `vip.command`";
-                Some(warning(format!("the node reaches {name} through a router, so ARP cannot move the virtual IP"), fix))
+                Some(warning(
+                    format!(
+                        "the node reaches {name} through a router, so ARP cannot move the virtual \
+                         IP"
+                    ),
+                    fix,
+                ))
             }
             Some(_) => None,
         });
@@ -182,7 +314,8 @@ fn describe_interference(node: &Node, interference: Interference) -> UnmetRequir
     let (found, fix) = match interference {
         Interference::Fapolicyd => (
             "fapolicyd has no rule for the node program",
-            "put `allow perm=any uid=0 : dir=/usr/local/lib/mfs-ha/` into /etc/fapolicyd/rules.d/80-mfsctl.rules, and restart fapolicyd",
+            "put `allow perm=any uid=0 : dir=/usr/local/lib/mfs-ha/` into \
+             /etc/fapolicyd/rules.d/80-mfsctl.rules, and restart fapolicyd",
         ),
         Interference::AutomaticReboot => (
             "automatic updates reboot the node, possibly together with other nodes",
@@ -190,29 +323,44 @@ fn describe_interference(node: &Node, interference: Interference) -> UnmetRequir
         ),
         Interference::DnfAutomatic => (
             "dnf-automatic would update and restart the cluster's services",
-            "add `excludepkgs = moosefs-* keepalived *drbd*` to the section [base] of /etc/dnf/automatic.conf",
+            "add `excludepkgs = moosefs-* keepalived *drbd*` to the section [base] of \
+             /etc/dnf/automatic.conf",
         ),
     };
     UnmetRequirement::warning(CheckName::OtherSoftware, &node.name, found, fix)
 }
 
-/// Reports the ports that `node` could not reach. A refused connection passes, because nothing listens yet.
+/// Reports the ports that `node` could not reach. A refused connection passes, because nothing
+/// listens yet.
 pub fn check_ports(node: &Node, attempts: &ReachabilityByTarget) -> Option<UnmetRequirement> {
-    let blocked = attempts.iter().filter(|(_, result)| matches!(result, PortReachability::Timeout | PortReachability::Unreachable));
-    let blocked: Vec<String> = blocked.map(|((address, port), _)| format!("{address}:{port}")).collect();
-    let fix = "open these ports in the firewalls on both nodes and between them (`mfsctl docs ports`)";
+    let blocked = attempts.iter().filter(|(_, result)| {
+        matches!(result, PortReachability::Timeout | PortReachability::Unreachable)
+    });
+    let blocked: Vec<String> =
+        blocked.map(|((address, port), _)| format!("{address}:{port}")).collect();
+    let fix = "open these ports in the firewalls on both nodes and between them (`mfsctl docs \
+               ports`)";
     let found = format!("the node cannot connect to {}", blocked.join(", "));
-    (!blocked.is_empty()).then(|| UnmetRequirement::warning(CheckName::Ports, &node.name, found, fix).blocking_if(true))
+    (!blocked.is_empty()).then(|| {
+        UnmetRequirement::warning(CheckName::Ports, &node.name, found, fix).blocking_if(true)
+    })
 }
 
-/// Warns if two clocks certainly differ too much. `offsets` holds the range in which each node's offset from the operator's clock lies.
+/// Warns if two clocks certainly differ too much. `offsets` holds the range in which each node's
+/// offset from the operator's clock lies.
 pub fn check_clocks(offsets: &BTreeMap<String, RangeInclusive<f64>>) -> Option<UnmetRequirement> {
     let (ahead, ahead_by) = offsets.iter().max_by(|a, b| a.1.start().total_cmp(b.1.start()))?;
     let (behind, behind_by) = offsets.iter().min_by(|a, b| a.1.end().total_cmp(b.1.end()))?;
     let difference = ahead_by.start() - behind_by.end();
     let found = format!("its clock is at least {difference:.0} s ahead of the clock of {behind}");
-    (difference > MAX_CLOCK_DIFFERENCE_SECS)
-        .then(|| UnmetRequirement::warning(CheckName::Clocks, ahead, found, "run an NTP service on all nodes"))
+    (difference > MAX_CLOCK_DIFFERENCE_SECS).then(|| {
+        UnmetRequirement::warning(
+            CheckName::Clocks,
+            ahead,
+            found,
+            "run an NTP service on all nodes",
+        )
+    })
 }
 
 #[cfg(test)]
@@ -225,14 +373,21 @@ mod tests {
 
     #[test]
     fn a_missing_watchdog_device_is_reported_only_where_it_is_needed() {
-        for (is_wanted, name, has_watchdog_device, expected) in
-            [(true, "node1", false, true), (false, "node1", false, false), (true, "node3", false, false), (true, "node1", true, false)]
-        {
+        for (is_wanted, name, has_watchdog_device, expected) in [
+            (true, "node1", false, true),
+            (false, "node1", false, false),
+            (true, "node3", false, false),
+            (true, "node1", true, false),
+        ] {
             let mut cluster = reference_cluster();
             cluster.ha.watchdog = is_wanted;
             let facts = RequirementFacts { has_watchdog_device, ..RequirementFacts::default() };
-            let unmet = check_node(&cluster, cluster.node(name).unwrap(), &SystemFacts::default(), &facts);
-            assert_eq!(unmet.iter().any(|requirement| requirement.found.contains("/dev/watchdog")), expected);
+            let unmet =
+                check_node(&cluster, cluster.node(name).unwrap(), &SystemFacts::default(), &facts);
+            assert_eq!(
+                unmet.iter().any(|requirement| requirement.found.contains("/dev/watchdog")),
+                expected
+            );
         }
     }
 
@@ -250,15 +405,26 @@ mod tests {
             ("node3", "programs blocks", |_, facts| facts.missing_programs.push("flock".into())),
             ("node3", "free-space blocks", |system, _| system.free_var = 199 << 20),
             ("node1", "memory warns", |system, _| system.memory = 300 << 20),
-            ("node1", "addresses warns", |_, facts| facts.is_dynamic_by_address.values_mut().for_each(|is_dynamic| *is_dynamic = true)),
-            ("node1", "addresses warns", |_, facts| facts.routes.values_mut().for_each(|route| route.has_gateway = true)),
-            ("node1", "addresses blocks", |_, facts| facts.routes.last_entry().unwrap().get_mut().source = [10, 9, 9, 9].into()),
+            ("node1", "addresses warns", |_, facts| {
+                facts.is_dynamic_by_address.values_mut().for_each(|is_dynamic| *is_dynamic = true)
+            }),
+            ("node1", "addresses warns", |_, facts| {
+                facts.routes.values_mut().for_each(|route| route.has_gateway = true)
+            }),
+            ("node1", "addresses blocks", |_, facts| {
+                facts.routes.last_entry().unwrap().get_mut().source = [10, 9, 9, 9].into()
+            }),
             ("node6", "addresses warns", |_, facts| facts.is_dynamic_by_address.clear()),
         ];
         let cluster = reference_cluster();
         for (index, (name, expected, change)) in cases.into_iter().enumerate() {
             let node = cluster.node(name).unwrap();
-            let mut system = SystemFacts { memory: 1 << 30, free_root: 1 << 30, free_var: 1 << 30, ..SystemFacts::default() };
+            let mut system = SystemFacts {
+                memory: 1 << 30,
+                free_root: 1 << 30,
+                free_var: 1 << 30,
+                ..SystemFacts::default()
+            };
             let mut facts = RequirementFacts {
                 has_module_support: true,
                 is_dynamic_by_address: [(node.address, false)].into(),
@@ -268,8 +434,17 @@ mod tests {
                 ..RequirementFacts::default()
             };
             change(&mut system, &mut facts);
-            let describe = |unmet: &UnmetRequirement| format!("{} {}", unmet.name, if unmet.blocks { "blocks" } else { "warns" });
-            assert_eq!(check_node(&cluster, node, &system, &facts).iter().map(describe).collect::<String>(), expected, "case {index}");
+            let describe = |unmet: &UnmetRequirement| {
+                format!("{} {}", unmet.name, if unmet.blocks { "blocks" } else { "warns" })
+            };
+            assert_eq!(
+                check_node(&cluster, node, &system, &facts)
+                    .iter()
+                    .map(describe)
+                    .collect::<String>(),
+                expected,
+                "case {index}"
+            );
         }
     }
 
@@ -281,20 +456,39 @@ mod tests {
         let facts = RequirementFacts { is_dynamic_by_address, ..RequirementFacts::default() };
         let unmet = check_node(&cluster, node, &SystemFacts::default(), &facts);
         let about_peer = unmet.iter().find(|unmet| unmet.found.contains("node2")).unwrap();
-        assert!(about_peer.blocks && about_peer.found.contains("also has the address of node2"), "{}", about_peer.found);
+        assert!(
+            about_peer.blocks && about_peer.found.contains("also has the address of node2"),
+            "{}",
+            about_peer.found
+        );
     }
 
     #[test]
     fn a_node_tries_only_the_ports_of_its_roles() {
         let cluster = reference_cluster();
-        let ports = |name| port_destinations(&cluster, cluster.node(name).unwrap()).iter().map(|(_, port)| *port).collect::<Vec<_>>();
+        let ports = |name| {
+            port_destinations(&cluster, cluster.node(name).unwrap())
+                .iter()
+                .map(|(_, port)| *port)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(ports("node6"), [9421, 9421, 9422, 9422, 9422]);
-        assert!(ports("node1").contains(&7788) && ports("node1").contains(&cluster.ha.witness_port) && !ports("node3").contains(&9421));
+        assert!(
+            ports("node1").contains(&7788)
+                && ports("node1").contains(&cluster.ha.witness_port)
+                && !ports("node3").contains(&9421)
+        );
     }
 
     #[test]
     fn neither_a_slow_answer_nor_the_operators_clock_is_a_clock_difference() {
-        let check = |second| check_clocks(&[("a".to_owned(), 60.0..=61.0), ("b".to_owned(), second)].into()).map(|unmet| unmet.node);
-        assert_eq!([check(50.0..=70.0), check(64.0..=65.0), check(0.0..=1.0)], [None, Some("b".into()), Some("a".into())]);
+        let check = |second| {
+            check_clocks(&[("a".to_owned(), 60.0..=61.0), ("b".to_owned(), second)].into())
+                .map(|unmet| unmet.node)
+        };
+        assert_eq!(
+            [check(50.0..=70.0), check(64.0..=65.0), check(0.0..=1.0)],
+            [None, Some("b".into()), Some("a".into())]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Reports a master that was rolled back to an older state, and withdraws advice that would bring its DRBD up. The entry point is
-//! [`add_rollback_finding`].
+//! Reports a master that was rolled back to an older state, and withdraws advice that would bring
+//! its DRBD up. The entry point is [`add_rollback_finding`].
 
 use super::catalogue::ha_agent;
 use super::{Finding, Findings, Severity};
@@ -12,34 +12,62 @@ pub(super) fn add_rollback_finding(findings: &mut Findings, node: &str, extent: 
     let expected = "its latest state";
     match extent {
         RollbackExtent::Disk => {
-            let message = "its DRBD disk was rolled back to an older state, so the HA agent does not use it";
+            let message = "its DRBD disk was rolled back to an older state, so the HA agent does \
+                           not use it";
             findings.add_with_fix(definition, node, message, expected, rollback_remedy(node));
         }
         RollbackExtent::System => {
             let message = "its system disk was rolled back to an older state";
-            findings.add_with_fix(definition, node, message, expected, "wait: this clears automatically when both masters are in sync");
+            findings.add_with_fix(
+                definition,
+                node,
+                message,
+                expected,
+                "wait: this clears automatically when both masters are in sync",
+            );
             findings.cap_last_severity(Severity::Warning);
         }
     }
 }
 
 /// Adds the finding that the master `node` would not detect or repair a rollback.
-pub(super) fn add_checkpoint_finding(findings: &mut Findings, node: &str, failure: CheckpointFailure) {
+pub(super) fn add_checkpoint_finding(
+    findings: &mut Findings,
+    node: &str,
+    failure: CheckpointFailure,
+) {
     let message = match failure {
-        CheckpointFailure::DiskUnreadable => "the HA agent cannot read the DRBD disk, so it would not detect a rollback",
-        CheckpointFailure::PeerSilent => "the other master does not answer its checkpoints, so a rollback would not be repaired",
+        CheckpointFailure::DiskUnreadable => {
+            "the HA agent cannot read the DRBD disk, so it would not detect a rollback"
+        }
+        CheckpointFailure::PeerSilent => {
+            "the other master does not answer its checkpoints, so a rollback would not be repaired"
+        }
     };
     findings.add(&ha_agent::CHECKPOINTS_FAILING, node, message, "a checkpoint twice a minute");
 }
 
-/// Replaces the remedies of the findings that are consequences of a rolled-back DRBD disk. Their usual remedies may bring DRBD up.
+/// Replaces the remedies of the findings that are consequences of a rolled-back DRBD disk. Their
+/// usual remedies may bring DRBD up.
 pub(super) fn redirect_remedies_to_rollback(findings: &mut [Finding]) {
-    let is_disk_rollback =
-        |finding: &&Finding| finding.id == Some(ha_agent::MASTER_ROLLED_BACK.id) && finding.severity == Severity::Critical;
-    let masters: Vec<String> = findings.iter().filter(is_disk_rollback).map(|finding| finding.subject.clone()).collect();
-    let is_consequence = |id: &str| id.starts_with("drbd-") || [ha_agent::AGENT_UNFIT.id, ha_agent::STANDBY_UNREADY.id].contains(&id);
-    for finding in findings.iter_mut().filter(|finding| masters.contains(&finding.subject) && finding.id.is_some_and(is_consequence)) {
-        finding.fix = format!("see the finding {} about {}", ha_agent::MASTER_ROLLED_BACK.id, finding.subject);
+    let is_disk_rollback = |finding: &&Finding| {
+        finding.id == Some(ha_agent::MASTER_ROLLED_BACK.id)
+            && finding.severity == Severity::Critical
+    };
+    let masters: Vec<String> =
+        findings.iter().filter(is_disk_rollback).map(|finding| finding.subject.clone()).collect();
+    let is_consequence = |id: &str| {
+        id.starts_with("drbd-")
+            || [ha_agent::AGENT_UNFIT.id, ha_agent::STANDBY_UNREADY.id].contains(&id)
+    };
+    for finding in findings.iter_mut().filter(|finding| {
+        masters.contains(&finding.subject) && finding.id.is_some_and(is_consequence)
+    }) {
+        finding.fix = format!(
+            "see the finding {} about {}",
+            ha_agent::MASTER_ROLLED_BACK.id,
+            finding.subject
+        );
     }
 }
 
@@ -66,7 +94,13 @@ mod tests {
                 (Severity::Critical, &rollback_remedy("node2"))
             );
             assert_eq!(find("drbd-down").fix, "see the finding master-rolled-back about node2");
-            assert!(findings.iter().all(|finding| !finding.fix.contains(",drbd") && !finding.fix.contains("--force")), "{findings:#?}");
+            assert!(
+                findings
+                    .iter()
+                    .all(|finding| !finding.fix.contains(",drbd")
+                        && !finding.fix.contains("--force")),
+                "{findings:#?}"
+            );
         }
     }
 
@@ -74,17 +108,28 @@ mod tests {
     fn failing_checkpoints_are_a_warning() {
         let (active, mut standby) = healthy_agent_reports("m1", "m2");
         standby.checkpoint_failure = Some(CheckpointFailure::PeerSilent);
-        let findings = evaluate_agent_reports(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
-        assert_eq!(findings.iter().map(|f| (f.id, f.severity)).collect::<Vec<_>>(), [(Some("checkpoints-failing"), Severity::Warning)]);
+        let findings =
+            evaluate_agent_reports(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+        assert_eq!(
+            findings.iter().map(|f| (f.id, f.severity)).collect::<Vec<_>>(),
+            [(Some("checkpoints-failing"), Severity::Warning)]
+        );
     }
 
     #[test]
     fn the_severity_depends_on_what_was_rolled_back() {
-        for (extent, severity) in [(RollbackExtent::Disk, Severity::Critical), (RollbackExtent::System, Severity::Warning)] {
+        for (extent, severity) in [
+            (RollbackExtent::Disk, Severity::Critical),
+            (RollbackExtent::System, Severity::Warning),
+        ] {
             let (active, mut standby) = healthy_agent_reports("m1", "m2");
             standby.rolled_back = Some(extent);
-            let findings = evaluate_agent_reports(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
-            assert_eq!(findings.iter().map(|f| (f.id, f.severity)).collect::<Vec<_>>(), [(Some("master-rolled-back"), severity)]);
+            let findings =
+                evaluate_agent_reports(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+            assert_eq!(
+                findings.iter().map(|f| (f.id, f.severity)).collect::<Vec<_>>(),
+                [(Some("master-rolled-back"), severity)]
+            );
         }
     }
 }

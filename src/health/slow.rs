@@ -1,6 +1,8 @@
-//! Finds the causes of a slow cluster for `mfsctl doctor slow`. The entry point is [`diagnose_slowness`].
+//! Finds the causes of a slow cluster for `mfsctl doctor slow`. The entry point is
+//! [`diagnose_slowness`].
 //!
-//! Faults of a machine are listed before heavy load, because a fault explains the symptoms that follow from it.
+//! Faults of a machine are listed before heavy load, because a fault explains the symptoms that
+//! follow from it.
 
 use super::catalogue::{moosefs, slow};
 use super::usage::{ClientUsage, ClusterUsage, NodeUsage, ProgramUsage};
@@ -17,11 +19,14 @@ const PACKET_LOSS_PERCENT: f64 = 2.0;
 const FOREIGN_CPU_PERCENT: f64 = 40.0;
 /// How busy the server's processors must be in total for such a process to be reported.
 const CPU_SATURATED_PERCENT: f64 = 90.0;
-/// By what factor, and by at least how many milliseconds, a disk must be slower than the others to be reported.
+/// By what factor, and by at least how many milliseconds, a disk must be slower than the others to
+/// be reported.
 const SLOW_DISK_FACTOR_AND_MS: (f64, f64) = (4.0, 20.0);
-/// The mean flush time of the metadata volume that is reported. A hard disk needs at least this long, and a server's SSD a tenth.
+/// The mean flush time of the metadata volume that is reported. A hard disk needs at least this
+/// long, and a server's SSD a tenth.
 const SLOW_FLUSH_MS: f64 = 8.0;
-/// The number of files in one minute's snapshots that is reported. mfsmaster copies about 500,000 per second.
+/// The number of files in one minute's snapshots that is reported. mfsmaster copies about 500,000
+/// per second.
 const SNAPSHOT_FILES_PER_MINUTE: u64 = 50_000;
 /// The share of one processor at which mfsmaster delays its clients.
 const MASTER_SATURATED_PERCENT: f64 = 80.0;
@@ -31,8 +36,9 @@ const MASTER_BUSY_PERCENT: f64 = 40.0;
 const MOUNT_BUSY_PERCENT: f64 = 40.0;
 /// The rate of operations at which a client is worth reporting.
 const BUSY_OPERATIONS_PER_SECOND: f64 = 100.0;
-/// The rate of created, deleted and renamed files at which a client is worth reporting. A small file takes six changes, and without group
-/// commit each is flushed before the next, so this is a third of what a spinning disk can do.
+/// The rate of created, deleted and renamed files at which a client is worth reporting. A small
+/// file takes six changes, and without group commit each is flushed before the next, so this is a
+/// third of what a spinning disk can do.
 const BUSY_CHANGES_PER_SECOND: f64 = 5.0;
 /// The data rate at which a client is worth reporting.
 const BUSY_BYTES_PER_SECOND: f64 = 4e6;
@@ -41,8 +47,10 @@ const DOMINANT_CLIENT_PERCENT: f64 = 50.0;
 /// The rate of chunk replication that is reported.
 const REPLICATED_CHUNKS_PER_MINUTE: u64 = 60;
 
-/// The name prefixes of the processes that use processor time on behalf of MooseFS, its volume and its clients' files.
-const CLUSTER_PROCESS_PREFIXES: [&str; 10] = ["mfs", "drbd", "kworker", "ksoftirqd", "xfs", "jbd2", "kswapd", "sshd", "keepalived", "ksmd"];
+/// The name prefixes of the processes that use processor time on behalf of MooseFS, its volume and
+/// its clients' files.
+const CLUSTER_PROCESS_PREFIXES: [&str; 10] =
+    ["mfs", "drbd", "kworker", "ksoftirqd", "xfs", "jbd2", "kswapd", "sshd", "keepalived", "ksmd"];
 
 /// Returns the causes of slowness, the most fundamental first. It is empty if nothing is slow.
 pub fn diagnose_slowness(cluster: &Cluster, usage: &ClusterUsage) -> Vec<Finding> {
@@ -57,37 +65,57 @@ pub fn diagnose_slowness(cluster: &Cluster, usage: &ClusterUsage) -> Vec<Finding
     findings.items
 }
 
-/// Reports a node that swaps, and a master or chunkserver whose processors are saturated by a process outside MooseFS.
+/// Reports a node that swaps, and a master or chunkserver whose processors are saturated by a
+/// process outside MooseFS.
 fn check_swap_and_cpu(cluster: &Cluster, usage: &NodeUsage, findings: &mut Findings) {
     let name = &usage.node;
     if usage.swapped_pages_per_second >= SWAP_PAGES_PER_SECOND {
         let speed = usage.swapped_pages_per_second / 256.0;
-        findings.add(&slow::SLOW_SWAP, name, format!("the node is swapping {speed:.1} MiB/s"), "none");
+        findings.add(
+            &slow::SLOW_SWAP,
+            name,
+            format!("the node is swapping {speed:.1} MiB/s"),
+            "none",
+        );
     }
     // A saturated client only slows itself down.
-    let serves = cluster.node(name).is_some_and(|node| node.has_role(NodeRole::Master) || node.has_role(NodeRole::Chunkserver));
-    if let Some((process, percent)) =
-        usage.process.as_ref().filter(|(process, _)| !CLUSTER_PROCESS_PREFIXES.iter().any(|prefix| process.starts_with(prefix)))
-        && serves
+    let serves = cluster.node(name).is_some_and(|node| {
+        node.has_role(NodeRole::Master) || node.has_role(NodeRole::Chunkserver)
+    });
+    if let Some((process, percent)) = usage.process.as_ref().filter(|(process, _)| {
+        !CLUSTER_PROCESS_PREFIXES.iter().any(|prefix| process.starts_with(prefix))
+    }) && serves
         && usage.busy_percent >= CPU_SATURATED_PERCENT
         && *percent >= FOREIGN_CPU_PERCENT * f64::from(usage.processors)
     {
-        let message = format!("the CPUs are {:.0} % busy, {process} uses {percent:.0} % of one CPU", usage.busy_percent);
+        let message = format!(
+            "the CPUs are {:.0} % busy, {process} uses {percent:.0} % of one CPU",
+            usage.busy_percent
+        );
         findings.add(&slow::SLOW_PROCESSOR, name, message, "CPU time for MooseFS's daemons");
     }
 }
 
 /// Reports the nodes that lose packets.
 ///
-/// A bad link shows at both ends, and so on every node that talks to the affected one. The direction of loss that fewer nodes report
-/// therefore identifies the culprit.
+/// A bad link shows at both ends, and so on every node that talks to the affected one. The
+/// direction of loss that fewer nodes report therefore identifies the culprit.
 fn check_packet_loss(usage: &ClusterUsage, findings: &mut Findings) {
     let losing = |lost: fn(&NodeUsage) -> f64| -> Vec<(&String, f64)> {
-        usage.nodes.iter().map(|node| (&node.node, lost(node))).filter(|(_, lost)| *lost >= PACKET_LOSS_PERCENT).collect()
+        usage
+            .nodes
+            .iter()
+            .map(|node| (&node.node, lost(node)))
+            .filter(|(_, lost)| *lost >= PACKET_LOSS_PERCENT)
+            .collect()
     };
     let from = losing(|node| node.lost_out_percent);
     let to = losing(|node| node.lost_in_percent);
-    let (direction, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
+    let (direction, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) {
+        ("to", to)
+    } else {
+        ("from", from)
+    };
     for (node, lost) in nodes {
         findings.add(
             &slow::SLOW_NETWORK,
@@ -102,10 +130,15 @@ fn check_packet_loss(usage: &ClusterUsage, findings: &mut Findings) {
 fn check_disk_latency(usage: &ClusterUsage, findings: &mut Findings) {
     for disk in &usage.disks {
         let Some(slower) = &disk.slower else { continue };
-        if slower.factor >= SLOW_DISK_FACTOR_AND_MS.0 && slower.milliseconds - slower.others_milliseconds >= SLOW_DISK_FACTOR_AND_MS.1 {
+        if slower.factor >= SLOW_DISK_FACTOR_AND_MS.0
+            && slower.milliseconds - slower.others_milliseconds >= SLOW_DISK_FACTOR_AND_MS.1
+        {
             let own = slower.milliseconds;
             let others = slower.others_milliseconds;
-            let message = format!("{} takes {own:.0} ms for a {}, the other disks {others:.0} ms", disk.path, slower.operation);
+            let message = format!(
+                "{} takes {own:.0} ms for a {}, the other disks {others:.0} ms",
+                disk.path, slower.operation
+            );
             findings.add(&moosefs::DISK_SLOW, &disk.node, message, "as fast as the others");
         }
     }
@@ -114,11 +147,20 @@ fn check_disk_latency(usage: &ClusterUsage, findings: &mut Findings) {
 /// Reports a metadata volume whose flushes delay the clients.
 fn check_metadata_volume(usage: &ClusterUsage, findings: &mut Findings) {
     let Some(master) = &usage.master else { return };
-    let Some(milliseconds) = master.flush_milliseconds.filter(|milliseconds| *milliseconds >= SLOW_FLUSH_MS) else { return };
+    let Some(milliseconds) =
+        master.flush_milliseconds.filter(|milliseconds| *milliseconds >= SLOW_FLUSH_MS)
+    else {
+        return;
+    };
 
     let node = master.node.as_deref().unwrap_or(super::CLUSTER);
     let message = format!("a flush of the metadata volume takes {milliseconds:.0} ms");
-    findings.add(&slow::SLOW_METADATA_VOLUME, node, message, format!("less than {SLOW_FLUSH_MS:.0} ms"));
+    findings.add(
+        &slow::SLOW_METADATA_VOLUME,
+        node,
+        message,
+        format!("less than {SLOW_FLUSH_MS:.0} ms"),
+    );
 }
 
 /// Reports a DRBD resync, large snapshots and heavy chunk replication.
@@ -126,14 +168,17 @@ fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
     if let Some(sync) = &usage.resync {
         let speed = sync.bytes_per_second / f64::from(1 << 20);
         let message = format!(
-            "a resync copies {speed:.1} MiB/s, {:.0} % of the network between the masters; {:.0} % is done",
+            "a resync copies {speed:.1} MiB/s, {:.0} % of the network between the masters; {:.0} % \
+             is done",
             sync.network_percent, sync.done_percent
         );
         findings.add(&slow::SLOW_RESYNC, &sync.from, message, "no resync");
     }
     let Some(master) = &usage.master else { return };
     let name = master.node.as_deref().unwrap_or(super::CLUSTER);
-    if let Some(files) = master.snapshot_files_last_minute.filter(|files| *files >= SNAPSHOT_FILES_PER_MINUTE) {
+    if let Some(files) =
+        master.snapshot_files_last_minute.filter(|files| *files >= SNAPSHOT_FILES_PER_MINUTE)
+    {
         findings.add(
             &slow::SLOW_SNAPSHOT,
             name,
@@ -141,35 +186,63 @@ fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
             "smaller snapshots",
         );
     }
-    if let Some(copied) = master.copied_last_minute.filter(|copied| *copied >= REPLICATED_CHUNKS_PER_MINUTE) {
-        findings.add(&slow::SLOW_COPIES, name, format!("{copied} chunks were replicated in the last minute"), "little replication");
+    if let Some(copied) =
+        master.copied_last_minute.filter(|copied| *copied >= REPLICATED_CHUNKS_PER_MINUTE)
+    {
+        findings.add(
+            &slow::SLOW_COPIES,
+            name,
+            format!("{copied} chunks were replicated in the last minute"),
+            "little replication",
+        );
     }
 }
 
-/// Reports the client that transfers most of the data, clients that cause most of the master's work or saturate their own mfsmount, and a
-/// saturated mfsmaster.
+/// Reports the client that transfers most of the data, clients that cause most of the master's work
+/// or saturate their own mfsmount, and a saturated mfsmaster.
 fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
     let master_cpu_percent = usage.master.as_ref().map_or(0.0, |master| master.processor_percent);
     let total_bytes: f64 = usage.clients.iter().filter_map(|client| client.bytes_per_second).sum();
     let bytes = |client: &ClientUsage| client.bytes_per_second.unwrap_or(0.0);
     let top_transfer = usage.clients.iter().max_by(|a, b| bytes(a).total_cmp(&bytes(b)));
-    if let Some(client) =
-        top_transfer.filter(|client| bytes(client) >= BUSY_BYTES_PER_SECOND.max(total_bytes * DOMINANT_CLIENT_PERCENT / 100.0))
-    {
-        let program = client.programs.iter().max_by(|a, b| a.bytes_per_second.total_cmp(&b.bytes_per_second));
+    if let Some(client) = top_transfer.filter(|client| {
+        bytes(client) >= BUSY_BYTES_PER_SECOND.max(total_bytes * DOMINANT_CLIENT_PERCENT / 100.0)
+    }) {
+        let program =
+            client.programs.iter().max_by(|a, b| a.bytes_per_second.total_cmp(&b.bytes_per_second));
         let percent = 100.0 * bytes(client) / total_bytes;
-        let message = format!("{}: {:.0} MB/s, {percent:.0} % of all data", describe_program(program), bytes(client) / 1e6);
-        findings.add(&slow::SLOW_TRANSFER, &client.client, message, "capacity left for other clients");
+        let message = format!(
+            "{}: {:.0} MB/s, {percent:.0} % of all data",
+            describe_program(program),
+            bytes(client) / 1e6
+        );
+        findings.add(
+            &slow::SLOW_TRANSFER,
+            &client.client,
+            message,
+            "capacity left for other clients",
+        );
     }
-    // The first client causes the most work for the master, but a slow client may be saturated with less.
+    // The first client causes the most work for the master, but a slow client may be saturated with
+    // less.
     let dominates_master = |client: &&ClientUsage| {
-        let changes: f64 = MODIFYING_OPERATIONS.iter().map(|(_, kinds)| operation_rate(client, kinds)).sum();
+        let changes: f64 =
+            MODIFYING_OPERATIONS.iter().map(|(_, kinds)| operation_rate(client, kinds)).sum();
         client.master_work_percent >= DOMINANT_CLIENT_PERCENT
-            && (client.operations_per_second >= BUSY_OPERATIONS_PER_SECOND || changes >= BUSY_CHANGES_PER_SECOND)
+            && (client.operations_per_second >= BUSY_OPERATIONS_PER_SECOND
+                || changes >= BUSY_CHANGES_PER_SECOND)
     };
-    let is_saturated = |client: &&ClientUsage| client.processor_percent.is_some_and(|percent| percent >= MOUNT_BUSY_PERCENT);
-    let reported_client = findings.items.last().filter(|last| last.id == Some(slow::SLOW_TRANSFER.id)).map(|last| last.subject.clone());
-    for client in usage.clients.iter().filter(|c| (dominates_master(c) || is_saturated(c)) && reported_client.as_ref() != Some(&c.client)) {
+    let is_saturated = |client: &&ClientUsage| {
+        client.processor_percent.is_some_and(|percent| percent >= MOUNT_BUSY_PERCENT)
+    };
+    let reported_client = findings
+        .items
+        .last()
+        .filter(|last| last.id == Some(slow::SLOW_TRANSFER.id))
+        .map(|last| last.subject.clone());
+    for client in usage.clients.iter().filter(|c| {
+        (dominates_master(c) || is_saturated(c)) && reported_client.as_ref() != Some(&c.client)
+    }) {
         let mut message = format!(
             "{}: {}, {:.0} % of the master's work",
             describe_program(client.programs.first()),
@@ -179,13 +252,21 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
         if let Some(percent) = client.processor_percent.filter(|_| is_saturated(&client)) {
             message += &format!("; its mfsmount uses {percent:.0} % of a CPU");
         }
-        findings.add(&slow::SLOW_CLIENT, &client.client, message, "capacity left for other clients");
+        findings.add(
+            &slow::SLOW_CLIENT,
+            &client.client,
+            message,
+            "capacity left for other clients",
+        );
         if master_cpu_percent < MASTER_BUSY_PERCENT && !is_saturated(&client) {
             findings.cap_last_severity(Severity::Notice);
         }
     }
-    if let Some(master) = usage.master.as_ref().filter(|_| master_cpu_percent >= MASTER_SATURATED_PERCENT) {
-        let message = format!("mfsmaster uses {master_cpu_percent:.0} % of the only CPU that it can use");
+    if let Some(master) =
+        usage.master.as_ref().filter(|_| master_cpu_percent >= MASTER_SATURATED_PERCENT)
+    {
+        let message =
+            format!("mfsmaster uses {master_cpu_percent:.0} % of the only CPU that it can use");
         findings.add(
             &slow::SLOW_MASTER,
             master.node.as_deref().unwrap_or(super::CLUSTER),
@@ -198,26 +279,36 @@ fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
 /// Describes a client's program, for example `backup (user www) in /shop/cache`.
 fn describe_program(program: Option<&ProgramUsage>) -> String {
     let Some(program) = program else { return "processes on the client".to_owned() };
-    let process = if program.process.is_empty() { "short-lived processes" } else { &program.process };
-    let location = program.directory.as_ref().map_or_else(String::new, |directory| format!(" in {directory}"));
+    let process =
+        if program.process.is_empty() { "short-lived processes" } else { &program.process };
+    let location =
+        program.directory.as_ref().map_or_else(String::new, |directory| format!(" in {directory}"));
     format!("{process} (user {}){location}", program.user)
 }
 
 /// The operations that modify files, grouped by the verb that describes them.
-const MODIFYING_OPERATIONS: [(&str, &[&str]); 3] =
-    [("deleted", &["unlink", "rmdir"]), ("created", &["mknod", "create", "mkdir", "symlink", "link"]), ("renamed", &["rename"])];
+const MODIFYING_OPERATIONS: [(&str, &[&str]); 3] = [
+    ("deleted", &["unlink", "rmdir"]),
+    ("created", &["mknod", "create", "mkdir", "symlink", "link"]),
+    ("renamed", &["rename"]),
+];
 
 /// Returns how many operations of these kinds the client performs per second.
 fn operation_rate(client: &ClientUsage, kinds: &[&str]) -> f64 {
     kinds.iter().filter_map(|kind| client.operations.get(*kind)).sum()
 }
 
-/// Describes a client's requests to the master. Modifications are named if they make up a tenth or more, because they are expensive and
-/// more informative than the lookups around them.
+/// Describes a client's requests to the master. Modifications are named if they make up a tenth or
+/// more, because they are expensive and more informative than the lookups around them.
 fn describe_client_operations(client: &ClientUsage) -> String {
     let total = client.operations_per_second;
-    match MODIFYING_OPERATIONS.iter().find(|(_, kinds)| total > 0.0 && operation_rate(client, kinds) * 10.0 >= total) {
-        Some((verb, kinds)) => format!("{:.0} files {verb} per second", operation_rate(client, kinds)),
+    match MODIFYING_OPERATIONS
+        .iter()
+        .find(|(_, kinds)| total > 0.0 && operation_rate(client, kinds) * 10.0 >= total)
+    {
+        Some((verb, kinds)) => {
+            format!("{:.0} files {verb} per second", operation_rate(client, kinds))
+        }
         None => format!("{total:.0} metadata requests per second"),
     }
 }
@@ -230,7 +321,12 @@ mod tests {
     use super::*;
     use crate::step::testing::reference_cluster;
 
-    fn client_usage(name: &str, operations: &[(&str, f64)], percent: f64, bytes: f64) -> ClientUsage {
+    fn client_usage(
+        name: &str,
+        operations: &[(&str, f64)],
+        percent: f64,
+        bytes: f64,
+    ) -> ClientUsage {
         ClientUsage {
             client: name.to_owned(),
             operations: operations.iter().map(|(kind, rate)| ((*kind).to_owned(), *rate)).collect(),
@@ -263,7 +359,10 @@ mod tests {
                 copied_last_minute: Some(2),
                 ..MasterUsage::default()
             }),
-            clients: vec![client_usage("node6", &[("lookup", 40.0)], 70.0, 1e6), client_usage("node7", &[("getattr", 20.0)], 30.0, 2e5)],
+            clients: vec![
+                client_usage("node6", &[("lookup", 40.0)], 70.0, 1e6),
+                client_usage("node7", &[("getattr", 20.0)], 30.0, 2e5),
+            ],
             disks: ["node3", "node4", "node5"].map(disk).to_vec(),
             nodes: reference_cluster().nodes.iter().map(|n| node(&n.name)).collect(),
             ..ClusterUsage::default()
@@ -285,11 +384,18 @@ mod tests {
 
     #[test]
     fn a_slow_metadata_volume_is_named() {
-        for (milliseconds, expected) in [(None, ""), (Some(2.0), ""), (Some(17.2), "a flush of the metadata volume takes 17 ms")] {
+        for (milliseconds, expected) in [
+            (None, ""),
+            (Some(2.0), ""),
+            (Some(17.2), "a flush of the metadata volume takes 17 ms"),
+        ] {
             let mut usage = quiet_usage();
             usage.master.get_or_insert_default().flush_milliseconds = milliseconds;
 
-            let messages: String = diagnose_slowness(&reference_cluster(), &usage).into_iter().map(|finding| finding.message).collect();
+            let messages: String = diagnose_slowness(&reference_cluster(), &usage)
+                .into_iter()
+                .map(|finding| finding.message)
+                .collect();
             assert_eq!(messages, expected);
         }
     }
@@ -309,15 +415,24 @@ mod tests {
                 fault(usage);
             })
         };
-        let swaps = under_load(&|usage| node_usage_mut(usage, "node4").swapped_pages_per_second = 512.0);
+        let swaps =
+            under_load(&|usage| node_usage_mut(usage, "node4").swapped_pages_per_second = 512.0);
         assert_eq!(swaps, "slow-swap node4: the node is swapping 2.0 MiB/s");
         assert_eq!(
             under_load(&|usage| node_usage_mut(usage, "node7").lost_in_percent = 6.0),
             "slow-network node7: 6 % of the packets to this node are lost"
         );
-        let slower = DiskSlowdown { operation: "fsync".to_owned(), factor: 75.0, milliseconds: 900.0, others_milliseconds: 12.0 };
+        let slower = DiskSlowdown {
+            operation: "fsync".to_owned(),
+            factor: 75.0,
+            milliseconds: 900.0,
+            others_milliseconds: 12.0,
+        };
         let disk = under_load(&|usage| usage.disks[1].slower = Some(slower.clone()));
-        assert_eq!(disk, "disk-slow node4: /mnt/mfs1 takes 900 ms for a fsync, the other disks 12 ms");
+        assert_eq!(
+            disk,
+            "disk-slow node4: /mnt/mfs1 takes 900 ms for a fsync, the other disks 12 ms"
+        );
     }
 
     #[test]
@@ -329,8 +444,13 @@ mod tests {
                 node.process = Some((process.to_owned(), 97.0));
             }
         };
-        assert_eq!(first_cause(full("node3", "sha256sum")), "slow-processor node3: the CPUs are 99 % busy, sha256sum uses 97 % of one CPU");
-        for (name, process) in [("node3", "mfschunkserver"), ("node1", "drbd_r_mfs"), ("node6", "sha256sum")] {
+        assert_eq!(
+            first_cause(full("node3", "sha256sum")),
+            "slow-processor node3: the CPUs are 99 % busy, sha256sum uses 97 % of one CPU"
+        );
+        for (name, process) in
+            [("node3", "mfschunkserver"), ("node1", "drbd_r_mfs"), ("node6", "sha256sum")]
+        {
             let mut usage = quiet_usage();
             full(name, process)(&mut usage);
             assert_eq!(diagnose_slowness(&reference_cluster(), &usage), [], "{name} {process}");
@@ -347,11 +467,23 @@ mod tests {
                 network_percent: 80.0,
             });
         });
-        assert!(resync.starts_with("slow-resync node1: a resync copies 41.0 MiB/s, 80 % of the network between the masters"), "{resync}");
         assert!(
-            first_cause(|usage| usage.master.as_mut().unwrap().snapshot_files_last_minute = Some(240_000)).starts_with("slow-snapshot ")
+            resync.starts_with(
+                "slow-resync node1: a resync copies 41.0 MiB/s, 80 % of the network between the \
+                 masters"
+            ),
+            "{resync}"
         );
-        assert!(first_cause(|usage| usage.master.as_mut().unwrap().copied_last_minute = Some(500)).starts_with("slow-copies "));
+        assert!(
+            first_cause(
+                |usage| usage.master.as_mut().unwrap().snapshot_files_last_minute = Some(240_000)
+            )
+            .starts_with("slow-snapshot ")
+        );
+        assert!(
+            first_cause(|usage| usage.master.as_mut().unwrap().copied_last_minute = Some(500))
+                .starts_with("slow-copies ")
+        );
     }
 
     #[test]
@@ -363,32 +495,55 @@ mod tests {
                 directory: Some("/shop/cache".to_owned()),
                 ..ProgramUsage::default()
             };
-            usage.clients[0] = ClientUsage { programs: vec![program], ..client_usage("node6", operations, 71.0, bytes) };
+            usage.clients[0] = ClientUsage {
+                programs: vec![program],
+                ..client_usage("node6", operations, 71.0, bytes)
+            };
         };
-        let cause_for = |operations: &[(&str, f64)], bytes: f64| first_cause(|usage| with(usage, operations, bytes));
-        let expected = "slow-client node6: backup (user www) in /shop/cache: 4000 metadata requests per second, 71 % of the master's work";
+        let cause_for = |operations: &[(&str, f64)], bytes: f64| {
+            first_cause(|usage| with(usage, operations, bytes))
+        };
+        let expected = "slow-client node6: backup (user www) in /shop/cache: 4000 metadata \
+                        requests per second, 71 % of the master's work";
         assert_eq!(cause_for(&[("lookup", 3000.0), ("readdir", 1000.0)], 0.0), expected);
-        assert!(cause_for(&[("lookup", 300.0), ("unlink", 150.0)], 0.0).contains(": 150 files deleted per second, "));
         assert!(
-            cause_for(&[("lookup", 30.0), ("mknod", 5.0)], 0.0).contains(": 5 files created per second, "),
+            cause_for(&[("lookup", 300.0), ("unlink", 150.0)], 0.0)
+                .contains(": 150 files deleted per second, ")
+        );
+        assert!(
+            cause_for(&[("lookup", 30.0), ("mknod", 5.0)], 0.0)
+                .contains(": 5 files created per second, "),
             "each change is written to disks"
         );
-        assert!(cause_for(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0).contains(": 150 files created per second, "));
+        assert!(
+            cause_for(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0)
+                .contains(": 150 files created per second, ")
+        );
         let moves = cause_for(&[("writechunk", 2.0)], 5e7);
-        assert_eq!(moves, "slow-transfer node6: backup (user www) in /shop/cache: 50 MB/s, 100 % of all data");
+        assert_eq!(
+            moves,
+            "slow-transfer node6: backup (user www) in /shop/cache: 50 MB/s, 100 % of all data"
+        );
     }
 
     /// Listing a large directory takes few operations, but can saturate a slow machine.
     #[test]
     fn client_with_saturated_mfsmount_is_reported() {
         let message = first_cause(|usage| {
-            usage.clients[1] = ClientUsage { processor_percent: Some(73.0), ..client_usage("node7", &[("readdir", 3.0)], 80.0, 5e5) };
+            usage.clients[1] = ClientUsage {
+                processor_percent: Some(73.0),
+                ..client_usage("node7", &[("readdir", 3.0)], 80.0, 5e5)
+            };
         });
         assert!(message.starts_with("slow-client node7: "), "{message}");
-        assert!(message.ends_with("3 metadata requests per second, 80 % of the master's work; its mfsmount uses 73 % of a CPU"));
+        assert!(message.ends_with(
+            "3 metadata requests per second, 80 % of the master's work; its mfsmount uses 73 % of \
+             a CPU"
+        ));
     }
 
-    /// If a client loses a tenth of the packets that it sends, its chunkservers see the same loss on their side.
+    /// If a client loses a tenth of the packets that it sends, its chunkservers see the same loss
+    /// on their side.
     #[test]
     fn packet_loss_is_attributed_to_the_common_node() {
         for (out, by) in [(true, "from"), (false, "to")] {
@@ -400,14 +555,21 @@ mod tests {
                     *(if out == (name == "node7") { sent } else { received }) = percent;
                 }
             });
-            assert_eq!(message, format!("slow-network node7: 10 % of the packets {by} this node are lost"));
+            assert_eq!(
+                message,
+                format!("slow-network node7: 10 % of the packets {by} this node are lost")
+            );
         }
     }
 
     /// A busy client is only a notice while mfsmaster has time for the others.
     #[test]
     fn severity_of_a_busy_client_depends_on_master_load() {
-        for (percent, severity, causes) in [(10.0, Severity::Notice, 1), (60.0, Severity::Warning, 1), (97.0, Severity::Warning, 2)] {
+        for (percent, severity, causes) in [
+            (10.0, Severity::Notice, 1),
+            (60.0, Severity::Warning, 1),
+            (97.0, Severity::Warning, 2),
+        ] {
             let mut usage = quiet_usage();
             usage.clients[0] = client_usage("node6", &[("lookup", 4000.0)], 95.0, 0.0);
             usage.master.as_mut().unwrap().processor_percent = percent;
@@ -421,7 +583,10 @@ mod tests {
         let limits = |percent: f64| -> Vec<String> {
             let mut usage = quiet_usage();
             node_usage_mut(&mut usage, "node3").lost_out_percent = percent;
-            diagnose_slowness(&reference_cluster(), &usage).into_iter().map(|finding| finding.expected).collect()
+            diagnose_slowness(&reference_cluster(), &usage)
+                .into_iter()
+                .map(|finding| finding.expected)
+                .collect()
         };
         assert!(limits(1.9).is_empty());
         assert_eq!(limits(2.0), ["fewer than 2 %"]);

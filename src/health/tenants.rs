@@ -1,5 +1,5 @@
-//! Compares the tenants of the inventory with their actual state, and finds the clients that a change of their exports would cut off. The
-//! entry point is [`tenant_statuses`].
+//! Compares the tenants of the inventory with their actual state, and finds the clients that a
+//! change of their exports would cut off. The entry point is [`tenant_statuses`].
 
 use moosefs::protocol::ClientSession;
 use serde::Serialize;
@@ -20,7 +20,8 @@ use crate::step::{ClusterState, active_master, facts_of};
 pub struct TenantStatus<'a> {
     /// The tenant as the inventory defines it.
     pub tenant: &'a Tenant,
-    /// Whether the tenant's directory exists. `None` if the first client has no mount of `/` that shows it.
+    /// Whether the tenant's directory exists. `None` if the first client has no mount of `/` that
+    /// shows it.
     #[serde(rename = "directory")]
     pub directory_exists: Option<bool>,
     /// The actual goal, if the inventory specifies any setting.
@@ -46,7 +47,8 @@ pub struct TenantStatus<'a> {
 impl TenantStatus<'_> {
     /// Returns whether something is known to be missing or to differ from the inventory.
     pub fn is_unhealthy(&self) -> bool {
-        let unhealthy = |m: &&ClientMountStatus| m.state.is_unhealthy() && m.state != ClientMountState::Unknown;
+        let unhealthy =
+            |m: &&ClientMountStatus| m.state.is_unhealthy() && m.state != ClientMountState::Unknown;
         let open = self.expects_password && self.requires_password == Some(false);
         self.directory_exists == Some(false)
             || self.exported == Some(false)
@@ -58,9 +60,11 @@ impl TenantStatus<'_> {
     /// Returns whether an observed goal, class, trash time or quota differs from the inventory's.
     fn has_differing_setting(&self) -> bool {
         let Tenant { goal, class, trashtime, quota, .. } = self.tenant;
-        let differs =
-            |expected: Option<u64>, actual: Option<u64>| expected.zip(actual).is_some_and(|(expected, actual)| expected != actual);
-        self.class.is_some() && (goal.is_some() && *goal != self.goal || class.is_some() && *class != self.class)
+        let differs = |expected: Option<u64>, actual: Option<u64>| {
+            expected.zip(actual).is_some_and(|(expected, actual)| expected != actual)
+        };
+        self.class.is_some()
+            && (goal.is_some() && *goal != self.goal || class.is_some() && *class != self.class)
             || differs(trashtime.map(u64::from), self.trashtime.map(u64::from))
             || differs(*quota, self.quota)
     }
@@ -78,11 +82,15 @@ pub fn tenant_statuses<'a>(
     state: &ClusterState,
     mounts: &'a [ClientMountStatus],
 ) -> Vec<TenantStatus<'a>> {
-    let first = cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name));
+    let first =
+        cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name));
     let directories = first.and_then(|f| f.moosefs.tenants.as_ref());
     let status_of = |tenant: &'a Tenant| {
         let dir: Option<&TenantDir> = directories.and_then(|s| s.get(&tenant.folder));
-        let export = report.master_report().and_then(|t| t.exports.as_ref()).map(|all| all.iter().find(|e| e.path == tenant.folder));
+        let export = report
+            .master_report()
+            .and_then(|t| t.exports.as_ref())
+            .map(|all| all.iter().find(|e| e.path == tenant.folder));
         TenantStatus {
             tenant,
             directory_exists: directories.map(|_| dir.is_some()),
@@ -104,19 +112,28 @@ pub fn is_tenant_mount(tenant: &Tenant, status: &ClientMountStatus) -> bool {
     status.path == tenant.mount && status.node.as_ref().is_some_and(|n| tenant.clients.contains(n))
 }
 
-/// Returns the clients that are connected to the tenant's directory or a subdirectory, as `NODE: PATH`. The tenant's own mounts are only
-/// listed if `include_own` is set.
-pub fn connected_clients(tenant: &Tenant, mounts: &[ClientMountStatus], include_own: bool) -> Vec<String> {
+/// Returns the clients that are connected to the tenant's directory or a subdirectory, as
+/// `NODE: PATH`. The tenant's own mounts are only listed if `include_own` is set.
+pub fn connected_clients(
+    tenant: &Tenant,
+    mounts: &[ClientMountStatus],
+    include_own: bool,
+) -> Vec<String> {
     let uses = |status: &&ClientMountStatus| {
         let session = status.session.as_ref().filter(|s| s.connections > 0);
         session.is_some_and(|s| tenant.contains_directory(&s.directory))
             && (include_own || !is_tenant_mount(tenant, status))
             && status.state != ClientMountState::Unknown
     };
-    mounts.iter().filter(uses).map(|status| format!("{}: {}", status.host_label(), status.path)).collect()
+    mounts
+        .iter()
+        .filter(uses)
+        .map(|status| format!("{}: {}", status.host_label(), status.path))
+        .collect()
 }
 
-/// Returns those of the [`connected_clients`] that would lose access if the exports of `cluster` replaced the current ones.
+/// Returns those of the [`connected_clients`] that would lose access if the exports of `cluster`
+/// replaced the current ones.
 pub fn clients_losing_access(
     cluster: &Cluster,
     state: &ClusterState,
@@ -126,16 +143,20 @@ pub fn clients_losing_access(
 ) -> Vec<String> {
     let (current_exports, _) = config::parse_exports_config(active_exports_cfg(cluster, state));
     let loses = |status: &&ClientMountStatus| {
-        status.session.as_ref().is_some_and(|s| !export::keeps_access(&current_exports, &cluster.exports, s.address, &s.directory))
+        status.session.as_ref().is_some_and(|s| {
+            !export::keeps_access(&current_exports, &cluster.exports, s.address, &s.directory)
+        })
     };
     let mounts: Vec<ClientMountStatus> = mounts.iter().filter(loses).cloned().collect();
     connected_clients(tenant, &mounts, include_own)
 }
 
-/// Finds a tenant whose directory would be created although one of its clients is still connected to the old directory, which somebody has
-/// renamed. Returns the tenant, the client and the directory's current name.
+/// Finds a tenant whose directory would be created although one of its clients is still connected
+/// to the old directory, which somebody has renamed. Returns the tenant, the client and the
+/// directory's current name.
 ///
-/// A change of the directory in the inventory does not count. In that case the client's /etc/fstab still has the old directory.
+/// A change of the directory in the inventory does not count. In that case the client's /etc/fstab
+/// still has the old directory.
 pub fn find_renamed_tenant_directory<'a>(
     cluster: &'a Cluster,
     state: &ClusterState,
@@ -143,7 +164,9 @@ pub fn find_renamed_tenant_directory<'a>(
 ) -> Option<(&'a Tenant, &'a Node, &'a str)> {
     mounted_tenants_to_create(cluster, state).into_iter().find_map(|(tenant, node)| {
         let is_tenant_session = |s: &&ClientSession| {
-            s.connections > 0 && s.mount_point == tenant.mount && cluster.source_addresses(node).any(|address| address == s.address)
+            s.connections > 0
+                && s.mount_point == tenant.mount
+                && cluster.source_addresses(node).any(|address| address == s.address)
         };
         // An earlier session may belong to a mount that was detached.
         let session = sessions.iter().filter(is_tenant_session).max_by_key(|s| s.id)?;
@@ -152,15 +175,29 @@ pub fn find_renamed_tenant_directory<'a>(
     })
 }
 
-/// Returns each tenant whose directory would be created, paired with each client that has already mounted a directory of that name. Only the
-/// master knows whether such a directory was renamed.
-pub fn mounted_tenants_to_create<'a>(cluster: &'a Cluster, state: &ClusterState) -> Vec<(&'a Tenant, &'a Node)> {
-    let Some(first) = cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name)) else { return Vec::new() };
-    let with_clients = |tenant: &'a Tenant| tenant.clients.iter().filter_map(move |name| Some((tenant, cluster.node(name)?)));
-    let has_mounted = |(tenant, node): &(&Tenant, &Node)| {
-        facts_of(state, &node.name).is_some_and(|facts| was_mounted_with_directory(facts, &tenant.mount, &tenant.folder))
+/// Returns each tenant whose directory would be created, paired with each client that has already
+/// mounted a directory of that name. Only the master knows whether such a directory was renamed.
+pub fn mounted_tenants_to_create<'a>(
+    cluster: &'a Cluster,
+    state: &ClusterState,
+) -> Vec<(&'a Tenant, &'a Node)> {
+    let Some(first) =
+        cluster.nodes_with_role(NodeRole::Client).next().and_then(|n| facts_of(state, &n.name))
+    else {
+        return Vec::new();
     };
-    tenants_to_create(cluster, first, state).into_iter().flat_map(with_clients).filter(has_mounted).collect()
+    let with_clients = |tenant: &'a Tenant| {
+        tenant.clients.iter().filter_map(move |name| Some((tenant, cluster.node(name)?)))
+    };
+    let has_mounted = |(tenant, node): &(&Tenant, &Node)| {
+        facts_of(state, &node.name)
+            .is_some_and(|facts| was_mounted_with_directory(facts, &tenant.mount, &tenant.folder))
+    };
+    tenants_to_create(cluster, first, state)
+        .into_iter()
+        .flat_map(with_clients)
+        .filter(has_mounted)
+        .collect()
 }
 
 /// Returns whether the inventory has a password for the tenant's export.
@@ -174,11 +211,17 @@ fn active_exports_cfg<'a>(cluster: &Cluster, state: &'a ClusterState) -> &'a str
     facts.and_then(|f| f.files.content(EXPORTS_CFG)).unwrap_or_default()
 }
 
-/// Returns whether the active master's mfsexports.cfg already has a line with a password for the tenant's directory.
-pub fn active_export_has_password(cluster: &Cluster, state: &ClusterState, tenant: &Tenant) -> bool {
+/// Returns whether the active master's mfsexports.cfg already has a line with a password for the
+/// tenant's directory.
+pub fn active_export_has_password(
+    cluster: &Cluster,
+    state: &ClusterState,
+    tenant: &Tenant,
+) -> bool {
     active_exports_cfg(cluster, state).lines().filter(|l| !l.starts_with('#')).any(|line| {
         let mut words = line.split_whitespace().skip(1);
-        words.next() == Some(tenant.folder.as_str()) && words.any(|options| options.split(',').any(|o| o.starts_with("password=")))
+        words.next() == Some(tenant.folder.as_str())
+            && words.any(|options| options.split(',').any(|o| o.starts_with("password=")))
     })
 }
 
@@ -209,12 +252,23 @@ mod tests {
 
     /// The session of a client's mount of a folder.
     fn mount_session(last_octet: u8, id: u32, path: &str, directory: &str) -> ClientSession {
-        ClientSession { mount_point: path.into(), directory: directory.into(), ..client_session(Ipv4Addr::new(172, 16, 0, last_octet), id) }
+        ClientSession {
+            mount_point: path.into(),
+            directory: directory.into(),
+            ..client_session(Ipv4Addr::new(172, 16, 0, last_octet), id)
+        }
     }
 
-    /// Returns a report in which the master has these sessions and no exports, and the resulting mount statuses.
-    fn report_and_mounts(world: &StepFixture, sessions: Vec<ClientSession>) -> (ClusterReport, Vec<ClientMountStatus>) {
-        let report = report_from_master_only(world, Some(MasterReport { sessions, exports: Some(Vec::new()), ..healthy_master_report() }));
+    /// Returns a report in which the master has these sessions and no exports, and the resulting
+    /// mount statuses.
+    fn report_and_mounts(
+        world: &StepFixture,
+        sessions: Vec<ClientSession>,
+    ) -> (ClusterReport, Vec<ClientMountStatus>) {
+        let report = report_from_master_only(
+            world,
+            Some(MasterReport { sessions, exports: Some(Vec::new()), ..healthy_master_report() }),
+        );
         let mounts = clients::compare_client_mounts(&world.cluster, &report, &world.state);
         (report, mounts)
     }
@@ -230,10 +284,16 @@ mod tests {
             mount_session(13, 4, "/y", "/tt"),
         ];
         let (report, mounts) = report_and_mounts(&world, sessions);
-        assert_eq!(connected_clients(&sample_tenant(), &mounts, true), ["node7: /mnt/t", "node8: /mnt/x"]);
+        assert_eq!(
+            connected_clients(&sample_tenant(), &mounts, true),
+            ["node7: /mnt/t", "node8: /mnt/x"]
+        );
         assert_eq!(connected_clients(&sample_tenant(), &mounts, false), ["node8: /mnt/x"]);
         let status = &tenant_statuses(&world.cluster, &report, &world.state, &mounts)[0];
-        assert_eq!((status.directory_exists, status.exported, status.requires_password), (None, Some(false), None));
+        assert_eq!(
+            (status.directory_exists, status.exported, status.requires_password),
+            (None, Some(false), None)
+        );
         assert!(status.is_unhealthy());
     }
 
@@ -241,40 +301,71 @@ mod tests {
     fn a_new_tenant_cuts_nobody_off_whose_export_stays() {
         let mut world = StepFixture::new();
         let (_, mounts) = report_and_mounts(&world, vec![mount_session(13, 1, "/mnt/x", "/t")]);
-        let own = ExportRule { network: "*".into(), path: "/t".into(), options: vec!["rw".into()], password: Some(Secret::new("new")) };
+        let own = ExportRule {
+            network: "*".into(),
+            path: "/t".into(),
+            options: vec!["rw".into()],
+            password: Some(Secret::new("new")),
+        };
         world.cluster.exports.push(own.clone());
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         let mut losing = |text: &str, new: &[ExportRule]| {
             world.set_file("node1", EXPORTS_CFG, text, 0o640);
-            let cluster = Cluster { exports: [&world.cluster.exports[..], new].concat(), ..world.cluster.clone() };
+            let cluster = Cluster {
+                exports: [&world.cluster.exports[..], new].concat(),
+                ..world.cluster.clone()
+            };
             clients_losing_access(&cluster, &world.state, &sample_tenant(), &mounts, true).len()
         };
         assert_eq!(losing(general, &[]), 0, "it has the general password");
         assert_eq!(losing(&format!("{general}* /t rw\n"), &[]), 1, "it may have none");
         assert_eq!(losing("", &[]), 1, "nobody knows");
-        let open =
-            |word: &str| ExportRule { path: "/".into(), options: vec![word.into(), "alldirs".into()], password: None, ..own.clone() };
+        let open = |word: &str| ExportRule {
+            path: "/".into(),
+            options: vec![word.into(), "alldirs".into()],
+            password: None,
+            ..own.clone()
+        };
         assert_eq!(losing("* /t rw\n", &[open("rw")]), 0, "it needs none");
         assert_eq!(losing("* /t rw\n", &[open("ro")]), 1, "it could only read");
         assert_eq!(losing("* /t rw,maproot=0\n", &[open("rw")]), 1, "its root would be nobody");
-        assert_eq!(losing(&general.replace("172.16.0.0/24", "*"), &[]), 0, "the password counts, not the network");
+        assert_eq!(
+            losing(&general.replace("172.16.0.0/24", "*"), &[]),
+            0,
+            "the password counts, not the network"
+        );
     }
 
     #[test]
     fn removing_a_tenant_cuts_off_only_clients_of_its_export() {
         let mut world = StepFixture::new();
-        let own = ExportRule { network: "172.16.0.12".into(), path: "/t".into(), options: vec!["rw".into()], password: None };
+        let own = ExportRule {
+            network: "172.16.0.12".into(),
+            path: "/t".into(),
+            options: vec!["rw".into()],
+            password: None,
+        };
         world.cluster.exports.push(own);
         world.cluster.tenants.push(sample_tenant());
         let (_, mounts) = report_and_mounts(
             &world,
-            vec![mount_session(12, 12, "/mnt/t", "/t"), mount_session(12, 12, "/mnt/x", "/t"), mount_session(13, 13, "/mnt/x", "/t")],
+            vec![
+                mount_session(12, 12, "/mnt/t", "/t"),
+                mount_session(12, 12, "/mnt/x", "/t"),
+                mount_session(13, 13, "/mnt/x", "/t"),
+            ],
         );
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         world.set_file("node1", EXPORTS_CFG, &format!("{general}172.16.0.12 /t rw\n"), 0o640);
         let rest = world.cluster.without_tenant(&sample_tenant(), true);
-        assert_eq!(connected_clients(&sample_tenant(), &mounts, false), ["node7: /mnt/x", "node8: /mnt/x"]);
-        assert_eq!(clients_losing_access(&rest, &world.state, &sample_tenant(), &mounts, false), ["node7: /mnt/x"]);
+        assert_eq!(
+            connected_clients(&sample_tenant(), &mounts, false),
+            ["node7: /mnt/x", "node8: /mnt/x"]
+        );
+        assert_eq!(
+            clients_losing_access(&rest, &world.state, &sample_tenant(), &mounts, false),
+            ["node7: /mnt/x"]
+        );
     }
 
     #[test]
@@ -288,26 +379,44 @@ mod tests {
                 .map(|(tenant, node, there)| format!("{} {} {there}", tenant.name, node.name))
         };
         let now = |world: &StepFixture, folder: &str| describe(world, &[of(1, folder)]);
-        let fstab = |line: &str| format!("# mfsctl begin mounts\n{line} 0 0\n# mfsctl end mounts\n");
-        for line in ["mfsmount /mnt/t fuse rw,mfsmaster=mfsmaster,mfssubfolder=/t,_netdev", "mfsmaster:/t /mnt/t moosefs rw,_netdev"] {
+        let fstab =
+            |line: &str| format!("# mfsctl begin mounts\n{line} 0 0\n# mfsctl end mounts\n");
+        for line in [
+            "mfsmount /mnt/t fuse rw,mfsmaster=mfsmaster,mfssubfolder=/t,_netdev",
+            "mfsmaster:/t /mnt/t moosefs rw,_netdev",
+        ] {
             world.set_file("node7", FSTAB, &fstab(line), 0o644);
             assert_eq!(now(&world, "/old").as_deref(), Some("t node7 /old"), "{line}");
             assert_eq!(now(&world, "/t"), None);
             assert_eq!(now(&world, "(not found)"), None, "it was deleted");
         }
-        world.facts_mut("node6").moosefs.tenants = Some([("/t".to_owned(), TenantDir::default())].into());
+        world.facts_mut("node6").moosefs.tenants =
+            Some([("/t".to_owned(), TenantDir::default())].into());
         assert_eq!(now(&world, "/old"), None, "somebody made another one");
         world.facts_mut("node6").moosefs.tenants = Some(std::collections::BTreeMap::new());
         assert!(now(&world, "/old").is_some());
-        for other in
-            [mount_session(13, 2, "/mnt/t", "/t"), mount_session(12, 2, "/mnt/x", "/t"), ClientSession { connections: 0, ..of(2, "/t") }]
-        {
-            assert!(describe(&world, &[of(1, "/old"), other.clone()]).is_some(), "it says nothing of this mount: {other:?}");
+        for other in [
+            mount_session(13, 2, "/mnt/t", "/t"),
+            mount_session(12, 2, "/mnt/x", "/t"),
+            ClientSession { connections: 0, ..of(2, "/t") },
+        ] {
+            assert!(
+                describe(&world, &[of(1, "/old"), other.clone()]).is_some(),
+                "it says nothing of this mount: {other:?}"
+            );
         }
-        assert_eq!(describe(&world, &[of(1, "/old"), of(2, "/t")]), None, "the mount of the old one was detached, and is in use");
+        assert_eq!(
+            describe(&world, &[of(1, "/old"), of(2, "/t")]),
+            None,
+            "the mount of the old one was detached, and is in use"
+        );
         let again = format!("mount-{}:remount", escape_mount_point("/mnt/t"));
         world.facts_mut("node7").pending.insert(again.clone());
-        assert_eq!(now(&world, "/old"), None, "the inventory has another folder now, and the mount was in use");
+        assert_eq!(
+            now(&world, "/old"),
+            None,
+            "the inventory has another folder now, and the mount was in use"
+        );
         world.facts_mut("node7").pending.remove(&again);
         let mounted = std::mem::take(&mut world.facts_mut("node7").mounts.mounted);
         assert_eq!(now(&world, "/old"), None, "it was detached");
@@ -369,7 +478,11 @@ mod tests {
             ("* / rw,password=x", false),
         ] {
             world.set_file("node1", EXPORTS_CFG, &format!("{line}\n"), 0o640);
-            assert_eq!(active_export_has_password(&world.cluster, &world.state, &sample_tenant()), yes, "{line}");
+            assert_eq!(
+                active_export_has_password(&world.cluster, &world.state, &sample_tenant()),
+                yes,
+                "{line}"
+            );
         }
     }
 }

@@ -1,10 +1,12 @@
-//! Test fixtures: the reference cluster in a healthy state, from which the tests of the rules and of their display start. The entry point
-//! is [`healthy_report`].
+//! Test fixtures: the reference cluster in a healthy state, from which the tests of the rules and
+//! of their display start. The entry point is [`healthy_report`].
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use agent_status::{FlushCounters, GroupCommitState, GroupCommitStatus, WarmStandbyState, WarmStandbyStatus};
+use agent_status::{
+    FlushCounters, GroupCommitState, GroupCommitStatus, WarmStandbyState, WarmStandbyStatus,
+};
 use moosefs::protocol::*;
 
 use super::local::NodeLocalState;
@@ -21,7 +23,10 @@ use crate::step::testing::{self, StepFixture};
 
 /// Returns the DRBD resource that `/proc/drbd` describes with this line: `cs:… ro:… ds:… C r-----`.
 pub fn drbd_resource(status_line: &str) -> drbd_status::DrbdResource {
-    drbd_status::parse_drbd_status(&format!("version: 8.4.11\n 0: {status_line}\n    oos:0\n"), "").unwrap().resources.remove(0)
+    drbd_status::parse_drbd_status(&format!("version: 8.4.11\n 0: {status_line}\n    oos:0\n"), "")
+        .unwrap()
+        .resources
+        .remove(0)
 }
 
 /// Returns the header of saved metadata of the file system `id`.
@@ -34,7 +39,9 @@ fn healthy_master_view(view: NodeView, active: bool) -> NodeView {
     let roles = if active { "Primary/Secondary" } else { "Secondary/Primary" };
     NodeView {
         vip_present: Some(active),
-        drbd: Some(drbd_resource(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"))),
+        drbd: Some(drbd_resource(&format!(
+            "cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"
+        ))),
         volume_mounted: Some(active),
         master_running: Some(active),
         master_enabled: Some(false),
@@ -173,7 +180,9 @@ pub fn healthy_master_report() -> MasterReport {
             exports_checksum: Some(0x4450_9134_0B49_5209),
             clock_us: Some(1_795_346_817_366_899),
         },
-        chunkservers: (1..=3_u8).map(|n| healthy_chunkserver(Ipv4Addr::new(172, 16, 0, 42 + n), u16::from(n))).collect(),
+        chunkservers: (1..=3_u8)
+            .map(|n| healthy_chunkserver(Ipv4Addr::new(172, 16, 0, 42 + n), u16::from(n)))
+            .collect(),
         chunks: ChunkMatrix {
             needs_marked_disks: false,
             progress: RecountProgress { disconnecting: false, connecting: false },
@@ -182,9 +191,13 @@ pub fn healthy_master_report() -> MasterReport {
             table: [[0; 11]; 11],
             max_erasure_parts: 0,
         },
-        sessions: (1..=3_u8).map(|n| client_session(Ipv4Addr::new(172, 16, 0, 10 + n), u32::from(n))).collect(),
+        sessions: (1..=3_u8)
+            .map(|n| client_session(Ipv4Addr::new(172, 16, 0, 10 + n), u32::from(n)))
+            .collect(),
         // The active master's metalogger connects from the virtual IP.
-        metaloggers: [47, 42].map(|last| MetaloggerInfo { address: Ipv4Addr::new(172, 16, 0, last), version }).to_vec(),
+        metaloggers: [47, 42]
+            .map(|last| MetaloggerInfo { address: Ipv4Addr::new(172, 16, 0, last), version })
+            .to_vec(),
         exports: None,
         optional_stats: OptionalStats {
             quotas: Some(Vec::new()),
@@ -237,9 +250,12 @@ pub fn healthy_report() -> ClusterReport {
     report
 }
 
-/// Returns the HA agents' reports of two healthy masters with these names: first the active one's, then the standby's.
+/// Returns the HA agents' reports of two healthy masters with these names: first the active one's,
+/// then the standby's.
 pub fn healthy_agent_reports(active: &str, standby: &str) -> (HaReport, HaReport) {
-    let recorded = ha_report::parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
+    let recorded =
+        ha_report::parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt"))
+            .unwrap();
     let active = HaReport { node: active.to_owned(), hold: None, ..recorded };
     let standby = HaReport {
         node: standby.to_owned(),
@@ -255,13 +271,19 @@ pub fn healthy_agent_reports(active: &str, standby: &str) -> (HaReport, HaReport
     (active, standby)
 }
 
-/// Returns a report in which nothing is known about the nodes. The master answers with `master`, or is silent if that is `None`.
+/// Returns a report in which nothing is known about the nodes. The master answers with `master`, or
+/// is silent if that is `None`.
 pub fn report_from_master_only(world: &StepFixture, master: Option<MasterReport>) -> ClusterReport {
     let through = "node1".to_owned();
     let address = world.cluster.vip.address;
-    let answered = |report| MasterQueryResult::Answered { through, address, report: Box::new(report) };
+    let answered =
+        |report| MasterQueryResult::Answered { through, address, report: Box::new(report) };
     let master = master.map_or_else(|| MasterQueryResult::silent("no answer"), answered);
-    ClusterReport::new(&world.cluster, world.cluster.nodes.iter().map(NodeView::new).collect(), master)
+    ClusterReport::new(
+        &world.cluster,
+        world.cluster.nodes.iter().map(NodeView::new).collect(),
+        master,
+    )
 }
 
 impl ClusterReport {
@@ -283,36 +305,64 @@ impl ClusterReport {
     /// Adds a file to a node's facts.
     pub fn set_file(&mut self, name: &str, path: &str, content: &str) {
         let meta = FileAttributes { mode: 0o600, owner: "root".into(), group: "root".into() };
-        self.facts_mut(name).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
-    }
-
-    /// Adds an installed unit to a node's facts. `active` is systemd's state, such as `active` or `failed`.
-    pub fn set_unit(&mut self, name: &str, unit: &str, active: &str) {
         self.facts_mut(name)
-            .units
-            .0
-            .insert(unit.to_owned(), UnitFacts { load: "loaded".into(), active: active.into(), ..UnitFacts::default() });
+            .files
+            .insert(path, FileFact::Regular { content: content.to_owned(), meta });
     }
 
-    /// Gives a master a running warm standby service with a current status, whose reason is `the reason`.
+    /// Adds an installed unit to a node's facts. `active` is systemd's state, such as `active` or
+    /// `failed`.
+    pub fn set_unit(&mut self, name: &str, unit: &str, active: &str) {
+        self.facts_mut(name).units.0.insert(
+            unit.to_owned(),
+            UnitFacts { load: "loaded".into(), active: active.into(), ..UnitFacts::default() },
+        );
+    }
+
+    /// Gives a master a running warm standby service with a current status, whose reason is
+    /// `the reason`.
     pub fn set_warm_status(&mut self, name: &str, state: WarmStandbyState, load_ms: Option<u64>) {
         self.set_unit(name, WARM_UNIT, "active");
-        let status = WarmStandbyStatus { state, reason: "the reason".to_owned(), updated_at: 100, load_ms, next_change: None, pid: None };
+        let status = WarmStandbyStatus {
+            state,
+            reason: "the reason".to_owned(),
+            updated_at: 100,
+            load_ms,
+            next_change: None,
+            pid: None,
+        };
         self.facts_mut(name).ha_agent.warm_standby = Some(status);
     }
 
-    /// Gives a master a state of group commit, whose reason is `the reason`. An active one has flushed 12 changes at a time, in 1.5 ms.
+    /// Gives a master a state of group commit, whose reason is `the reason`. An active one has
+    /// flushed 12 changes at a time, in 1.5 ms.
     pub fn set_group_commit_state(&mut self, name: &str, state: GroupCommitState) {
         let flushes = if state == GroupCommitState::Active { 100 } else { 0 };
         let total = FlushCounters { changes: 12 * flushes, flushes, microseconds: 1500 * flushes };
-        let status = GroupCommitStatus { state, reason: "the reason".to_owned(), updated_at: 100, total, recent: total };
+        let status = GroupCommitStatus {
+            state,
+            reason: "the reason".to_owned(),
+            updated_at: 100,
+            total,
+            recent: total,
+        };
         self.facts_mut(name).ha_agent.group_commit = Some(status);
     }
 
     /// Gives a master a firewall that allows everything it needs except the client port.
     pub fn block_client_port(&mut self, name: &str) {
-        let now = ["9419:9420/tcp ALLOW Anywhere", "Anywhere ALLOW 172.16.0.41", "Anywhere ALLOW 172.16.0.42"].map(str::to_owned).into();
-        self.facts_mut(name).firewall = FirewallFacts { backend: FirewallBackend::Ufw, runtime_rules: now, permanent_rules: Vec::new() };
+        let now = [
+            "9419:9420/tcp ALLOW Anywhere",
+            "Anywhere ALLOW 172.16.0.41",
+            "Anywhere ALLOW 172.16.0.42",
+        ]
+        .map(str::to_owned)
+        .into();
+        self.facts_mut(name).firewall = FirewallFacts {
+            backend: FirewallBackend::Ufw,
+            runtime_rules: now,
+            permanent_rules: Vec::new(),
+        };
     }
 
     /// Sets a master's DRBD state from a line of `/proc/drbd`. See [`drbd_resource`].
@@ -336,6 +386,7 @@ impl ClusterReport {
     /// Replaces a node's view with that of an unreachable node.
     pub fn make_unreachable(&mut self, name: &str) {
         let cluster = testing::reference_cluster();
-        *self.node_mut(name) = NodeView::unreachable(cluster.node(name).unwrap(), "no route to host");
+        *self.node_mut(name) =
+            NodeView::unreachable(cluster.node(name).unwrap(), "no route to host");
     }
 }

@@ -1,5 +1,5 @@
-//! Determines whether the standby would start warm or cold, why, and how long clients would wait. The entry point is
-//! [`WarmStandbyView::of_standby`].
+//! Determines whether the standby would start warm or cold, why, and how long clients would wait.
+//! The entry point is [`WarmStandbyView::of_standby`].
 
 use std::fmt;
 use std::time::Duration;
@@ -13,14 +13,16 @@ use crate::fact::HostFacts;
 use crate::inventory::layout::high_availability::WARM_UNIT;
 use crate::inventory::model::{NodeRole, WarmStandbyMode};
 
-/// The duration of a move of the service, apart from the time that depends on the size of the metadata.
+/// The duration of a move of the service, apart from the time that depends on the size of the
+/// metadata.
 pub const BASE_PAUSE_MS: u64 = 6_000;
 /// How long a warm standby may need after a boot or a demotion until it begins to load.
 const WARM_START_DELAY: Duration = Duration::from_secs(15);
 /// A cold start that adds less than this is not worth a wait for that beginning.
 const FAST_LOAD_MS: u64 = 2_000;
 
-/// The state of a warm standby as mfsctl observes it. Only a reported [`WarmStandbyState::Warm`] counts as warm.
+/// The state of a warm standby as mfsctl observes it. Only a reported [`WarmStandbyState::Warm`]
+/// counts as warm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ObservedWarmState {
     /// The state in a current status file.
@@ -54,14 +56,24 @@ impl ObservedWarmState {
         let not_running = || (Self::NotRunning, format!("{WARM_UNIT} does not run"));
         match &agent.warm_standby {
             // The warm mfsmaster ends with the unit, even while its last status is still recent.
-            _ if unit.exists() && matches!(unit.active.as_str(), "inactive" | "failed") => not_running(),
-            Some(_) if agent.is_warm_status_stale => {
-                (Self::Stale, format!("{WARM_UNIT} has not updated its status for more than {WARM_STATUS_MAX_AGE_SECONDS} s"))
+            _ if unit.exists() && matches!(unit.active.as_str(), "inactive" | "failed") => {
+                not_running()
             }
-            Some(status) if status.reason.is_empty() => (Self::Reported(status.state), status.state.as_str().replace('-', " ")),
+            Some(_) if agent.is_warm_status_stale => (
+                Self::Stale,
+                format!(
+                    "{WARM_UNIT} has not updated its status for more than \
+                     {WARM_STATUS_MAX_AGE_SECONDS} s"
+                ),
+            ),
+            Some(status) if status.reason.is_empty() => {
+                (Self::Reported(status.state), status.state.as_str().replace('-', " "))
+            }
             Some(status) => (Self::Reported(status.state), status.reason.clone()),
             None if !unit.exists() => (Self::NotInstalled, format!("{WARM_UNIT} is not installed")),
-            None if unit.is_active() => (Self::Unknown, format!("{WARM_UNIT} has not reported its state")),
+            None if unit.is_active() => {
+                (Self::Unknown, format!("{WARM_UNIT} has not reported its state"))
+            }
             None => not_running(),
         }
     }
@@ -73,7 +85,8 @@ impl Serialize for ObservedWarmState {
     }
 }
 
-/// How the standby would start if it were promoted now. Its serialised form is `warm_standby` in the JSON of `status` and `failover`.
+/// How the standby would start if it were promoted now. Its serialised form is `warm_standby` in
+/// the JSON of `status` and `failover`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WarmStandbyView {
     pub node: String,
@@ -84,40 +97,62 @@ pub struct WarmStandbyView {
     pub reason: String,
     /// How long mfsmaster took to load the metadata on this node, if that was measured.
     pub load_ms: Option<u64>,
-    /// How long clients would wait. `None` for a cold standby if neither the load time nor the number of files is known.
+    /// How long clients would wait. `None` for a cold standby if neither the load time nor the
+    /// number of files is known.
     pub expected_downtime_ms: Option<u64>,
 }
 
 impl WarmStandbyView {
-    /// Describes the standby. Returns `None` unless exactly one master is known not to be DRBD Primary.
+    /// Describes the standby. Returns `None` unless exactly one master is known not to be DRBD
+    /// Primary.
     pub fn of_standby(report: &ClusterReport) -> Option<Self> {
-        let standbys: Vec<&NodeView> = report.with_role(NodeRole::Master).filter(|node| node.is_primary() == Some(false)).collect();
+        let standbys: Vec<&NodeView> = report
+            .with_role(NodeRole::Master)
+            .filter(|node| node.is_primary() == Some(false))
+            .collect();
         let [standby] = standbys[..] else { return None };
         let (state, reason) = ObservedWarmState::from_facts(&standby.facts);
         let is_warm = state == ObservedWarmState::Reported(WarmStandbyState::Warm);
         let agent = &standby.facts.ha_agent;
-        let load_ms = agent.warm_standby.as_ref().filter(|_| !agent.is_warm_status_stale).and_then(|status| status.load_ms);
-        let estimated_load_ms = report.master_report().map(|master| estimate_load_ms(master.info.inodes.into()));
+        let load_ms = agent
+            .warm_standby
+            .as_ref()
+            .filter(|_| !agent.is_warm_status_stale)
+            .and_then(|status| status.load_ms);
+        let estimated_load_ms =
+            report.master_report().map(|master| estimate_load_ms(master.info.inodes.into()));
         let delay_ms = if is_warm { Some(0) } else { load_ms.or(estimated_load_ms) };
         let expected_downtime_ms = delay_ms.map(|delay_ms| BASE_PAUSE_MS.saturating_add(delay_ms));
-        Some(Self { node: standby.name.clone(), is_warm, state, reason, load_ms, expected_downtime_ms })
+        Some(Self {
+            node: standby.name.clone(),
+            is_warm,
+            state,
+            reason,
+            load_ms,
+            expected_downtime_ms,
+        })
     }
 
-    /// Returns whether a planned move that has `waited` this long should wait on, because the standby is loading or is about to begin.
+    /// Returns whether a planned move that has `waited` this long should wait on, because the
+    /// standby is loading or is about to begin.
     pub fn is_worth_waiting_for(&self, mode: WarmStandbyMode, waited: Duration) -> bool {
         use ObservedWarmState::{Reported, Unknown};
         use WarmStandbyState::{Loading, NotStandby, WaitingForMaster};
 
         let is_load_slow = self.expected_downtime_ms >= Some(BASE_PAUSE_MS + FAST_LOAD_MS);
-        let is_wanted = mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow);
+        let is_wanted =
+            mode == WarmStandbyMode::Yes || (mode == WarmStandbyMode::Auto && is_load_slow);
         match self.state {
             Reported(Loading) => true,
-            Reported(NotStandby | WaitingForMaster) | Unknown => is_wanted && waited < WARM_START_DELAY,
+            Reported(NotStandby | WaitingForMaster) | Unknown => {
+                is_wanted && waited < WARM_START_DELAY
+            }
             _ => false,
         }
     }
 
-    /// Returns whether there is anything to tell the operator, which is not so before the service has first reported.
+    /// Returns whether there is anything to tell the operator, which is not so before the service
+    /// has first reported.
     pub fn is_worth_showing(&self) -> bool {
         !matches!(self.state, ObservedWarmState::NotInstalled | ObservedWarmState::Unknown)
     }
@@ -127,8 +162,12 @@ impl fmt::Display for WarmStandbyView {
     /// Writes `node2 is warm`, or `node2 is cold (REASON)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.state {
-            ObservedWarmState::Reported(WarmStandbyState::Warm) => write!(f, "{} is warm", self.node),
-            ObservedWarmState::Reported(WarmStandbyState::NotNeeded) => write!(f, "{} is cold (loading is fast enough)", self.node),
+            ObservedWarmState::Reported(WarmStandbyState::Warm) => {
+                write!(f, "{} is warm", self.node)
+            }
+            ObservedWarmState::Reported(WarmStandbyState::NotNeeded) => {
+                write!(f, "{} is cold (loading is fast enough)", self.node)
+            }
             _ => write!(f, "{} is cold ({})", self.node, self.reason),
         }
     }
@@ -160,7 +199,8 @@ mod tests {
             report.set_warm_status("node2", state, Some(load_ms));
             let standby = WarmStandbyView::of_standby(&report).unwrap();
             assert_eq!(
-                [Duration::ZERO, WARM_START_DELAY].map(|waited| standby.is_worth_waiting_for(WarmStandbyMode::Auto, waited)),
+                [Duration::ZERO, WARM_START_DELAY]
+                    .map(|waited| standby.is_worth_waiting_for(WarmStandbyMode::Auto, waited)),
                 expected
             );
         }
@@ -195,7 +235,9 @@ mod tests {
     #[test]
     fn without_a_status_the_unit_decides() {
         let mut report = healthy_report();
-        for (active, state) in [("active", "unknown"), ("activating", "not-running"), ("failed", "not-running")] {
+        for (active, state) in
+            [("active", "unknown"), ("activating", "not-running"), ("failed", "not-running")]
+        {
             report.set_unit("node2", WARM_UNIT, active);
             assert_eq!(summarize(&report).0, state, "{active}");
         }
@@ -207,7 +249,10 @@ mod tests {
         report.make_unreachable("node2");
         assert_eq!(WarmStandbyView::of_standby(&report), None);
         let mut report = healthy_report();
-        report.set_drbd_state("node1", "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----");
+        report.set_drbd_state(
+            "node1",
+            "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----",
+        );
         assert_eq!(WarmStandbyView::of_standby(&report), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Inventory checks that involve more than one value. Each error carries its position and a fix. The entry point is [`check_inventory`].
+//! Inventory checks that involve more than one value. Each error carries its position and a fix.
+//! The entry point is [`check_inventory`].
 
 mod nodes;
 mod schedules;
@@ -15,8 +16,14 @@ use super::merge::MergedNode;
 /// The merged nodes, indexed by name.
 type NodesByName<'n> = HashMap<&'n str, &'n MergedNode<'n>>;
 
-/// Runs all cross-value checks and records their errors and warnings. The time of each check should grow only linearly with the inventory.
-pub fn check_inventory(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
+/// Runs all cross-value checks and records their errors and warnings. The time of each check should
+/// grow only linearly with the inventory.
+pub fn check_inventory(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    witnesses: &[String],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let names: NodesByName<'_> = nodes.iter().map(|n| (n.name(), n)).collect();
     settings::check_daemon_settings(doc, diagnostics);
     nodes::check_names_and_addresses(doc, nodes, diagnostics);

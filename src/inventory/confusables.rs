@@ -1,9 +1,11 @@
-//! Finds characters that look like YAML syntax but are not, and other common pitfalls in values. The entry point is [`find_confusables`].
+//! Finds characters that look like YAML syntax but are not, and other common pitfalls in values.
+//! The entry point is [`find_confusables`].
 //!
-//! These are the full-width characters of Chinese and Japanese keyboards, typographic quotes and dashes, and the special spaces and
-//! invisible characters of copied text.
+//! These are the full-width characters of Chinese and Japanese keyboards, typographic quotes and
+//! dashes, and the special spaces and invisible characters of copied text.
 
-/// A character that was written where an ASCII character was probably meant, with its position and a fix.
+/// A character that was written where an ASCII character was probably meant, with its position and
+/// a fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfusableChar {
     pub line: usize,
@@ -28,8 +30,14 @@ fn classify_confusable(c: char) -> Option<ConfusableKind> {
     Some(match c {
         '\t' | '\n' | '\r' => return None,
         c if c.is_control() => ConfusableKind::Invisible,
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2064}' | '\u{feff}' => ConfusableKind::Invisible,
-        '\u{a0}' | '\u{1680}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}' => ConfusableKind::SpecialSpace,
+        '\u{ad}'
+        | '\u{200b}'..='\u{200f}'
+        | '\u{202a}'..='\u{202e}'
+        | '\u{2060}'..='\u{2064}'
+        | '\u{feff}' => ConfusableKind::Invisible,
+        '\u{a0}' | '\u{1680}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}' => {
+            ConfusableKind::SpecialSpace
+        }
         '“' | '”' | '„' | '«' | '»' => ConfusableKind::Resembles('"'),
         '‘' | '’' | '‚' => ConfusableKind::Resembles('\''),
         '、' => ConfusableKind::Resembles(','),
@@ -37,13 +45,15 @@ fn classify_confusable(c: char) -> Option<ConfusableKind> {
         '【' => ConfusableKind::Resembles('['),
         '】' => ConfusableKind::Resembles(']'),
         '‐'..='―' | '−' | '•' | '●' | '▪' => ConfusableKind::Resembles('-'),
-        '！'..='～' => ConfusableKind::Resembles(char::from_u32(c as u32 - 0xfee0).unwrap_or('?')),
+        '！'..='～' => {
+            ConfusableKind::Resembles(char::from_u32(c as u32 - 0xfee0).unwrap_or('?'))
+        }
         _ => return None,
     })
 }
 
-/// Describes why a secret looks mistyped, without revealing it: it has surrounding whitespace or a confusable character. Returns `None` if
-/// it looks fine.
+/// Describes why a secret looks mistyped, without revealing it: it has surrounding whitespace or a
+/// confusable character. Returns `None` if it looks fine.
 pub fn describe_suspicious_secret(text: &str) -> Option<&'static str> {
     if text.starts_with([' ', '\t']) || text.ends_with([' ', '\t']) {
         return Some("begins or ends with a space");
@@ -55,26 +65,34 @@ pub fn describe_suspicious_secret(text: &str) -> Option<&'static str> {
     })
 }
 
-/// Returns whether a text is an unexpanded shell or template variable: `$NAME`, `${name}` or `{{ name }}`.
+/// Returns whether a text is an unexpanded shell or template variable: `$NAME`, `${name}` or
+/// `{{ name }}`.
 pub fn is_template_variable(text: &str) -> bool {
-    let name = |n: &str| n.starts_with(|c: char| c.is_ascii_uppercase()) && n.chars().all(|c| c.is_ascii_uppercase() || c == '_');
-    let within = |open: &str, close: &str| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
+    let name = |n: &str| {
+        n.starts_with(|c: char| c.is_ascii_uppercase())
+            && n.chars().all(|c| c.is_ascii_uppercase() || c == '_')
+    };
+    let within =
+        |open: &str, close: &str| text.strip_prefix(open).is_some_and(|rest| rest.ends_with(close));
     text.strip_prefix('$').is_some_and(name) || within("${", "}") || within("{{", "}}")
 }
 
-/// Returns whether a text is what Jinja, JavaScript or Go print for a template variable without a value.
+/// Returns whether a text is what Jinja, JavaScript or Go print for a template variable without a
+/// value.
 pub fn is_undefined_placeholder(text: &str) -> bool {
     matches!(text, "None" | "null" | "undefined" | "<nil>" | "<no value>")
 }
 
-/// Returns whether the text after a key is a value that YAML takes for a comment (`: #x7`) or for an anchor without a value (`: &x7`).
+/// Returns whether the text after a key is a value that YAML takes for a comment (`: #x7`) or for
+/// an anchor without a value (`: &x7`).
 pub fn is_swallowed_value(after_key: &str) -> bool {
     let value = after_key.trim_start_matches([':', ' ']);
     let is_comment = |rest: &str| rest.starts_with(['#', ' ', '\t']) || rest.is_empty();
     value.starts_with('&') || value.strip_prefix('#').is_some_and(|rest| !is_comment(rest))
 }
 
-/// Returns the first confusable character of each line, ignoring comments and quoted strings. A tab counts where YAML requires spaces.
+/// Returns the first confusable character of each line, ignoring comments and quoted strings. A tab
+/// counts where YAML requires spaces.
 pub fn find_confusables(text: &str) -> Vec<ConfusableChar> {
     let mut confusables = Vec::new();
     let mut quote = None;
@@ -95,22 +113,35 @@ pub fn find_confusables(text: &str) -> Vec<ConfusableChar> {
             before = Some(c);
         }
         if let Some((column, (description, fix))) = first {
-            confusables.push(ConfusableChar { line: line + 1, column: column + 1, description, fix });
+            confusables.push(ConfusableChar {
+                line: line + 1,
+                column: column + 1,
+                description,
+                fix,
+            });
         }
     }
     confusables
 }
 
-/// Returns a description and a fix for a tab or a confusable character, or `None` for an ordinary one.
+/// Returns a description and a fix for a tab or a confusable character, or `None` for an ordinary
+/// one.
 fn describe_confusable(c: char) -> Option<(String, String)> {
     if c == '\t' {
         return Some(("a tab".to_owned(), "use spaces: YAML allows no tabs there".to_owned()));
     }
     let code = c as u32;
     Some(match classify_confusable(c)? {
-        ConfusableKind::Resembles(plain) => (format!("{c:?} is not {plain:?}"), format!("type the plain {plain:?}")),
-        ConfusableKind::SpecialSpace => (format!("a special space character (U+{code:04X})"), "type a normal space".to_owned()),
-        ConfusableKind::Invisible => (format!("an invisible character (U+{code:04X})"), "delete it, or type the line again".to_owned()),
+        ConfusableKind::Resembles(plain) => {
+            (format!("{c:?} is not {plain:?}"), format!("type the plain {plain:?}"))
+        }
+        ConfusableKind::SpecialSpace => {
+            (format!("a special space character (U+{code:04X})"), "type a normal space".to_owned())
+        }
+        ConfusableKind::Invisible => (
+            format!("an invisible character (U+{code:04X})"),
+            "delete it, or type the line again".to_owned(),
+        ),
     })
 }
 
@@ -121,16 +152,29 @@ mod tests {
     #[test]
     fn confusables_are_found_outside_quotes_and_comments() {
         let text = "name：prod  # a：b\nvip: \"a，b\"\n  a:\u{a0}1\nb: [x，y]\nuser: 张伟\nc:\t1\n";
-        let places: Vec<String> =
-            find_confusables(text).into_iter().map(|s| format!("{}:{} {}", s.line, s.column, s.description)).collect();
-        assert_eq!(places, ["1:5 '：' is not ':'", "3:5 a special space character (U+00A0)", "4:6 '，' is not ','", "6:3 a tab"]);
+        let places: Vec<String> = find_confusables(text)
+            .into_iter()
+            .map(|s| format!("{}:{} {}", s.line, s.column, s.description))
+            .collect();
+        assert_eq!(
+            places,
+            [
+                "1:5 '：' is not ':'",
+                "3:5 a special space character (U+00A0)",
+                "4:6 '，' is not ','",
+                "6:3 a tab"
+            ]
+        );
         // Characters that are left by copying from documents and by crashes.
         for (text, name) in [
             ("a: 1\n\u{c}b: 2", "an invisible character (U+000C)"),
             ("a: 1\n\0\0", "an invisible character (U+0000)"),
             ("a:\n  • b", "'•' is not '-'"),
         ] {
-            assert_eq!(find_confusables(text).first().map(|s| (s.line, s.description.as_str())), Some((2, name)));
+            assert_eq!(
+                find_confusables(text).first().map(|s| (s.line, s.description.as_str())),
+                Some((2, name))
+            );
         }
     }
 
@@ -160,7 +204,11 @@ mod tests {
             assert_eq!(describe_suspicious_secret(fine), None, "{fine}");
         }
         for bad in [" x", "x ", "a，b", "a\u{200b}b", "a\u{3000}b", "\u{feff}a", "it’s"] {
-            assert!(describe_suspicious_secret(bad).is_some_and(|description| !description.contains(bad)), "{bad}");
+            assert!(
+                describe_suspicious_secret(bad)
+                    .is_some_and(|description| !description.contains(bad)),
+                "{bad}"
+            );
         }
     }
 }

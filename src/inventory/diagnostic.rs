@@ -1,4 +1,5 @@
-//! The errors and warnings of an inventory, each with its position and a hint. Start with [`Diagnostic`] and [`DiagnosticCollector`].
+//! The errors and warnings of an inventory, each with its position and a hint. Start with
+//! [`Diagnostic`] and [`DiagnosticCollector`].
 
 use std::collections::HashSet;
 use std::fmt;
@@ -19,7 +20,8 @@ pub struct SourcePosition {
 impl SourcePosition {
     /// Returns the byte offset of this position in `text`, or `None` if it lies outside the text.
     pub fn byte_offset(self, text: &str) -> Option<usize> {
-        let start: usize = text.split_inclusive('\n').take(self.line.checked_sub(1)?).map(str::len).sum();
+        let start: usize =
+            text.split_inclusive('\n').take(self.line.checked_sub(1)?).map(str::len).sum();
         let (inside, _) = text.get(start..)?.char_indices().nth(self.column.checked_sub(1)?)?;
         Some(start + inside)
     }
@@ -40,7 +42,8 @@ impl<T> Located<T> {
     }
 }
 
-/// An error or warning about an inventory. It is displayed as `inventory.yaml:12:5: unknown key "adress"`, with a hint on the next line.
+/// An error or warning about an inventory. It is displayed as
+/// `inventory.yaml:12:5: unknown key "adress"`, with a hint on the next line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
     /// File as the operator named it.
@@ -73,15 +76,18 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// The maximum number of errors, and separately of warnings, that are listed. Nobody reads more, and a program that generates inventories
-/// repeats its mistakes.
+/// The maximum number of errors, and separately of warnings, that are listed. Nobody reads more,
+/// and a program that generates inventories repeats its mistakes.
 pub const MAX_DIAGNOSTICS: usize = 300;
-/// The number of errors after which suggestions are no longer searched among all names in the inventory.
+/// The number of errors after which suggestions are no longer searched among all names in the
+/// inventory.
 const MAX_SUGGESTED_ERRORS: usize = 50;
-/// The maximum length of a message or hint, in characters. A longer one would contain a value that nobody can read.
+/// The maximum length of a message or hint, in characters. A longer one would contain a value that
+/// nobody can read.
 const MAX_MESSAGE_CHARS: usize = 600;
 
-/// Collects the errors and warnings while an inventory is read, so that reading does not stop at the first.
+/// Collects the errors and warnings while an inventory is read, so that reading does not stop at
+/// the first.
 #[derive(Debug, Default)]
 pub struct DiagnosticCollector {
     /// The names of the texts, indexed by [`SourcePosition::file`].
@@ -100,19 +106,33 @@ impl DiagnosticCollector {
     }
 
     /// Records an error. An empty `hint` means that there is none.
-    pub fn error(&mut self, at: SourcePosition, message: impl Into<String>, hint: impl Into<String>) {
+    pub fn error(
+        &mut self,
+        at: SourcePosition,
+        message: impl Into<String>,
+        hint: impl Into<String>,
+    ) {
         self.record(at, message.into(), hint.into(), false);
     }
 
     /// Records that the text is not valid YAML at `at`, for this `reason`.
     pub fn syntax_error(&mut self, at: SourcePosition, reason: &str, hint: impl Into<String>) {
-        let diagnostic =
-            self.build_diagnostic(at, truncate_message(format!("not valid YAML: {reason}")), truncate_message(hint.into()), false);
+        let diagnostic = self.build_diagnostic(
+            at,
+            truncate_message(format!("not valid YAML: {reason}")),
+            truncate_message(hint.into()),
+            false,
+        );
         self.insert(at, Diagnostic { is_syntax_error: true, ..diagnostic });
     }
 
     /// Records a warning. An empty `hint` means that there is none.
-    pub fn warn(&mut self, at: SourcePosition, message: impl Into<String>, hint: impl Into<String>) {
+    pub fn warn(
+        &mut self,
+        at: SourcePosition,
+        message: impl Into<String>,
+        hint: impl Into<String>,
+    ) {
         self.record(at, message.into(), hint.into(), true);
     }
 
@@ -126,12 +146,14 @@ impl DiagnosticCollector {
         self.errors == 0
     }
 
-    /// Returns whether there are so many errors that expensive suggestions are no longer worth computing.
+    /// Returns whether there are so many errors that expensive suggestions are no longer worth
+    /// computing.
     pub fn has_many_errors(&self) -> bool {
         self.errors >= MAX_SUGGESTED_ERRORS
     }
 
-    /// Formats `at` for a message that is reported at `from`: `line 12`, or `overlay.yaml line 3` if they are in different files.
+    /// Formats `at` for a message that is reported at `from`: `line 12`, or `overlay.yaml line 3`
+    /// if they are in different files.
     pub fn format_position(&self, at: SourcePosition, from: SourcePosition) -> String {
         match self.files.get(at.file) {
             Some(name) if at.file != from.file => format!("{name} line {}", at.line),
@@ -141,14 +163,19 @@ impl DiagnosticCollector {
 
     /// Adds an error for each confusable character that is on a line which already has an error.
     pub fn report_confusables(&mut self, file: usize, confusables: &[ConfusableChar]) {
-        let lines: HashSet<usize> =
-            self.diagnostics.iter().filter(|(at, d)| at.file == file && !d.warning).map(|(at, _)| at.line).collect();
+        let lines: HashSet<usize> = self
+            .diagnostics
+            .iter()
+            .filter(|(at, d)| at.file == file && !d.warning)
+            .map(|(at, _)| at.line)
+            .collect();
         for confusable in confusables.iter().filter(|s| lines.contains(&s.line)) {
             self.report_confusable(file, confusable);
         }
     }
 
-    /// Records an error for a confusable character. It sorts before all other diagnostics of its line.
+    /// Records an error for a confusable character. It sorts before all other diagnostics of its
+    /// line.
     pub fn report_confusable(&mut self, file: usize, confusable: &ConfusableChar) {
         let diagnostic = self.build_diagnostic(
             SourcePosition { file, line: confusable.line, column: confusable.column },
@@ -163,11 +190,17 @@ impl DiagnosticCollector {
     pub fn finish(mut self) -> Vec<Diagnostic> {
         self.diagnostics.sort_by_key(|(at, _)| *at);
         let last = self.diagnostics.last().map(|(at, _)| *at).unwrap_or_default();
-        for (count, warning, noun) in [(self.errors, false, "error"), (self.warnings, true, "warning")] {
+        for (count, warning, noun) in
+            [(self.errors, false, "error"), (self.warnings, true, "warning")]
+        {
             if count > MAX_DIAGNOSTICS {
                 let message = format!("{} more {noun}s are not listed", count - MAX_DIAGNOSTICS);
-                let diagnostic =
-                    self.build_diagnostic(last, message, "correct these first: one mistake can cause many errors".to_owned(), warning);
+                let diagnostic = self.build_diagnostic(
+                    last,
+                    message,
+                    "correct these first: one mistake can cause many errors".to_owned(),
+                    warning,
+                );
                 self.diagnostics.push((last, diagnostic));
             }
         }
@@ -176,12 +209,19 @@ impl DiagnosticCollector {
 
     /// Records an error or warning after truncating its message and hint.
     fn record(&mut self, at: SourcePosition, message: String, hint: String, warning: bool) {
-        let diagnostic = self.build_diagnostic(at, truncate_message(message), truncate_message(hint), warning);
+        let diagnostic =
+            self.build_diagnostic(at, truncate_message(message), truncate_message(hint), warning);
         self.insert(at, diagnostic);
     }
 
     /// Builds a diagnostic with the name of the file that `at` refers to.
-    fn build_diagnostic(&self, at: SourcePosition, message: String, hint: String, warning: bool) -> Diagnostic {
+    fn build_diagnostic(
+        &self,
+        at: SourcePosition,
+        message: String,
+        hint: String,
+        warning: bool,
+    ) -> Diagnostic {
         let file = self.files.get(at.file).cloned().unwrap_or_default();
         Diagnostic {
             file,
@@ -194,7 +234,8 @@ impl DiagnosticCollector {
         }
     }
 
-    /// Counts and stores a diagnostic unless it is a duplicate. Beyond [`MAX_DIAGNOSTICS`] it is only counted.
+    /// Counts and stores a diagnostic unless it is a duplicate. Beyond [`MAX_DIAGNOSTICS`] it is
+    /// only counted.
     fn insert(&mut self, at: SourcePosition, diagnostic: Diagnostic) {
         if !self.seen.insert((at, diagnostic.message.clone())) {
             return;

@@ -1,12 +1,14 @@
-//! The inventory as it is written: typed and with positions, but not yet merged. The entry point is [`InventoryDocument::read`].
+//! The inventory as it is written: typed and with positions, but not yet merged. The entry point is
+//! [`InventoryDocument::read`].
 
 use super::daemon::MooseFsDaemon;
 use super::diagnostic::{DiagnosticCollector, Located, SourcePosition};
 use super::fields::{self, FieldReader};
 use super::keys::{SectionSchema, ValueShape};
 use super::model::{
-    DrbdConfig, ExportRule, JobSchedules, KeepalivedConfig, NodeGroup, NodeSshConfig, NotifyConfig, RawHaConfig, RawMasterStorage,
-    RawMooseFsConfig, RawNode, RawTenant, RepositoryConfig, SettingsLayer, TopologyEntry, VirtualIp,
+    DrbdConfig, ExportRule, JobSchedules, KeepalivedConfig, NodeGroup, NodeSshConfig, NotifyConfig,
+    RawHaConfig, RawMasterStorage, RawMooseFsConfig, RawNode, RawTenant, RepositoryConfig,
+    SettingsLayer, TopologyEntry, VirtualIp,
 };
 use super::reader::ValueReader;
 use super::tree::{YamlNode, YamlValue};
@@ -17,7 +19,8 @@ use super::{LoadEnvironment, rule};
 pub struct InventoryDocument {
     pub name: String,
     pub vip: Option<Located<VirtualIp>>,
-    /// The cluster-wide layer: `ssh`, `masters`, `chunkservers`, `clients` and the shared daemon settings.
+    /// The cluster-wide layer: `ssh`, `masters`, `chunkservers`, `clients` and the shared daemon
+    /// settings.
     pub shared: SettingsLayer,
     pub mount_point: String,
     pub preferred: Option<Located<String>>,
@@ -46,68 +49,127 @@ pub fn inventory_keys() -> SectionSchema {
     let none = SectionSchema { name: "inventory", fields: Vec::new() };
     let mut diagnostics = DiagnosticCollector::default();
     let environment = LoadEnvironment::detached();
-    InventoryDocument::read(&mut ValueReader::new(&mut diagnostics, &none, &[], &environment), Err(SourcePosition::default())).1
+    InventoryDocument::read(
+        &mut ValueReader::new(&mut diagnostics, &none, &[], &environment),
+        Err(SourcePosition::default()),
+    )
+    .1
 }
 
 impl InventoryDocument {
-    /// Reads the whole inventory and returns it with the description of its keys. Errors are recorded in `reader`. `tree` is `Err` with a
-    /// position if there is no document.
-    pub fn read<'a>(reader: &mut ValueReader<'a>, tree: Result<&'a YamlNode, SourcePosition>) -> (Self, SectionSchema) {
-        fields::read_mapping(reader, ("inventory", None), "the inventory".to_owned(), tree, Self::read_fields)
+    /// Reads the whole inventory and returns it with the description of its keys. Errors are
+    /// recorded in `reader`. `tree` is `Err` with a position if there is no document.
+    pub fn read<'a>(
+        reader: &mut ValueReader<'a>,
+        tree: Result<&'a YamlNode, SourcePosition>,
+    ) -> (Self, SectionSchema) {
+        fields::read_mapping(
+            reader,
+            ("inventory", None),
+            "the inventory".to_owned(),
+            tree,
+            Self::read_fields,
+        )
     }
 
     /// Declares and reads the top-level keys.
     fn read_fields(f: &mut FieldReader<'_, '_>) -> Self {
         let mut shared = SettingsLayer::default();
         let name = f
-            .required_key("name", "name of the cluster, shown in messages, the journal and the operator lock")
+            .required_key(
+                "name",
+                "name of the cluster, shown in messages, the journal and the operator lock",
+            )
             .text(rule::validate_plain_name);
         let vip = f
             .required_key("vip", "virtual IP of the active master: an address, or a mapping")
             .section_or_shorthand(("vip", Some("address")), VirtualIp::read);
-        shared.ssh = f.key("ssh", "SSH settings for all nodes; unset keys fall back to ~/.ssh/config").section("ssh", NodeSshConfig::read);
+        shared.ssh = f
+            .key("ssh", "SSH settings for all nodes; unset keys fall back to ~/.ssh/config")
+            .section("ssh", NodeSshConfig::read);
         let mount_point;
         let preferred;
-        (shared.storage, mount_point, preferred) = f.key("masters", "metadata storage of the two masters").section("masters", |f| {
-            let storage = RawMasterStorage::read(f);
-            let mount_point = f
-                .key("mount_point", "where the metadata volume is mounted on the active master; default /data/drbd")
-                .text(rule::validate_mount_path);
-            let preferred =
-                f.key("preferred", "master that is active when both are eligible; default: the first master").located_text(|_| Ok(()));
-            (storage, mount_point, preferred)
-        });
-        let drbd = f.required_key("drbd", "DRBD resource that replicates the metadata volume").section("drbd", DrbdConfig::read);
+        (shared.storage, mount_point, preferred) =
+            f.key("masters", "metadata storage of the two masters").section("masters", |f| {
+                let storage = RawMasterStorage::read(f);
+                let mount_point = f
+                    .key(
+                        "mount_point",
+                        "where the metadata volume is mounted on the active master; default \
+                         /data/drbd",
+                    )
+                    .text(rule::validate_mount_path);
+                let preferred = f
+                    .key(
+                        "preferred",
+                        "master that is active when both are eligible; default: the first master",
+                    )
+                    .located_text(|_| Ok(()));
+                (storage, mount_point, preferred)
+            });
+        let drbd = f
+            .required_key("drbd", "DRBD resource that replicates the metadata volume")
+            .section("drbd", DrbdConfig::read);
         let moosefs;
-        (moosefs, shared.metalogger, shared.chunkserver) =
-            f.required_key("moosefs", "version, secrets and daemon settings of MooseFS").section("moosefs", RawMooseFsConfig::read);
-        let keepalived = f.key("keepalived", "VRRP between the masters").section("keepalived", KeepalivedConfig::read);
-        let ha = f.key("ha", "automatic failover: timeouts and witnesses").section("ha", RawHaConfig::read);
-        let repositories = f.key("repositories", "package repositories").section("repositories", RepositoryConfig::read);
+        (moosefs, shared.metalogger, shared.chunkserver) = f
+            .required_key("moosefs", "version, secrets and daemon settings of MooseFS")
+            .section("moosefs", RawMooseFsConfig::read);
+        let keepalived = f
+            .key("keepalived", "VRRP between the masters")
+            .section("keepalived", KeepalivedConfig::read);
+        let ha = f
+            .key("ha", "automatic failover: timeouts and witnesses")
+            .section("ha", RawHaConfig::read);
+        let repositories = f
+            .key("repositories", "package repositories")
+            .section("repositories", RepositoryConfig::read);
         let firewall = f
             .key("firewall", "whether ports are opened in the nodes' firewalls; default true")
             .read_with(yes_or_no_shape(), read_yes_or_no);
         let exports = f
-            .key("exports", "lines of mfsexports.cfg; default: `* / rw,alldirs,maproot=0` and `* . rw`")
+            .key(
+                "exports",
+                "lines of mfsexports.cfg; default: `* / rw,alldirs,maproot=0` and `* . rw`",
+            )
             .warn_if_empty("every machine may mount everything")
             .list(("export", None), "an export", ExportRule::read);
-        let topology = f.key("topology", "lines of mfstopology.cfg").list(("topology", None), "a topology line", TopologyEntry::read);
-        let sync_writes = f.key("chunkservers", "settings shared by all chunkservers").section("chunkservers", |f| {
-            let before = f.reader.diagnostics.error_count();
-            shared.disks = f.key("disks", "data directories of each chunkserver").disks();
-            shared.has_invalid_disks = f.reader.diagnostics.error_count() > before;
-            let settings = f
-                .key("settings", "additional settings of mfschunkserver.cfg on every chunkserver")
-                .daemon_settings(MooseFsDaemon::Chunkserver);
-            shared.chunkserver.extend(settings);
-            f.key("sync_writes", "whether data is on disk before a write is acknowledged, which slows writes down; default no")
+        let topology = f.key("topology", "lines of mfstopology.cfg").list(
+            ("topology", None),
+            "a topology line",
+            TopologyEntry::read,
+        );
+        let sync_writes = f.key("chunkservers", "settings shared by all chunkservers").section(
+            "chunkservers",
+            |f| {
+                let before = f.reader.diagnostics.error_count();
+                shared.disks = f.key("disks", "data directories of each chunkserver").disks();
+                shared.has_invalid_disks = f.reader.diagnostics.error_count() > before;
+                let settings = f
+                    .key(
+                        "settings",
+                        "additional settings of mfschunkserver.cfg on every chunkserver",
+                    )
+                    .daemon_settings(MooseFsDaemon::Chunkserver);
+                shared.chunkserver.extend(settings);
+                f.key(
+                    "sync_writes",
+                    "whether data is on disk before a write is acknowledged, which slows writes \
+                     down; default no",
+                )
                 .read_with(yes_or_no_shape(), read_yes_or_no)
-        });
-        shared.mounts = f
-            .key("clients", "settings shared by all clients")
-            .section("clients", |f| f.key("mounts", "mounts of each client; default /mnt/mfs on clients that mount no tenant").mounts());
-        let tenants =
-            f.key("tenants", "tenants, each with its own directory, export and mounts").list(("tenant", None), "a tenant", RawTenant::read);
+            },
+        );
+        shared.mounts =
+            f.key("clients", "settings shared by all clients").section("clients", |f| {
+                f.key(
+                    "mounts",
+                    "mounts of each client; default /mnt/mfs on clients that mount no tenant",
+                )
+                .mounts()
+            });
+        let tenants = f
+            .key("tenants", "tenants, each with its own directory, export and mounts")
+            .list(("tenant", None), "a tenant", RawTenant::read);
         let tenants = tenants.unwrap_or_default();
         let jobs = f
             .key("jobs", "backups, checks and snapshots that the nodes run on a schedule")
@@ -132,15 +194,19 @@ impl InventoryDocument {
             tenants,
             jobs: f.get("jobs").map(|_| jobs),
             jobs_at: f.position_of("jobs"),
-            notify: f.key("notify", "recipients of alerts about failovers and faults").section("notify", NotifyConfig::read),
+            notify: f
+                .key("notify", "recipients of alerts about failovers and faults")
+                .section("notify", NotifyConfig::read),
             groups: f
-                .key("groups", "settings shared by a group of nodes; they override cluster settings, and node settings override them")
+                .key(
+                    "groups",
+                    "settings shared by a group of nodes; they override cluster settings, and node \
+                     settings override them",
+                )
                 .named_sections("group", rule::validate_plain_name, NodeGroup::read),
-            nodes: f.required_key("nodes", "nodes by name; a master's name must match its `uname -n`").named_sections(
-                "node",
-                rule::validate_node_name,
-                RawNode::read,
-            ),
+            nodes: f
+                .required_key("nodes", "nodes by name; a master's name must match its `uname -n`")
+                .named_sections("node", rule::validate_node_name, RawNode::read),
             nodes_at: f.position_of("nodes"),
         }
     }
@@ -153,7 +219,9 @@ fn yes_or_no_shape() -> ValueShape {
 /// Reads a boolean that may also be written as `yes` or `no`.
 fn read_yes_or_no(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<bool> {
     match &tree.kind {
-        YamlValue::Scalar { text, plain: true } if text == "no" || text == "yes" => Some(text == "yes"),
+        YamlValue::Scalar { text, plain: true } if text == "no" || text == "yes" => {
+            Some(text == "yes")
+        }
         _ => reader.read_bool(tree, label),
     }
 }

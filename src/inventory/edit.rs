@@ -1,11 +1,12 @@
-//! Edits the `tenants` block list in the text of an inventory, preserving all other bytes, including comments. The entry points are
-//! [`add_tenant`] and [`remove_tenant`].
+//! Edits the `tenants` block list in the text of an inventory, preserving all other bytes,
+//! including comments. The entry points are [`add_tenant`] and [`remove_tenant`].
 //!
 //! The caller must load the result and compare it before writing it.
 
 use std::ops::Range;
 
-/// The `tenants` list is not in a form that can be edited safely, or the tenant to remove is not in it.
+/// The `tenants` list is not in a form that can be edited safely, or the tenant to remove is not in
+/// it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`tenants` is not a list with one `- …` item per line")]
 pub struct TenantEditError;
@@ -13,15 +14,16 @@ pub struct TenantEditError;
 /// The key of the list.
 const TENANTS_KEY: &str = "tenants:";
 
-/// The location of the `tenants` list: the line of its key, the line range of each item, and the indentation of the dashes.
+/// The location of the `tenants` list: the line of its key, the line range of each item, and the
+/// indentation of the dashes.
 struct TenantsBlock {
     key: usize,
     items: Vec<Range<usize>>,
     indent: usize,
 }
 
-/// Returns the text with `item` appended to the `tenants` list, which is created if necessary. `item` holds the lines of the new entry
-/// without indentation.
+/// Returns the text with `item` appended to the `tenants` list, which is created if necessary.
+/// `item` holds the lines of the new entry without indentation.
 pub fn add_tenant(text: &str, item: &[String]) -> Result<String, TenantEditError> {
     let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
     if let Some(last) = lines.last_mut().filter(|l| !l.ends_with('\n')) {
@@ -36,17 +38,24 @@ pub fn add_tenant(text: &str, item: &[String]) -> Result<String, TenantEditError
     }
     let at = block.items.last().map_or(block.key + 1, |item| item.end);
     let indent = " ".repeat(block.indent);
-    let new = item.iter().enumerate().map(|(number, line)| format!("{indent}{}{line}\n", if number == 0 { "- " } else { "  " }));
+    let new = item
+        .iter()
+        .enumerate()
+        .map(|(number, line)| format!("{indent}{}{line}\n", if number == 0 { "- " } else { "  " }));
     lines.splice(at..at, new);
     Ok(lines.concat())
 }
 
-/// Returns the text without the named tenant. The `tenants` key is removed together with the last item.
+/// Returns the text without the named tenant. The `tenants` key is removed together with the last
+/// item.
 pub fn remove_tenant(text: &str, name: &str) -> Result<String, TenantEditError> {
     let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
     let block = find_tenants_block(&lines)?.ok_or(TenantEditError)?;
-    let item =
-        block.items.iter().find(|item| tenant_name(&lines[(*item).clone()].concat()).as_deref() == Some(name)).ok_or(TenantEditError)?;
+    let item = block
+        .items
+        .iter()
+        .find(|item| tenant_name(&lines[(*item).clone()].concat()).as_deref() == Some(name))
+        .ok_or(TenantEditError)?;
     lines.drain(item.clone());
     if block.items.len() == 1 {
         lines.remove(block.key);
@@ -61,7 +70,8 @@ fn tenant_name(item: &str) -> Option<String> {
     only.get("name")?.as_str().map(str::to_owned)
 }
 
-/// Locates the `tenants` list. Returns `None` if the key is absent, and an error if its value is not a block list or `[]`.
+/// Locates the `tenants` list. Returns `None` if the key is absent, and an error if its value is
+/// not a block list or `[]`.
 fn find_tenants_block(lines: &[String]) -> Result<Option<TenantsBlock>, TenantEditError> {
     let Some(key) = lines.iter().position(|l| l.starts_with(TENANTS_KEY)) else { return Ok(None) };
     let rest = lines[key][TENANTS_KEY.len()..].trim();
@@ -69,7 +79,8 @@ fn find_tenants_block(lines: &[String]) -> Result<Option<TenantsBlock>, TenantEd
     if !(rest.is_empty() || rest.starts_with('#') || empty) {
         return Err(TenantEditError);
     }
-    let is_blank_or_comment = |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
+    let is_blank_or_comment =
+        |line: &str| line.trim().is_empty() || line.trim_start().starts_with('#');
     let depth = |line: &str| line.len() - line.trim_start_matches(' ').len();
     let is_dash = |line: &str| line.trim_start_matches(' ').starts_with("- ") || line.trim() == "-";
     let mut block = TenantsBlock { key, items: Vec::new(), indent: 2 };
@@ -95,7 +106,12 @@ fn find_tenants_block(lines: &[String]) -> Result<Option<TenantsBlock>, TenantEd
 mod tests {
     use super::*;
 
-    const TEXT: &str = "name: x   # mine\n\n# businesses\ntenants:\n  # the first\n  - name: a\n    password: !file secrets/a  # kept\n\n  # the second\n  - {name: b}\n\n# after\nnodes:\n  n: {}\n";
+    const TEXT: &str = "name: x   # mine\n\n\
+                        # businesses\n\
+                        tenants:\n  # the first\n  - name: a\n    password: !file secrets/a  # \
+                        kept\n\n  # the second\n  - {name: b}\n\n\
+                        # after\n\
+                        nodes:\n  n: {}\n";
 
     fn item_lines(lines: &[&str]) -> Vec<String> {
         lines.iter().map(|l| (*l).to_owned()).collect()
@@ -104,10 +120,16 @@ mod tests {
     #[test]
     fn tenant_is_appended_and_removed() {
         let with = add_tenant(TEXT, &item_lines(&["name: c", "clients: [n]"])).unwrap();
-        assert_eq!(with, TEXT.replace("  - {name: b}\n", "  - {name: b}\n  - name: c\n    clients: [n]\n"));
+        assert_eq!(
+            with,
+            TEXT.replace("  - {name: b}\n", "  - {name: b}\n  - name: c\n    clients: [n]\n")
+        );
         assert_eq!(remove_tenant(&with, "c").unwrap(), TEXT);
         let without = remove_tenant(TEXT, "a").unwrap();
-        assert_eq!(without, TEXT.replace("  - name: a\n    password: !file secrets/a  # kept\n", ""));
+        assert_eq!(
+            without,
+            TEXT.replace("  - name: a\n    password: !file secrets/a  # kept\n", "")
+        );
         assert_eq!(remove_tenant(TEXT, "z"), Err(TenantEditError));
     }
 
@@ -127,7 +149,12 @@ mod tests {
 
     #[test]
     fn unsupported_list_forms_are_rejected() {
-        for text in ["tenants: [{name: a}]\n", "tenants: *all\n", "tenants:\n  a: {}\n", "tenants:\n  - name: a\n bad: 1\n"] {
+        for text in [
+            "tenants: [{name: a}]\n",
+            "tenants: *all\n",
+            "tenants:\n  a: {}\n",
+            "tenants:\n  - name: a\n bad: 1\n",
+        ] {
             assert_eq!(add_tenant(text, &item_lines(&["name: c"])), Err(TenantEditError), "{text}");
         }
         assert_eq!(remove_tenant("name: x\n", "c"), Err(TenantEditError));
@@ -135,7 +162,8 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_makes_it_panic(text in "(tenants:\n|  - name: [a-c]\n|- x\n|    y: 1\n|# c\n|\n|é: 1\n|[ -~]{0,12}\n){0,10}") {
+        fn no_text_makes_it_panic(text in "(tenants:\n|  - name: [a-c]\n|- x\n|    y: 1\n|# c\n|\n\
+                                           |é: 1\n|[ -~]{0,12}\n){0,10}") {
             if let Ok(with) = add_tenant(&text, &item_lines(&["name: zz"])) {
                 let _ = remove_tenant(&with, "zz");
             }

@@ -13,15 +13,20 @@ impl ExportRule {
         let option = |words: &[&str]| self.options.iter().any(|o| words.contains(&o.as_str()));
         SessionRights {
             write: option(&["rw", "readwrite"]),
-            root: self.options.iter().filter_map(|option| option.strip_prefix("maproot=")).any(maps_to_root),
+            root: self
+                .options
+                .iter()
+                .filter_map(|option| option.strip_prefix("maproot="))
+                .any(maps_to_root),
             admin: option(&["admin", "canchangequota"]),
-            delete: !disabled_operations(self).any(|operation| ["unlink", "rmdir"].contains(&operation)),
+            delete: !disabled_operations(self)
+                .any(|operation| ["unlink", "rmdir"].contains(&operation)),
         }
     }
 }
 
-/// Returns whether the master interprets a `USER[:GROUP]` value as root. An empty user also counts as uid 0 (`exports_parseuidgid` in
-/// exports.c).
+/// Returns whether the master interprets a `USER[:GROUP]` value as root. An empty user also counts
+/// as uid 0 (`exports_parseuidgid` in exports.c).
 fn maps_to_root(maproot: &str) -> bool {
     let user = maproot.split(':').next().unwrap_or_default();
     user == "root" || user.bytes().all(|digit| digit == b'0')
@@ -29,15 +34,27 @@ fn maps_to_root(maproot: &str) -> bool {
 
 /// Returns the operations that an export disables, as in `disable=unlink:rmdir`.
 fn disabled_operations(export: &ExportRule) -> impl Iterator<Item = &str> {
-    export.options.iter().filter_map(|option| option.strip_prefix("disable=")).flat_map(|operations| operations.split(':'))
+    export
+        .options
+        .iter()
+        .filter_map(|option| option.strip_prefix("disable="))
+        .flat_map(|operations| operations.split(':'))
 }
 
-/// Returns an export through which `client` can mount `/` as root to create tenant directories, and with `needs_quota` also set quotas. An
-/// export without a password is preferred.
-pub fn find_tenant_admin_export(exports: &[ExportRule], client: Ipv4Addr, needs_quota: bool) -> Option<&ExportRule> {
+/// Returns an export through which `client` can mount `/` as root to create tenant directories, and
+/// with `needs_quota` also set quotas. An export without a password is preferred.
+pub fn find_tenant_admin_export(
+    exports: &[ExportRule],
+    client: Ipv4Addr,
+    needs_quota: bool,
+) -> Option<&ExportRule> {
     let fits = |e: &&ExportRule| {
         let rights = e.rights();
-        rights.write && rights.root && (rights.admin || !needs_quota) && e.path == "/" && network_contains(&e.network, client)
+        rights.write
+            && rights.root
+            && (rights.admin || !needs_quota)
+            && e.path == "/"
+            && network_contains(&e.network, client)
     };
     exports.iter().filter(fits).min_by_key(|e| e.password.is_some())
 }
@@ -49,17 +66,28 @@ pub fn tenant_admin_options(needs_quota: bool) -> &'static str {
 
 /// Returns whether an export lets `client` mount `directory`, disregarding its password.
 pub fn allows_mount(export: &ExportRule, client: Ipv4Addr, directory: &str) -> bool {
-    let below = export.path == "/" || directory.strip_prefix(export.path.as_str()).is_some_and(|rest| rest.starts_with('/'));
+    let below = export.path == "/"
+        || directory.strip_prefix(export.path.as_str()).is_some_and(|rest| rest.starts_with('/'));
     let under = below && export.options.iter().any(|o| o == "alldirs");
-    // The network is checked last, because it is parsed from text and this runs for every pair of mount and export.
-    export.path != "." && (export.path == directory || under) && network_contains(&export.network, client)
+    // The network is checked last, because it is parsed from text and this runs for every pair of
+    // mount and export.
+    export.path != "."
+        && (export.path == directory || under)
+        && network_contains(&export.network, client)
 }
 
-/// Returns whether a client that has mounted `directory` keeps its access when the exports change from `current` to `new`.
+/// Returns whether a client that has mounted `directory` keeps its access when the exports change
+/// from `current` to `new`.
 ///
-/// It is unknown which export admitted the client, so every export that could have done so needs a replacement that admits it with at least
-/// the same rights (`exports_check` in mfsmaster/exports.c).
-pub fn keeps_access(current: &[ExportRule], new: &[ExportRule], client: Ipv4Addr, directory: &str) -> bool {
+/// It is unknown which export admitted the client, so every export that could have done so needs a
+/// replacement that admits it with at least the same rights (`exports_check` in
+/// mfsmaster/exports.c).
+pub fn keeps_access(
+    current: &[ExportRule],
+    new: &[ExportRule],
+    client: Ipv4Addr,
+    directory: &str,
+) -> bool {
     let offered = |e: &&ExportRule| allows_mount(e, client, directory);
     let replaces = |e: &ExportRule, old: &ExportRule| {
         let new_rights = e.rights();
@@ -69,7 +97,8 @@ pub fn keeps_access(current: &[ExportRule], new: &[ExportRule], client: Ipv4Addr
             && (new_rights.root || !old_rights.root)
     };
     let mut present = current.iter().filter(offered).peekable();
-    present.peek().is_some() && present.all(|old| new.iter().filter(offered).any(|e| replaces(e, old)))
+    present.peek().is_some()
+        && present.all(|old| new.iter().filter(offered).any(|e| replaces(e, old)))
 }
 
 /// Returns whether a network in the notation of mfsexports.cfg contains `address`.
@@ -77,12 +106,19 @@ pub fn network_contains(net: &str, address: Ipv4Addr) -> bool {
     parse_network_range(net).is_some_and(|(from, to)| (from..=to).contains(&u32::from(address)))
 }
 
-/// Returns the export through which a master can make and remove snapshots, preferably one without a password. It must admit both
-/// `addresses` from which the master may connect: its own and the virtual IP.
-pub fn find_snapshot_export(exports: &[ExportRule], addresses: [Ipv4Addr; 2]) -> Option<&ExportRule> {
+/// Returns the export through which a master can make and remove snapshots, preferably one without
+/// a password. It must admit both `addresses` from which the master may connect: its own and the
+/// virtual IP.
+pub fn find_snapshot_export(
+    exports: &[ExportRule],
+    addresses: [Ipv4Addr; 2],
+) -> Option<&ExportRule> {
     let is_suitable = |export: &&ExportRule| {
         export.path == "/"
-            && matches!(export.rights(), SessionRights { write: true, root: true, delete: true, .. })
+            && matches!(
+                export.rights(),
+                SessionRights { write: true, root: true, delete: true, .. }
+            )
             && addresses.iter().all(|address| network_contains(&export.network, *address))
     };
     exports.iter().filter(is_suitable).min_by_key(|export| export.password.is_some())

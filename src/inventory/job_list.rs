@@ -10,26 +10,51 @@ impl Cluster {
     /// Returns the jobs of all nodes.
     pub fn scheduled_jobs(&self) -> Vec<Job> {
         let mut jobs = Vec::new();
-        let mut add = |name: &str, schedule, runner, task| jobs.push(Job { name: name.to_owned(), schedule, runner, task });
+        let mut add = |name: &str, schedule, runner, task| {
+            jobs.push(Job { name: name.to_owned(), schedule, runner, task })
+        };
         if let Some(backup) = self.backup_schedule() {
             let directory = || backup.directory.clone().into();
             let runners = || backup.nodes.iter().cloned().map(JobRunner::Node);
             for runner in runners() {
-                add("backup", backup.schedule, runner, JobTask::Backup(BackupTask { directory: directory(), keep: backup.keep }));
+                add(
+                    "backup",
+                    backup.schedule,
+                    runner,
+                    JobTask::Backup(BackupTask { directory: directory(), keep: backup.keep }),
+                );
             }
             if let Some(schedule) = backup.test_restore {
-                runners().for_each(|runner| add("backup-check", schedule, runner, JobTask::BackupCheck(directory())));
-                add("test-restore", schedule, JobRunner::Standby, JobTask::TestRestore(directory()));
+                runners().for_each(|runner| {
+                    add("backup-check", schedule, runner, JobTask::BackupCheck(directory()))
+                });
+                add(
+                    "test-restore",
+                    schedule,
+                    JobRunner::Standby,
+                    JobTask::TestRestore(directory()),
+                );
             }
         }
         if let Some(verify) = self.jobs.as_ref().and_then(|jobs| jobs.verify.as_ref()) {
-            let [rate, resync_rate] = [&verify.rate, &self.drbd.resync_rate].map(|rate| parse_drbd_rate(rate).unwrap_or_default());
-            add("verify", verify.schedule, JobRunner::ActiveMaster, JobTask::Verify { rate, resync_rate });
+            let [rate, resync_rate] = [&verify.rate, &self.drbd.resync_rate]
+                .map(|rate| parse_drbd_rate(rate).unwrap_or_default());
+            add(
+                "verify",
+                verify.schedule,
+                JobRunner::ActiveMaster,
+                JobTask::Verify { rate, resync_rate },
+            );
         }
         for snapshot in self.jobs.iter().flat_map(|jobs| &jobs.snapshots) {
             // A path may have characters that the name of a unit cannot have.
             let name = format!("snapshot-{:.8}", sha256_hex(snapshot.path.as_bytes()));
-            add(&name, snapshot.schedule, JobRunner::ActiveMaster, JobTask::Snapshot { path: snapshot.path.clone(), keep: snapshot.keep });
+            add(
+                &name,
+                snapshot.schedule,
+                JobRunner::ActiveMaster,
+                JobTask::Snapshot { path: snapshot.path.clone(), keep: snapshot.keep },
+            );
         }
         if self.notify.heartbeat.is_some() {
             add("heartbeat", Schedule::EVERY_MINUTE, JobRunner::ActiveMaster, JobTask::Heartbeat);
@@ -45,9 +70,12 @@ impl Cluster {
         self.backup_schedule().is_some_and(|backup| backup.nodes.contains(&node.name))
     }
 
-    /// Returns whether `node` needs the timer, for jobs or for the alerts about the health of the data.
+    /// Returns whether `node` needs the timer, for jobs or for the alerts about the health of the
+    /// data.
     pub fn runs_jobs(&self, node: &Node) -> bool {
-        self.stores_backups(node) || (node.has_role(NodeRole::Master) && !(self.notify.is_empty() && self.scheduled_jobs().is_empty()))
+        self.stores_backups(node)
+            || (node.has_role(NodeRole::Master)
+                && !(self.notify.is_empty() && self.scheduled_jobs().is_empty()))
     }
 
     /// Returns the port on which the masters read the results of jobs.

@@ -1,6 +1,8 @@
-//! Describes the keys of an inventory, as recorded by the `fields` module while reading. Start with [`SectionSchema`].
+//! Describes the keys of an inventory, as recorded by the `fields` module while reading. Start with
+//! [`SectionSchema`].
 //!
-//! The JSON Schema and the manual's page of keys are generated from this description, and misspelled keys are looked up in it.
+//! The JSON Schema and the manual's page of keys are generated from this description, and
+//! misspelled keys are looked up in it.
 
 /// The description of one key of a mapping.
 #[derive(Debug, Clone)]
@@ -43,14 +45,21 @@ impl SectionSchema {
         super::suggest::closest_match(key, &self.keys())
     }
 
-    /// Returns the key with which `text` begins if the colon or the space after it is missing, as in `disk:/dev/sdb` or `disk = /dev/sdb`.
+    /// Returns the key with which `text` begins if the colon or the space after it is missing, as
+    /// in `disk:/dev/sdb` or `disk = /dev/sdb`.
     pub fn leading_key(&self, text: &str) -> Option<&'static str> {
-        self.keys().into_iter().find(|key| text.strip_prefix(*key).is_some_and(|rest| rest.starts_with([':', '=', ' '])))
+        self.keys().into_iter().find(|key| {
+            text.strip_prefix(*key).is_some_and(|rest| rest.starts_with([':', '=', ' ']))
+        })
     }
 
     /// Returns the keys of this section whose nested mappings have `key`.
     pub fn subsections_with_key(&self, key: &str) -> Vec<&'static str> {
-        self.fields.iter().filter(|f| f.shape.section().is_some_and(|s| !s.is_unknown_key(key))).map(|f| f.key).collect()
+        self.fields
+            .iter()
+            .filter(|f| f.shape.section().is_some_and(|s| !s.is_unknown_key(key)))
+            .map(|f| f.key)
+            .collect()
     }
 }
 
@@ -88,7 +97,8 @@ impl ValueShape {
         Self::List(Box::new(item))
     }
 
-    /// Returns the shape of a list of strings that may also be written as one comma-separated string.
+    /// Returns the shape of a list of strings that may also be written as one comma-separated
+    /// string.
     pub fn text_or_list() -> Self {
         Self::AnyOf(vec![Self::Text, Self::list(Self::Text)])
     }
@@ -104,6 +114,7 @@ impl ValueShape {
 
     /// Returns whether a value of this shape can be a mapping that contains `key`.
     pub fn accepts_key(&self, key: &str) -> bool {
-        matches!(self, Self::NamedSections(_) | Self::Settings) || self.section().is_some_and(|s| !s.is_unknown_key(key))
+        matches!(self, Self::NamedSections(_) | Self::Settings)
+            || self.section().is_some_and(|s| !s.is_unknown_key(key))
     }
 }

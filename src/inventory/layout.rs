@@ -1,5 +1,5 @@
-//! Defines every path and unit name on a node in one place, so that the survey reads exactly the files that steps write. Start with
-//! [`managed_files`] and [`managed_units`].
+//! Defines every path and unit name on a node in one place, so that the survey reads exactly the
+//! files that steps write. Start with [`managed_files`] and [`managed_units`].
 
 // Most constants are explained by their names and values.
 
@@ -17,14 +17,16 @@ use self::{high_availability::*, moosefs::*, storage::*};
 pub use super::model::relative_path;
 use super::model::{Cluster, Node, NodeRole, VersionLine};
 
-/// The directory of pending-work markers. A marker is set before a file changes and removed after its daemon has loaded the change.
+/// The directory of pending-work markers. A marker is set before a file changes and removed after
+/// its daemon has loaded the change.
 pub const PENDING_DIR: &str = "/var/lib/mfsctl/pending";
-/// The marker in [`PENDING_DIR`] on the masters that holds the progress of an unfinished rolling reboot.
+/// The marker in [`PENDING_DIR`] on the masters that holds the progress of an unfinished rolling
+/// reboot.
 pub const REBOOT_MARKER: &str = "reboot";
 /// Pending on a master of a new cluster until the failover test has passed or was skipped.
 pub const FAILOVER_TEST_MARKER: &str = "failover-test";
-/// The text that appears in every file that mfsctl writes, if the format allows comments. It omits the first letter so that it matches in
-/// either case.
+/// The text that appears in every file that mfsctl writes, if the format allows comments. It omits
+/// the first letter so that it matches in either case.
 pub const SIGNATURE: &str = "ritten by mfsctl";
 /// The rules that nftables loads at boot on Debian.
 pub const NFTABLES_CONF: &str = "/etc/nftables.conf";
@@ -35,13 +37,16 @@ pub const LOCK_FILE: &str = "/run/lock/mfsctl-operator.lock";
 /// The journal of runs kept on masters.
 pub const JOURNAL_FILE: &str = "/var/log/mfsctl/history.jsonl";
 
-/// Returns the managed files of a node that contain a secret. Only their owner and group may read them.
+/// Returns the managed files of a node that contain a secret. Only their owner and group may read
+/// them.
 pub fn secret_files(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut files = Vec::new();
     if node.has_role(NodeRole::Master) {
         files.extend([MASTER_CFG, EXPORTS_CFG, HA_CONF, alerts::CONF].map(str::to_owned));
         files.push(drbd_resource_file(cluster));
-        files.extend(cluster.vip.command.as_ref().map(|_| high_availability::VIP_COMMAND_FILE.to_owned()));
+        files.extend(
+            cluster.vip.command.as_ref().map(|_| high_availability::VIP_COMMAND_FILE.to_owned()),
+        );
         if cluster.keepalived.password.is_some() {
             files.push(KEEPALIVED_CONF.to_owned());
         }
@@ -80,26 +85,50 @@ pub fn boot_units(cluster: &Cluster, node: &Node) -> Vec<&'static str> {
     units
 }
 
-/// Returns the parent directories of the managed files, where an interrupted run may have left a temporary file.
+/// Returns the parent directories of the managed files, where an interrupted run may have left a
+/// temporary file.
 pub fn managed_directories(cluster: &Cluster, node: &Node) -> Vec<String> {
     let parent = |path: &String| path.rsplit_once('/').map(|(dir, _)| dir.to_owned());
-    let dirs: BTreeSet<String> = managed_files(cluster, node).iter().filter_map(parent).filter(|d| !d.is_empty()).collect();
+    let dirs: BTreeSet<String> =
+        managed_files(cluster, node).iter().filter_map(parent).filter(|d| !d.is_empty()).collect();
     dirs.into_iter().collect()
 }
 
-/// Returns every file that any step manages on a node, and the directories that a removal searches for more. The survey fetches all of
-/// them.
+/// Returns every file that any step manages on a node, and the directories that a removal searches
+/// for more. The survey fetches all of them.
 pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut files: BTreeSet<String> = high_availability::high_availability_files(cluster, node).into_iter().collect();
+    let mut files: BTreeSet<String> =
+        high_availability::high_availability_files(cluster, node).into_iter().collect();
     let mut add = |paths: &[&str]| files.extend(paths.iter().map(|path| (*path).to_owned()));
-    add(&[HOSTS, APT_LIST, APT_KEY, NEEDRESTART_CONF, storage::UNATTENDED_UPGRADES_CONF, YUM_BASE, YUM_REPO, YUM_OFFICIAL, YUM_KEY]);
+    add(&[
+        HOSTS,
+        APT_LIST,
+        APT_KEY,
+        NEEDRESTART_CONF,
+        storage::UNATTENDED_UPGRADES_CONF,
+        YUM_BASE,
+        YUM_REPO,
+        YUM_OFFICIAL,
+        YUM_KEY,
+    ]);
     add(&HOSTS_TEMPLATES);
     add(&scheduler::FILES);
-    add(&[NFTABLES_CONF, NFTABLES_CONF_EL, PENDING_DIR, RESTORE_DIR, LEAVING_FILE, high_availability::SELINUX_MODULE]);
+    add(&[
+        NFTABLES_CONF,
+        NFTABLES_CONF_EL,
+        PENDING_DIR,
+        RESTORE_DIR,
+        LEAVING_FILE,
+        high_availability::SELINUX_MODULE,
+    ]);
     if node.has_role(NodeRole::Master) {
         add(&[ELREPO_REPO, ELREPO_KEY, &cluster.mount_point]);
         add(&[MASTER_CFG, EXPORTS_CFG, TOPOLOGY_CFG]);
-        add(if cluster.moosefs.version == VersionLine::V4 { &[GUI_CFG, CGI_DROP_IN] } else { &[CGI_DROP_IN] });
+        add(if cluster.moosefs.version == VersionLine::V4 {
+            &[GUI_CFG, CGI_DROP_IN]
+        } else {
+            &[CGI_DROP_IN]
+        });
         add(&alerts::FILES);
         add(&[maintenance::SCRIPT, maintenance::SERVICE_UNIT_FILE, maintenance::TIMER_UNIT_FILE]);
     }
@@ -107,14 +136,25 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_IN_PROGRESS_FILE]);
     }
     if node.has_role(NodeRole::Chunkserver) {
-        add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNK_MOUNTS, PROTECT_SCRIPT, CHUNKSERVER_DROP_IN, DATA_DIR]);
+        add(&[
+            CHUNKSERVER_CFG,
+            HDD_CFG,
+            CHUNK_MOUNTS,
+            PROTECT_SCRIPT,
+            CHUNKSERVER_DROP_IN,
+            DATA_DIR,
+        ]);
     }
     if node.has_role(NodeRole::Client) || !node.mounts.is_empty() {
         add(&[FSTAB]);
     }
     node.disks.iter().for_each(|disk| add(&[FSTAB, &disk.path]));
     if node.has_role(NodeRole::Client) {
-        add(if creates_tenant_directories(cluster, node) { &[FUSE_MODULE, TENANTS_STAMP] } else { &[FUSE_MODULE] });
+        add(if creates_tenant_directories(cluster, node) {
+            &[FUSE_MODULE, TENANTS_STAMP]
+        } else {
+            &[FUSE_MODULE]
+        });
         node.mounts.iter().for_each(|mount| add(&[&mount_options_path(mount)]));
     }
     files.into_iter().collect()
@@ -122,11 +162,24 @@ pub fn managed_files(cluster: &Cluster, node: &Node) -> Vec<String> {
 
 /// Returns every systemd unit that any step inspects on a node.
 pub fn managed_units(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut units: BTreeSet<String> = boot_units(cluster, node).into_iter().map(str::to_owned).collect();
+    let mut units: BTreeSet<String> =
+        boot_units(cluster, node).into_iter().map(str::to_owned).collect();
     if node.has_role(NodeRole::Master) {
         let mut add = |names: &[&str]| units.extend(names.iter().map(|name| (*name).to_owned()));
-        add(&[DRBD_UNIT, DRBD_CONFIGURED, &drbd_target_unit(cluster), &drbd_instance_unit(cluster), &drbd_lvchange_unit(cluster)]);
-        add(&[MASTER_UNIT, alerts::PATH_UNIT, alerts::SERVICE_UNIT, maintenance::TIMER_UNIT, maintenance::SERVICE_UNIT]);
+        add(&[
+            DRBD_UNIT,
+            DRBD_CONFIGURED,
+            &drbd_target_unit(cluster),
+            &drbd_instance_unit(cluster),
+            &drbd_lvchange_unit(cluster),
+        ]);
+        add(&[
+            MASTER_UNIT,
+            alerts::PATH_UNIT,
+            alerts::SERVICE_UNIT,
+            maintenance::TIMER_UNIT,
+            maintenance::SERVICE_UNIT,
+        ]);
         add(monitor_units(cluster.moosefs.version));
     }
     units.into_iter().collect()

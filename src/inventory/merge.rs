@@ -1,11 +1,13 @@
-//! Merges the defaults and the settings of the cluster, groups and tenants into each node. The checks and the resolved cluster build on the
-//! result. The entry point is [`merge_nodes`].
+//! Merges the defaults and the settings of the cluster, groups and tenants into each node. The
+//! checks and the resolved cluster build on the result. The entry point is [`merge_nodes`].
 
 use std::collections::{BTreeSet, HashMap};
 
 use super::diagnostic::{Located, SourcePosition};
 use super::document::InventoryDocument;
-use super::model::{CLIENT_PORT, ChunkDisk, ClientMount, ExportRule, NodeRole, RawNode, SettingsLayer};
+use super::model::{
+    CLIENT_PORT, ChunkDisk, ClientMount, ExportRule, NodeRole, RawNode, SettingsLayer,
+};
 
 /// A node with all inherited settings, and with the positions that the checks need.
 pub struct MergedNode<'d> {
@@ -49,45 +51,78 @@ pub fn merge_nodes(doc: &InventoryDocument) -> Vec<MergedNode<'_>> {
             inherited.entry(name).or_default().mounts.push(&tenant.mount);
         }
     }
-    doc.nodes.iter().map(|written| merge_node(doc, inherited.remove(written.name.value.as_str()).unwrap_or_default(), written)).collect()
+    doc.nodes
+        .iter()
+        .map(|written| {
+            merge_node(
+                doc,
+                inherited.remove(written.name.value.as_str()).unwrap_or_default(),
+                written,
+            )
+        })
+        .collect()
 }
 
-/// The layers and mounts that a node inherits from the groups and tenants that list it, in inventory order.
+/// The layers and mounts that a node inherits from the groups and tenants that list it, in
+/// inventory order.
 #[derive(Default)]
 struct InheritedSettings<'d> {
     layers: Vec<&'d SettingsLayer>,
     mounts: Vec<&'d Located<ClientMount>>,
 }
 
-/// Merges the cluster's, the groups' and the node's own layer, and derives its mounts and disks from its roles.
-fn merge_node<'d>(doc: &'d InventoryDocument, inherited: InheritedSettings<'d>, written: &'d RawNode) -> MergedNode<'d> {
-    let layer = inherited.layers.into_iter().chain([&written.layer]).fold(doc.shared.clone(), |layer, over| layer.overridden_by(over));
+/// Merges the cluster's, the groups' and the node's own layer, and derives its mounts and disks
+/// from its roles.
+fn merge_node<'d>(
+    doc: &'d InventoryDocument,
+    inherited: InheritedSettings<'d>,
+    written: &'d RawNode,
+) -> MergedNode<'d> {
+    let layer = inherited
+        .layers
+        .into_iter()
+        .chain([&written.layer])
+        .fold(doc.shared.clone(), |layer, over| layer.overridden_by(over));
     let roles: BTreeSet<NodeRole> = layer.roles.iter().flatten().copied().collect();
     let mut mounts = Vec::new();
     if roles.contains(&NodeRole::Client) {
         match &layer.mounts {
             Some(configured) => mounts.extend(configured.iter().cloned()),
-            None if inherited.mounts.is_empty() => {
-                mounts.push(Located::new(ClientMount::with_defaults("/mnt/mfs".to_owned()), written.name.at))
-            }
+            None if inherited.mounts.is_empty() => mounts.push(Located::new(
+                ClientMount::with_defaults("/mnt/mfs".to_owned()),
+                written.name.at,
+            )),
             None => {}
         }
         mounts.extend(inherited.mounts.into_iter().cloned());
-        // A tenant's mount has no key for the port, and with MATOCL_LISTEN_PORT set nothing listens on the default port.
-        let configured: Option<u16> = doc.moosefs.as_ref().and_then(|m| m.master.get("MATOCL_LISTEN_PORT")?.value.parse().ok());
+        // A tenant's mount has no key for the port, and with MATOCL_LISTEN_PORT set nothing listens
+        // on the default port.
+        let configured: Option<u16> = doc
+            .moosefs
+            .as_ref()
+            .and_then(|m| m.master.get("MATOCL_LISTEN_PORT")?.value.parse().ok());
         if let Some(port) = configured {
-            mounts.iter_mut().filter(|m| m.value.port == CLIENT_PORT).for_each(|m| m.value.port = port);
+            mounts
+                .iter_mut()
+                .filter(|m| m.value.port == CLIENT_PORT)
+                .for_each(|m| m.value.port = port);
         }
     }
-    let disks = if roles.contains(&NodeRole::Chunkserver) { layer.disks.clone().unwrap_or_default() } else { Vec::new() };
+    let disks = if roles.contains(&NodeRole::Chunkserver) {
+        layer.disks.clone().unwrap_or_default()
+    } else {
+        Vec::new()
+    };
     MergedNode { written, layer, roles, mounts, disks }
 }
 
-/// Returns the lines of mfsexports.cfg: the configured or default exports, followed by those of the tenants.
+/// Returns the lines of mfsexports.cfg: the configured or default exports, followed by those of the
+/// tenants.
 ///
-/// The master goes through all lines that match a client and its password. A later line replaces the chosen one if it adds write access,
-/// root access, `admin` or a password, or if it has a longer path (mfsmaster/exports.c). A tenant's line is therefore only certain to win
-/// over general lines if it comes after them.
+/// The master goes through all lines that match a client and its password. A later line replaces
+/// the chosen one if it adds write access, root access, `admin` or a password, or if it has a
+/// longer path (mfsmaster/exports.c). A tenant's line is therefore only certain to win over general
+/// lines if it comes after them.
 pub fn effective_exports(doc: &InventoryDocument) -> Vec<ExportRule> {
     let line = |path: &str, options: &[&str]| ExportRule {
         network: "*".to_owned(),
@@ -103,37 +138,49 @@ pub fn effective_exports(doc: &InventoryDocument) -> Vec<ExportRule> {
     lines
 }
 
-/// Returns the names of the witnesses: the configured ones, or by default all chunkservers and metaloggers that are not masters.
+/// Returns the names of the witnesses: the configured ones, or by default all chunkservers and
+/// metaloggers that are not masters.
 pub fn effective_witnesses(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<String> {
     match &doc.ha.witnesses {
         Some(written) => written.iter().map(|w| w.value.clone()).collect(),
         None => nodes
             .iter()
-            .filter(|n| !n.has_role(NodeRole::Master) && (n.has_role(NodeRole::Chunkserver) || n.has_role(NodeRole::Metalogger)))
+            .filter(|n| {
+                !n.has_role(NodeRole::Master)
+                    && (n.has_role(NodeRole::Chunkserver) || n.has_role(NodeRole::Metalogger))
+            })
             .map(|n| n.name().to_owned())
             .collect(),
     }
 }
 
-/// Returns the keepalived priority of each node, or `None` for a node that is not a master. The default is 150 for the preferred master and
-/// 100 for the other.
+/// Returns the keepalived priority of each node, or `None` for a node that is not a master. The
+/// default is 150 for the preferred master and 100 for the other.
 pub fn effective_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<Option<u8>> {
     let first = nodes.iter().find(|n| n.has_role(NodeRole::Master)).map(MergedNode::name);
     let preferred = doc.preferred.as_ref().map(|p| p.value.as_str()).or(first);
     let default_priority = |n: &MergedNode<'_>| if Some(n.name()) == preferred { 150 } else { 100 };
     nodes
         .iter()
-        .map(|n| n.has_role(NodeRole::Master).then(|| n.layer.priority.as_ref().map_or_else(|| default_priority(n), |p| p.value)))
+        .map(|n| {
+            n.has_role(NodeRole::Master)
+                .then(|| n.layer.priority.as_ref().map_or_else(|| default_priority(n), |p| p.value))
+        })
         .collect()
 }
 
-/// Returns the nodes that store scheduled backups: those that the inventory names, or else both masters and the first two other servers.
+/// Returns the nodes that store scheduled backups: those that the inventory names, or else both
+/// masters and the first two other servers.
 pub fn effective_backup_nodes(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<String> {
-    let Some(backup) = doc.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()) else { return Vec::new() };
+    let Some(backup) = doc.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()) else {
+        return Vec::new();
+    };
     if let Some(written) = &backup.written_nodes {
         return written.iter().map(|name| name.value.clone()).collect();
     }
-    let servers = nodes.iter().filter(|node| node.roles.iter().any(|role| *role != NodeRole::Client));
-    let (masters, others): (Vec<_>, Vec<_>) = servers.partition(|node| node.has_role(NodeRole::Master));
+    let servers =
+        nodes.iter().filter(|node| node.roles.iter().any(|role| *role != NodeRole::Client));
+    let (masters, others): (Vec<_>, Vec<_>) =
+        servers.partition(|node| node.has_role(NodeRole::Master));
     masters.iter().chain(others.iter().take(2)).map(|node| node.name().to_owned()).collect()
 }

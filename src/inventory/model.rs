@@ -1,7 +1,9 @@
-//! The resolved model of an inventory. Start with [`Cluster`], against which all higher layers plan.
+//! The resolved model of an inventory. Start with [`Cluster`], against which all higher layers
+//! plan.
 //!
-//! In a [`Cluster`], defaults, groups and node overrides are merged, secrets are read and values are validated. Each section of the
-//! inventory has its own file, with its types and the keys from which they are read.
+//! In a [`Cluster`], defaults, groups and node overrides are merged, secrets are read and values
+//! are validated. Each section of the inventory has its own file, with its types and the keys from
+//! which they are read.
 
 mod drbd;
 mod high_availability;
@@ -24,10 +26,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use drbd::DrbdConfig;
-pub use high_availability::{GroupCommitMode, HaConfig, KeepalivedConfig, RawHaConfig, WarmStandbyMode};
+pub use high_availability::{
+    GroupCommitMode, HaConfig, KeepalivedConfig, RawHaConfig, WarmStandbyMode,
+};
 use indexmap::IndexMap;
 pub use layer::{NodeGroup, RawNode, SettingsLayer};
-pub use moosefs::{DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions};
+pub use moosefs::{
+    DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions,
+};
 pub use mount::{CLIENT_PORT, ClientMount, MountForm};
 pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
 pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
@@ -50,7 +56,8 @@ use super::tree::{YamlNode, YamlValue};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule, unit};
 
-/// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if `path` lies outside `ancestor`.
+/// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if
+/// `path` lies outside `ancestor`.
 pub fn relative_path<'a>(path: &'a str, ancestor: &str) -> Option<&'a str> {
     let rest = path.strip_prefix(ancestor)?;
     if rest.is_empty() { Some("") } else { rest.strip_prefix('/') }
@@ -86,7 +93,8 @@ pub struct Cluster {
     /// `None` if the inventory has no `jobs` section.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub jobs: Option<JobSchedules>,
-    /// The node names of each group, for selectors. The settings of the groups are already merged into the nodes.
+    /// The node names of each group, for selectors. The settings of the groups are already merged
+    /// into the nodes.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub groups: IndexMap<String, Vec<String>>,
 }
@@ -116,7 +124,8 @@ pub struct Node {
     pub ssh: NodeSshConfig,
     /// Masters only: the disk under the metadata volume.
     pub storage: Option<MasterStorage>,
-    /// Masters only: the keepalived priority, from 1 to 253 (the active master uses 254). The master with the higher one is preferred.
+    /// Masters only: the keepalived priority, from 1 to 253 (the active master uses 254). The
+    /// master with the higher one is preferred.
     pub priority: Option<u8>,
     /// Chunkservers only: data directories.
     pub disks: Vec<ChunkDisk>,
@@ -129,10 +138,12 @@ pub struct Node {
 }
 
 impl Cluster {
-    /// Returns the addresses from which a node may connect to the master: its own and, for a master, the virtual IP, which it may use when
-    /// it connects to itself.
+    /// Returns the addresses from which a node may connect to the master: its own and, for a
+    /// master, the virtual IP, which it may use when it connects to itself.
     pub fn source_addresses(&self, node: &Node) -> impl Iterator<Item = Ipv4Addr> {
-        [node.address].into_iter().chain(node.has_role(NodeRole::Master).then_some(self.vip.address))
+        [node.address]
+            .into_iter()
+            .chain(node.has_role(NodeRole::Master).then_some(self.vip.address))
     }
 
     /// Returns the tenant with this name.
@@ -140,18 +151,23 @@ impl Cluster {
         self.tenants.iter().find(|t| t.name == name)
     }
 
-    /// Returns a copy of the cluster without a tenant and its export. The tenant's mounts are removed, or with `keep_absent_mounts` marked
-    /// as not present, so that a plan unmounts them.
+    /// Returns a copy of the cluster without a tenant and its export. The tenant's mounts are
+    /// removed, or with `keep_absent_mounts` marked as not present, so that a plan unmounts them.
     pub fn without_tenant(&self, tenant: &Tenant, keep_absent_mounts: bool) -> Self {
         let mut cluster = self.clone();
         cluster.tenants.retain(|t| t.name != tenant.name);
-        // Tenant exports follow the general ones, so the last export of this directory is the tenant's.
+        // Tenant exports follow the general ones, so the last export of this directory is the
+        // tenant's.
         if let Some(at) = cluster.exports.iter().rposition(|e| e.path == tenant.folder) {
             cluster.exports.remove(at);
         }
         for node in cluster.nodes.iter_mut().filter(|n| tenant.clients.contains(&n.name)) {
             match keep_absent_mounts {
-                true => node.mounts.iter_mut().filter(|m| m.path == tenant.mount).for_each(|m| m.present = false),
+                true => node
+                    .mounts
+                    .iter_mut()
+                    .filter(|m| m.path == tenant.mount)
+                    .for_each(|m| m.present = false),
                 false => node.mounts.retain(|m| m.path != tenant.mount),
             }
         }
@@ -193,11 +209,20 @@ impl Cluster {
 
     /// Returns all non-empty secrets of the cluster, for masking them in output.
     pub fn secrets(&self) -> Vec<Secret> {
-        let mut all = vec![self.drbd.secret.clone(), self.moosefs.auth.clone(), self.ha.witness_secret.clone()];
+        let mut all = vec![
+            self.drbd.secret.clone(),
+            self.moosefs.auth.clone(),
+            self.ha.witness_secret.clone(),
+        ];
         all.extend(self.keepalived.password.clone());
         all.extend(self.exports.iter().filter_map(|e| e.password.clone()));
         all.extend(self.nodes.iter().flat_map(|n| &n.mounts).filter_map(|m| m.password.clone()));
-        all.extend(self.nodes.iter().flat_map(|n| [n.ssh.password.clone(), n.ssh.sudo_password.clone()]).flatten());
+        all.extend(
+            self.nodes
+                .iter()
+                .flat_map(|n| [n.ssh.password.clone(), n.ssh.sudo_password.clone()])
+                .flatten(),
+        );
         all.extend(self.notify.secrets());
         all.extend(self.vip.command.as_ref().map(|command| command.run.clone()));
         all.extend(self.jobs.as_ref().and_then(|jobs| jobs.backup.as_ref()?.after.clone()));
@@ -221,7 +246,12 @@ impl Node {
 impl NodeRole {
     pub const ALL: [Self; 4] = [Self::Master, Self::Metalogger, Self::Chunkserver, Self::Client];
     /// The names of the roles in an inventory.
-    pub const NAMES: &[&str] = &[Self::Master.as_str(), Self::Metalogger.as_str(), Self::Chunkserver.as_str(), Self::Client.as_str()];
+    pub const NAMES: &[&str] = &[
+        Self::Master.as_str(),
+        Self::Metalogger.as_str(),
+        Self::Chunkserver.as_str(),
+        Self::Client.as_str(),
+    ];
 
     /// Returns the name of the role in an inventory.
     pub const fn as_str(self) -> &'static str {

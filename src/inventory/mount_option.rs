@@ -1,5 +1,5 @@
-//! The options of client mounts: which ones an inventory may use, and which ones mfsctl writes itself. The entry point is
-//! [`check_mount_option`].
+//! The options of client mounts: which ones an inventory may use, and which ones mfsctl writes
+//! itself. The entry point is [`check_mount_option`].
 
 use serde::Serialize;
 
@@ -22,7 +22,8 @@ enum MountOptionProperty {
     Managed(&'static str),
     /// mfsctl writes the option anyway, or it is the default, so the inventory need not list it.
     Implied,
-    /// The option only matters at boot, so changing it does not justify unmounting a mount that is in use.
+    /// The option only matters at boot, so changing it does not justify unmounting a mount that is
+    /// in use.
     BootOnly,
     /// mount(8) passes the option on and FUSE does not know it, so the mount fails.
     RejectedByFuse,
@@ -35,7 +36,10 @@ use MountOptionProperty::{BootOnly, Implied, Managed, RejectedByFuse, RejectedIn
 const SPECIAL_OPTIONS: &[(&str, &[MountOptionProperty])] = &[
     ("mfspassword", &[Managed("write `password:`, which keeps it out of fstab")]),
     ("mfsmd5pass", &[Managed("write `password:`, which keeps it out of fstab")]),
-    ("mfspassfile", &[Managed("write `password:`; some versions drop the last character of that file")]),
+    (
+        "mfspassfile",
+        &[Managed("write `password:`; some versions drop the last character of that file")],
+    ),
     ("mfscfgfile", &[Managed("write `password:`; mfsctl then creates the password file")]),
     ("mfsmaster", &[Managed("mounts always use the vip's name")]),
     ("mfsport", &[Managed("write `port:`")]),
@@ -60,10 +64,14 @@ const SPECIAL_OPTIONS: &[(&str, &[MountOptionProperty])] = &[
 
 /// Returns the properties of a mount option, which are empty for an ordinary one.
 fn option_properties(name: &str) -> &'static [MountOptionProperty] {
-    SPECIAL_OPTIONS.iter().find(|(known, _)| *known == name).map_or(&[], |(_, properties)| properties)
+    SPECIAL_OPTIONS
+        .iter()
+        .find(|(known, _)| *known == name)
+        .map_or(&[], |(_, properties)| properties)
 }
 
-/// Returns whether a mount option is implied, so that the inventory need not list it for an unmanaged mount.
+/// Returns whether a mount option is implied, so that the inventory need not list it for an
+/// unmanaged mount.
 pub fn is_implied_option(name: &str) -> bool {
     option_properties(name).contains(&Implied)
 }
@@ -74,7 +82,8 @@ pub fn strip_boot_options(line: &str) -> String {
     at_boot.fold(line.to_owned(), |line, (name, _)| line.replace(&format!(",{name}"), ""))
 }
 
-/// Rejects an option that mfsctl manages itself, that fstab cannot represent, or that would make a mount of this form fail.
+/// Rejects an option that mfsctl manages itself, that fstab cannot represent, or that would make a
+/// mount of this form fail.
 ///
 /// # Errors
 /// The error names the option but never its value, which may be a secret.
@@ -88,10 +97,16 @@ pub fn check_mount_option(option: &str, form: MountForm) -> Result<(), InputProb
         return fault(format!("unsafe mount option {name:?}"), rule);
     }
     if option_properties(name).contains(&RejectedByFuse) {
-        return fault(format!("a MooseFS mount does not support the option {name}"), "remove the option; noatime can be set");
+        return fault(
+            format!("a MooseFS mount does not support the option {name}"),
+            "remove the option; noatime can be set",
+        );
     }
     if form == MountForm::Nfs && option_properties(name).contains(&RejectedInNfsForm) {
-        return fault(format!("the nfs form does not support the option {name}"), "use `form: classic` for this mount");
+        return fault(
+            format!("the nfs form does not support the option {name}"),
+            "use `form: classic` for this mount",
+        );
     }
     Ok(())
 }
@@ -103,13 +118,19 @@ mod tests {
     #[test]
     fn options_that_end_in_a_failed_mount_are_refused() {
         for form in [MountForm::Classic, MountForm::Nfs] {
-            assert!(check_mount_option("relatime", form).is_err() && check_mount_option("owner", form).is_err());
+            assert!(
+                check_mount_option("relatime", form).is_err()
+                    && check_mount_option("owner", form).is_err()
+            );
             assert!(
                 check_mount_option("noatime", form).is_ok()
                     && check_mount_option("ro", form).is_ok()
                     && check_mount_option("nodiratime", form).is_ok()
             );
         }
-        assert!(check_mount_option("nofail", MountForm::Classic).is_ok() && check_mount_option("nofail", MountForm::Nfs).is_err());
+        assert!(
+            check_mount_option("nofail", MountForm::Classic).is_ok()
+                && check_mount_option("nofail", MountForm::Nfs).is_err()
+        );
     }
 }

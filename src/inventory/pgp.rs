@@ -1,5 +1,5 @@
-//! Parses just enough OpenPGP (RFC 9580) to recognise a public key and to read its id and creation time. The entry points are
-//! [`key_creation_time`] and [`matches_rpm_key_name`].
+//! Parses just enough OpenPGP (RFC 9580) to recognise a public key and to read its id and creation
+//! time. The entry points are [`key_creation_time`] and [`matches_rpm_key_name`].
 
 use base64::Engine;
 use sha1::Sha1;
@@ -8,15 +8,19 @@ use sha2::{Digest, Sha256};
 const PGP_BEGIN: &str = "-----BEGIN PGP PUBLIC KEY BLOCK-----";
 const PGP_END: &str = "-----END PGP PUBLIC KEY BLOCK-----";
 
-/// Returns the creation time of an ASCII-armoured public key in seconds since 1970, or `None` if the text is not such a key.
+/// Returns the creation time of an ASCII-armoured public key in seconds since 1970, or `None` if
+/// the text is not such a key.
 pub fn key_creation_time(armoured: &str) -> Option<u32> {
     Some(u32::from_be_bytes(public_key_packet(armoured)?.get(1..5)?.try_into().ok()?))
 }
 
-/// Returns whether `name`, which is `KEYID-TIME` in hexadecimal, is rpm's name for this armoured public key once it is imported. The time
-/// is ignored: rpm versions take it from different places, and two keys may have the same time.
+/// Returns whether `name`, which is `KEYID-TIME` in hexadecimal, is rpm's name for this armoured
+/// public key once it is imported. The time is ignored: rpm versions take it from different places,
+/// and two keys may have the same time.
 pub fn matches_rpm_key_name(armoured: &str, name: &str) -> bool {
-    short_key_id(armoured).zip(name.split('-').next()).is_some_and(|(id, named)| named.contains(&format!("{id:08x}")))
+    short_key_id(armoured)
+        .zip(name.split('-').next())
+        .is_some_and(|(id, named)| named.contains(&format!("{id:08x}")))
 }
 
 /// Returns the lower 32 bits of the key id, which is a part of the fingerprint (RFC 9580, 5.5.4).
@@ -45,13 +49,16 @@ fn decode_armour(text: &str) -> Option<Vec<u8>> {
     // Headers end at the first empty line; the checksum begins with "=".
     let lines: Vec<&str> = body.lines().map(str::trim).collect();
     let blank = lines.iter().skip(1).position(|l| l.is_empty()).map_or(0, |at| at + 2);
-    let packed: String = lines.get(blank..)?.iter().take_while(|l| !l.starts_with('=')).copied().collect();
+    let packed: String =
+        lines.get(blank..)?.iter().take_while(|l| !l.starts_with('=')).copied().collect();
     base64::engine::general_purpose::STANDARD.decode(packed).ok()
 }
 
 /// Returns the type, the header length and the body length of the first packet.
 fn parse_packet_header(bytes: &[u8]) -> Option<(u8, usize, usize)> {
-    let number = |from: usize, to: usize| Some(bytes.get(from..to)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)));
+    let number = |from: usize, to: usize| {
+        Some(bytes.get(from..to)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
+    };
     let tag = *bytes.first()?;
     if tag & 0xc0 == 0xc0 {
         // New format: one length octet up to 191, two up to 223, five at 255.
@@ -81,7 +88,8 @@ mod tests {
         assert_eq!(key_creation_time(key), Some(1_700_000_000));
     }
 
-    /// `rpm -q gpg-pubkey` prints the first of these names in rpm 4.18, and the second on Enterprise Linux 7.
+    /// `rpm -q gpg-pubkey` prints the first of these names in rpm 4.18, and the second on
+    /// Enterprise Linux 7.
     #[test]
     fn a_key_with_a_new_expiry_has_two_names() {
         let key = include_str!("../../tests/fixtures/package/renewed.asc");
@@ -94,14 +102,23 @@ mod tests {
     /// Its fingerprint begins with `f0ff26e87a94cb93`.
     #[test]
     fn a_key_of_version_6_has_its_id_at_the_beginning_of_its_fingerprint() {
-        let key = format!("{PGP_BEGIN}\n\nxioGZVPxABsAAAAgAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n{PGP_END}\n");
-        assert_eq!((short_key_id(&key), key_creation_time(&key)), (Some(0x7a94_cb93), Some(1_700_000_000)));
+        let key = format!(
+            "{PGP_BEGIN}\n\n\
+             xioGZVPxABsAAAAgAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n\
+             {PGP_END}\n"
+        );
+        assert_eq!(
+            (short_key_id(&key), key_creation_time(&key)),
+            (Some(0x7a94_cb93), Some(1_700_000_000))
+        );
     }
 
     #[test]
     fn other_text_is_not_a_key() {
         let signature = format!("{PGP_BEGIN}\n\niQ==\n=abcd\n{PGP_END}\n");
-        for text in ["", "<html>404</html>", PGP_BEGIN, &signature, &format!("{PGP_BEGIN}\n{PGP_END}")] {
+        for text in
+            ["", "<html>404</html>", PGP_BEGIN, &signature, &format!("{PGP_BEGIN}\n{PGP_END}")]
+        {
             assert_eq!(key_creation_time(text), None, "{text}");
         }
     }

@@ -1,4 +1,5 @@
-//! Converts YAML values to typed values. Every invalid value is recorded as an error, and reading continues. Start with [`ValueReader`].
+//! Converts YAML values to typed values. Every invalid value is recorded as an error, and reading
+//! continues. Start with [`ValueReader`].
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use super::{LoadEnvironment, SourceText};
 
 /// Converts YAML values to typed values and collects the diagnostics and secrets.
 ///
-/// In all methods, `label` names the value in messages, and `None` means that an error was recorded.
+/// In all methods, `label` names the value in messages, and `None` means that an error was
+/// recorded.
 pub struct ValueReader<'a> {
     pub diagnostics: &'a mut DiagnosticCollector,
     /// The description of all inventory keys, for hints about where a key belongs.
@@ -38,15 +40,28 @@ impl<'a> ValueReader<'a> {
         texts: &'a [SourceText],
         environment: &'a LoadEnvironment<'a>,
     ) -> Self {
-        Self { diagnostics, keys, texts, environment, plain_secrets: Vec::new(), secrets: Vec::new() }
+        Self {
+            diagnostics,
+            keys,
+            texts,
+            environment,
+            plain_secrets: Vec::new(),
+            secrets: Vec::new(),
+        }
     }
 
     /// Records an error with a hint.
-    pub fn error(&mut self, at: SourcePosition, message: impl Into<String>, hint: impl Into<String>) {
+    pub fn error(
+        &mut self,
+        at: SourcePosition,
+        message: impl Into<String>,
+        hint: impl Into<String>,
+    ) {
         self.diagnostics.error(at, message, hint);
     }
 
-    /// Returns whether the empty `key` at this position is followed by a value that YAML took for a comment or an anchor.
+    /// Returns whether the empty `key` at this position is followed by a value that YAML took for a
+    /// comment or an anchor.
     pub fn has_swallowed_value(&self, at: SourcePosition, key: &str) -> bool {
         let rest_of_line = || {
             let text = self.texts.get(at.file)?.text.as_str();
@@ -55,8 +70,13 @@ impl<'a> ValueReader<'a> {
         rest_of_line().is_some_and(confusables::is_swallowed_value)
     }
 
-    /// Returns the entries of a mapping, where null counts as empty. Any other value is recorded as an error and yields no entries.
-    pub fn read_entries<'t>(&mut self, tree: &'t YamlNode, label: &str) -> &'t [(YamlKey, YamlNode)] {
+    /// Returns the entries of a mapping, where null counts as empty. Any other value is recorded as
+    /// an error and yields no entries.
+    pub fn read_entries<'t>(
+        &mut self,
+        tree: &'t YamlNode,
+        label: &str,
+    ) -> &'t [(YamlKey, YamlNode)] {
         match &tree.kind {
             YamlValue::Map(entries) if tree.tag.is_none() => entries,
             _ if tree.is_null() => &[],
@@ -77,16 +97,33 @@ impl<'a> ValueReader<'a> {
         match &tree.kind {
             YamlValue::List(items) if tree.tag.is_none() => items,
             _ => {
-                self.report_wrong_type(tree, ExpectedValue::List(label), "write `[one, two]`, or one `- item` per line");
+                self.report_wrong_type(
+                    tree,
+                    ExpectedValue::List(label),
+                    "write `[one, two]`, or one `- item` per line",
+                );
                 &[]
             }
         }
     }
 
-    /// Reads a list of strings. With `allow_commas`, a single comma-separated string is accepted too.
-    pub fn read_texts(&mut self, tree: &YamlNode, label: &str, allow_commas: bool) -> Vec<Located<String>> {
-        if let (YamlValue::Scalar { text, .. }, true, None, false) = (&tree.kind, allow_commas, &tree.tag, tree.is_null()) {
-            return text.split(',').map(str::trim).filter(|t| !t.is_empty()).map(|t| Located::new(t.to_owned(), tree.at)).collect();
+    /// Reads a list of strings. With `allow_commas`, a single comma-separated string is accepted
+    /// too.
+    pub fn read_texts(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        allow_commas: bool,
+    ) -> Vec<Located<String>> {
+        if let (YamlValue::Scalar { text, .. }, true, None, false) =
+            (&tree.kind, allow_commas, &tree.tag, tree.is_null())
+        {
+            return text
+                .split(',')
+                .map(str::trim)
+                .filter(|t| !t.is_empty())
+                .map(|t| Located::new(t.to_owned(), tree.at))
+                .collect();
         }
         let items = self.read_list(tree, label);
         items.iter().filter_map(|item| self.read_text(item, label)).collect()
@@ -97,22 +134,43 @@ impl<'a> ValueReader<'a> {
         match &tree.kind {
             YamlValue::Scalar { text, .. } if tree.tag.is_none() && !tree.is_null() => {
                 if text.chars().any(char::is_control) {
-                    self.error(tree.at, format!("{label} contains a control character or a line break"), ONE_LINE_HINT);
+                    self.error(
+                        tree.at,
+                        format!("{label} contains a control character or a line break"),
+                        ONE_LINE_HINT,
+                    );
                     return None;
                 }
                 Some(Located::new(text.clone(), tree.at))
             }
             _ => {
-                let hint = if tree.is_null() { "give it a value" } else { "write one value, without brackets" };
-                self.report_wrong_type(tree, ExpectedValue::Scalar(&format!("text for {label}")), hint);
+                let hint = if tree.is_null() {
+                    "give it a value"
+                } else {
+                    "write one value, without brackets"
+                };
+                self.report_wrong_type(
+                    tree,
+                    ExpectedValue::Scalar(&format!("text for {label}")),
+                    hint,
+                );
                 None
             }
         }
     }
 
-    /// Reads a scalar and converts it with `parse`. If that fails, it records an error that names the `expected` type.
-    fn read_parsed<T>(&mut self, tree: &YamlNode, label: &str, expected: &str, hint: &str, parse: fn(&str) -> Option<T>) -> Option<T> {
-        let is_one_value = matches!(tree.kind, YamlValue::Scalar { .. }) && tree.tag.is_none() && !tree.is_null();
+    /// Reads a scalar and converts it with `parse`. If that fails, it records an error that names
+    /// the `expected` type.
+    fn read_parsed<T>(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        expected: &str,
+        hint: &str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Option<T> {
+        let is_one_value =
+            matches!(tree.kind, YamlValue::Scalar { .. }) && tree.tag.is_none() && !tree.is_null();
         let value = if is_one_value { parse(&self.read_text(tree, label)?.value) } else { None };
         if value.is_none() {
             self.report_wrong_type(tree, ExpectedValue::Scalar(expected), hint);
@@ -121,7 +179,12 @@ impl<'a> ValueReader<'a> {
     }
 
     /// Reads a string, and records an error unless `validate` accepts it.
-    pub fn read_valid_text(&mut self, tree: &YamlNode, label: &str, validate: fn(&str) -> ValidationResult) -> Option<Located<String>> {
+    pub fn read_valid_text(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        validate: fn(&str) -> ValidationResult,
+    ) -> Option<Located<String>> {
         let text = self.read_text(tree, label)?;
         match validate(&text.value) {
             Ok(()) => Some(text),
@@ -132,8 +195,14 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Reads one of a fixed set of strings. For any other string, it records an error with a suggestion.
-    pub fn read_choice(&mut self, tree: &YamlNode, label: &str, choices: &[&'static str]) -> Option<&'static str> {
+    /// Reads one of a fixed set of strings. For any other string, it records an error with a
+    /// suggestion.
+    pub fn read_choice(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        choices: &[&'static str],
+    ) -> Option<&'static str> {
         let text = self.read_text(tree, label)?;
         let choice = choices.iter().find(|w| **w == text.value).copied();
         if choice.is_none() {
@@ -147,10 +216,17 @@ impl<'a> ValueReader<'a> {
     }
 
     /// Reads an integer between `low` and `high`, both inclusive.
-    pub fn read_int<T: TryFrom<i64>>(&mut self, tree: &YamlNode, label: &str, low: i64, high: i64) -> Option<T> {
+    pub fn read_int<T: TryFrom<i64>>(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        low: i64,
+        high: i64,
+    ) -> Option<T> {
         let expected = format!("a whole number for {label}");
         let hint = format!("from {low} to {high}");
-        let number: i64 = self.read_parsed(tree, label, &expected, &hint, |text| text.parse().ok())?;
+        let number: i64 =
+            self.read_parsed(tree, label, &expected, &hint, |text| text.parse().ok())?;
         if !(low..=high).contains(&number) {
             self.error(tree.at, format!("{label} {number} is out of range"), hint);
             return None;
@@ -161,8 +237,16 @@ impl<'a> ValueReader<'a> {
     /// Reads an unquoted `true` or `false`.
     pub fn read_bool(&mut self, tree: &YamlNode, label: &str) -> Option<bool> {
         match &tree.kind {
-            YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "true" | "True" | "TRUE") => Some(true),
-            YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "false" | "False" | "FALSE") => Some(false),
+            YamlValue::Scalar { text, plain: true }
+                if matches!(text.as_str(), "true" | "True" | "TRUE") =>
+            {
+                Some(true)
+            }
+            YamlValue::Scalar { text, plain: true }
+                if matches!(text.as_str(), "false" | "False" | "FALSE") =>
+            {
+                Some(false)
+            }
             _ => {
                 self.report_wrong_type(
                     tree,
@@ -177,32 +261,59 @@ impl<'a> ValueReader<'a> {
     /// Reads a finite number, which may have a fraction.
     pub fn read_number(&mut self, tree: &YamlNode, label: &str) -> Option<Located<f64>> {
         let finite = |text: &str| text.parse().ok().filter(|number: &f64| number.is_finite());
-        let number = self.read_parsed(tree, label, &format!("a number for {label}"), "write 1 or 0.5", finite)?;
+        let number = self.read_parsed(
+            tree,
+            label,
+            &format!("a number for {label}"),
+            "write 1 or 0.5",
+            finite,
+        )?;
         Some(Located::new(number, tree.at))
     }
 
     /// Reads a positive duration of at most one hour.
     pub fn read_duration(&mut self, tree: &YamlNode, label: &str) -> Option<Duration> {
-        let time = self.read_parsed(tree, label, &format!("a duration for {label}"), "write 30s, 500ms or 1m30s", unit::parse_duration)?;
+        let time = self.read_parsed(
+            tree,
+            label,
+            &format!("a duration for {label}"),
+            "write 30s, 500ms or 1m30s",
+            unit::parse_duration,
+        )?;
         if time.is_zero() || time > Duration::from_secs(3600) {
-            self.error(tree.at, format!("{label} {} is out of range", unit::format_compact_duration(time)), "more than zero, at most 1h");
+            self.error(
+                tree.at,
+                format!("{label} {} is out of range", unit::format_compact_duration(time)),
+                "more than zero, at most 1h",
+            );
             return None;
         }
         Some(time)
     }
 
-    /// Reads a size in bytes, such as `20GiB`. A small number without a unit is an error, and a large one causes a warning.
+    /// Reads a size in bytes, such as `20GiB`. A small number without a unit is an error, and a
+    /// large one causes a warning.
     pub fn read_size(&mut self, tree: &YamlNode, label: &str) -> Option<Located<u64>> {
         let known = |text: &str| {
             let bytes = unit::parse_size(text);
             let number = text.parse().unwrap_or(0_u64);
             (bytes.is_some() || number > 0).then(|| (bytes, text.to_owned()))
         };
-        let (bytes, text) = self.read_parsed(tree, label, &format!("a size for {label}"), "write 20GiB, 500MiB or 100G", known)?;
+        let (bytes, text) = self.read_parsed(
+            tree,
+            label,
+            &format!("a size for {label}"),
+            "write 20GiB, 500MiB or 100G",
+            known,
+        )?;
         if bytes.is_some() {
             self.warn_if_unitless(&Located::new(text, tree.at), label);
         } else {
-            self.error(tree.at, format!("{label} has no unit: {text:?}"), format!("write {text}GiB or {text}MiB"));
+            self.error(
+                tree.at,
+                format!("{label} has no unit: {text:?}"),
+                format!("write {text}GiB or {text}MiB"),
+            );
         }
         bytes.map(|bytes| Located::new(bytes, tree.at))
     }
@@ -210,29 +321,43 @@ impl<'a> ValueReader<'a> {
     /// Warns if an accepted size is a plain number, which is taken as bytes.
     pub fn warn_if_unitless(&mut self, text: &Located<String>, label: &str) {
         if let Ok(bytes) = text.value.trim_start_matches('-').parse::<u64>() {
-            let message = format!("{label} has no unit: {} would be bytes ({} MiB)", text.value, bytes >> 20);
+            let message =
+                format!("{label} has no unit: {} would be bytes ({} MiB)", text.value, bytes >> 20);
             self.diagnostics.warn(text.at, message, "write the unit: 60GiB");
         }
     }
 
-    /// Reads a path on the operator's machine. `~/` is the home directory, and a relative path starts in the inventory's directory.
+    /// Reads a path on the operator's machine. `~/` is the home directory, and a relative path
+    /// starts in the inventory's directory.
     pub fn read_local_path(&mut self, tree: &YamlNode, label: &str) -> Option<PathBuf> {
         self.warn_if_cut_by_comment(tree, label);
         self.read_text(tree, label).map(|text| self.resolve_path(&text.value))
     }
 
-    /// Warns if an unquoted value is followed by a `#` that looks like a part of it, because YAML starts a comment there.
+    /// Warns if an unquoted value is followed by a `#` that looks like a part of it, because YAML
+    /// starts a comment there.
     fn warn_if_cut_by_comment(&mut self, tree: &YamlNode, label: &str) {
         let YamlValue::Scalar { text, plain: true } = &tree.kind else { return };
         let source = self.texts.get(tree.at.file).map_or("", |text| text.text.as_str());
-        let rest_of_line = tree.at.byte_offset(source).and_then(|start| source[start..].strip_prefix(text.as_str())?.lines().next());
-        if rest_of_line.is_some_and(|rest| rest.starts_with([' ', '\t']) && confusables::is_swallowed_value(rest.trim_start())) {
-            let hint = "put quotes around the whole value; for a comment, put a space after the `#`";
-            self.diagnostics.warn(tree.at, format!("{label} ends before ` #`: YAML treats the rest of the line as a comment"), hint);
+        let rest_of_line = tree
+            .at
+            .byte_offset(source)
+            .and_then(|start| source[start..].strip_prefix(text.as_str())?.lines().next());
+        if rest_of_line.is_some_and(|rest| {
+            rest.starts_with([' ', '\t']) && confusables::is_swallowed_value(rest.trim_start())
+        }) {
+            let hint = "put quotes around the whole value; for a comment, put a space after the \
+                        `#`";
+            self.diagnostics.warn(
+                tree.at,
+                format!("{label} ends before ` #`: YAML treats the rest of the line as a comment"),
+                hint,
+            );
         }
     }
 
-    /// Resolves a path against the home directory if it starts with `~/`, and otherwise against the inventory's directory.
+    /// Resolves a path against the home directory if it starts with `~/`, and otherwise against the
+    /// inventory's directory.
     fn resolve_path(&self, path: &str) -> PathBuf {
         match (path.strip_prefix("~/"), self.environment.home) {
             (Some(rest), Some(home)) => home.join(rest),
@@ -240,11 +365,15 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Reads a secret that is inline or comes from the source that its tag names, and records where it is stored. Diagnostics never contain
-    /// the secret.
+    /// Reads a secret that is inline or comes from the source that its tag names, and records where
+    /// it is stored. Diagnostics never contain the secret.
     pub fn read_secret(&mut self, tree: &YamlNode, label: &str) -> Option<Secret> {
         let YamlValue::Scalar { text, .. } = &tree.kind else {
-            self.report_wrong_type(tree, ExpectedValue::Secret(label), "write a text, !env NAME, !file PATH, !command \"words\" or !age");
+            self.report_wrong_type(
+                tree,
+                ExpectedValue::Secret(label),
+                "write a text, !env NAME, !file PATH, !command \"words\" or !age",
+            );
             return None;
         };
         let source = match tree.tag.as_deref() {
@@ -254,15 +383,27 @@ impl<'a> ValueReader<'a> {
             }
             None => {
                 if confusables::is_template_variable(text) {
-                    let message = format!("{label} looks like the name of a variable, but is used literally");
+                    let message =
+                        format!("{label} looks like the name of a variable, but is used literally");
                     self.diagnostics.warn(tree.at, message, "`!env NAME` reads the variable");
                 }
                 if confusables::is_undefined_placeholder(text) {
-                    let message = format!("{label} is a template's placeholder for a missing value, but is used literally");
-                    self.diagnostics.warn(tree.at, message, "set the value in the template: this placeholder is easy to guess");
+                    let message = format!(
+                        "{label} is a template's placeholder for a missing value, but is used \
+                         literally"
+                    );
+                    self.diagnostics.warn(
+                        tree.at,
+                        message,
+                        "set the value in the template: this placeholder is easy to guess",
+                    );
                 }
                 // The name of the file would become the secret, and anybody could guess it.
-                if self.environment.secret_resolver.is_some_and(|machine| machine.has_file(&self.resolve_path(text))) {
+                if self
+                    .environment
+                    .secret_resolver
+                    .is_some_and(|machine| machine.has_file(&self.resolve_path(text)))
+                {
                     let message = format!("{label} is the name of a file, but is used literally");
                     self.diagnostics.warn(tree.at, message, "`!file PATH` reads the file");
                 }
@@ -284,8 +425,12 @@ impl<'a> ValueReader<'a> {
                 return None;
             }
         };
-        let at_home = text.strip_prefix("~/").filter(|_| source == SecretSource::File).zip(self.environment.home);
-        let text = &at_home.map_or_else(|| text.clone(), |(rest, home)| home.join(rest).display().to_string());
+        let at_home = text
+            .strip_prefix("~/")
+            .filter(|_| source == SecretSource::File)
+            .zip(self.environment.home);
+        let text = &at_home
+            .map_or_else(|| text.clone(), |(rest, home)| home.join(rest).display().to_string());
         let read = match self.environment.secret_resolver {
             Some(resolver) => resolver.resolve(source, text, self.environment.base),
             None if source == SecretSource::Plain => Ok(text.clone()),
@@ -300,7 +445,14 @@ impl<'a> ValueReader<'a> {
             Ok(secret) => {
                 let text = if source == SecretSource::Plain { String::new() } else { text.clone() };
                 let value = Secret::new(secret);
-                self.secrets.push(StoredSecret { label: label.to_owned(), kind: None, at: tree.at, source, text, value: value.clone() });
+                self.secrets.push(StoredSecret {
+                    label: label.to_owned(),
+                    kind: None,
+                    at: tree.at,
+                    source,
+                    text,
+                    value: value.clone(),
+                });
                 Some(value)
             }
             Err(fault) => {
@@ -326,9 +478,14 @@ impl<'a> ValueReader<'a> {
         secret
     }
 
-    /// Reads a secret, and records an error unless `validate` accepts it. The hint states the rule, never the secret. Placeholders are not
-    /// validated.
-    pub fn read_valid_secret(&mut self, tree: &YamlNode, label: &str, validate: fn(&str) -> ValidationResult) -> Option<Secret> {
+    /// Reads a secret, and records an error unless `validate` accepts it. The hint states the rule,
+    /// never the secret. Placeholders are not validated.
+    pub fn read_valid_secret(
+        &mut self,
+        tree: &YamlNode,
+        label: &str,
+        validate: fn(&str) -> ValidationResult,
+    ) -> Option<Secret> {
         let secret = self.read_secret(tree, label)?;
         let is_placeholder = tree.tag.is_some() && self.environment.secret_resolver.is_none();
         match validate(secret.expose()) {
@@ -338,19 +495,26 @@ impl<'a> ValueReader<'a> {
                     self.diagnostics.warn(
                         tree.at,
                         format!("{label} {suspicion}"),
-                        "if this is a typing error, correct it: otherwise a login fails without any hint",
+                        "if this is a typing error, correct it: otherwise a login fails without \
+                         any hint",
                     );
                 }
                 Some(secret)
             }
-            // The extra lines may be the notes that `pass` stores below a password, or a blank line at the end of a file.
+            // The extra lines may be the notes that `pass` stores below a password, or a blank line
+            // at the end of a file.
             Err(_)
-                if tree.tag.is_some() && secret.expose().split_once('\n').is_some_and(|(first, _)| validate(first.trim_end()).is_ok()) =>
+                if tree.tag.is_some()
+                    && secret
+                        .expose()
+                        .split_once('\n')
+                        .is_some_and(|(first, _)| validate(first.trim_end()).is_ok()) =>
             {
                 self.error(
                     tree.at,
                     format!("{label} has more than one line"),
-                    "keep only the line with the secret; with a command: !command \"sh -c 'pass show mfs/auth | head -n 1'\"",
+                    "keep only the line with the secret; with a command: !command \"sh -c 'pass \
+                     show mfs/auth | head -n 1'\"",
                 );
                 None
             }
@@ -361,24 +525,37 @@ impl<'a> ValueReader<'a> {
         }
     }
 
-    /// Records an error for a value of the wrong type, stating what was expected and what was found.
+    /// Records an error for a value of the wrong type, stating what was expected and what was
+    /// found.
     pub fn report_wrong_type(&mut self, tree: &YamlNode, expected: ExpectedValue, hint: &str) {
         let found = match &tree.kind {
             _ if tree.tag.is_some() => "a tagged value".to_owned(),
             _ if tree.is_null() => "nothing".to_owned(),
-            // Where a mapping or a list belongs, a missing colon turns `secret: x` into a string, so the string is not shown.
-            YamlValue::Scalar { .. } if matches!(expected, ExpectedValue::Mapping(_) | ExpectedValue::List(_)) => "text".to_owned(),
-            YamlValue::Scalar { text, .. } => format!("{:?}", text.chars().take(60).collect::<String>()),
+            // Where a mapping or a list belongs, a missing colon turns `secret: x` into a string,
+            // so the string is not shown.
+            YamlValue::Scalar { .. }
+                if matches!(expected, ExpectedValue::Mapping(_) | ExpectedValue::List(_)) =>
+            {
+                "text".to_owned()
+            }
+            YamlValue::Scalar { text, .. } => {
+                format!("{:?}", text.chars().take(60).collect::<String>())
+            }
             YamlValue::List(_) => "a list".to_owned(),
             YamlValue::Map(_) => "a mapping".to_owned(),
         };
         let is_misplaced_tag = tree.tag.is_some() && !matches!(expected, ExpectedValue::Secret(_));
-        let hint = if is_misplaced_tag { "write the value itself: only secrets can be read from elsewhere" } else { hint };
+        let hint = if is_misplaced_tag {
+            "write the value itself: only secrets can be read from elsewhere"
+        } else {
+            hint
+        };
         self.error(tree.at, format!("expected {expected}, found {found}"), hint);
     }
 }
 
-/// The type of value that belongs at a place of the inventory, for the error about a value of another type.
+/// The type of value that belongs at a place of the inventory, for the error about a value of
+/// another type.
 #[derive(Debug, Clone, Copy)]
 pub enum ExpectedValue<'a> {
     /// A mapping for the named setting.
@@ -402,14 +579,16 @@ impl std::fmt::Display for ExpectedValue<'_> {
     }
 }
 
-const ONE_LINE_HINT: &str = "write it on one line; inside double quotes write `\\\\` for a backslash";
+const ONE_LINE_HINT: &str =
+    "write it on one line; inside double quotes write `\\\\` for a backslash";
 
 /// Returns the hint for a key that lacks its colon or the space after it.
 pub fn missing_colon_hint(key: &str) -> String {
     format!("write `{key}: …`, with a colon and a space")
 }
 
-/// Returns a hint that suggests the closest known word, such as `did you mean "address"?`, or otherwise lists the known words.
+/// Returns a hint that suggests the closest known word, such as `did you mean "address"?`, or
+/// otherwise lists the known words.
 pub fn did_you_mean(word: &str, known: &[&str]) -> String {
     match closest_match(word, known) {
         Some(best) => format!("did you mean {best:?}?"),

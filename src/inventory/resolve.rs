@@ -1,22 +1,29 @@
-//! Turns a parsed inventory into the [`Cluster`] that it describes. The entry point is [`resolve_cluster`].
+//! Turns a parsed inventory into the [`Cluster`] that it describes. The entry point is
+//! [`resolve_cluster`].
 
 use super::check;
 use super::diagnostic::DiagnosticCollector;
 use super::document::InventoryDocument;
 use super::merge::{self, MergedNode};
 use super::model::{
-    Cluster, DaemonSettings, DiskLayout, HaConfig, LocatedSettings, MasterStorage, Node, NodeRole, SettingsLayer, strip_positions,
+    Cluster, DaemonSettings, DiskLayout, HaConfig, LocatedSettings, MasterStorage, Node, NodeRole,
+    SettingsLayer, strip_positions,
 };
 
-/// Merges the nodes, runs the cross-value checks and builds the cluster. Returns `None` if any error has been recorded.
-pub fn resolve_cluster(doc: &InventoryDocument, diagnostics: &mut DiagnosticCollector) -> Option<Cluster> {
+/// Merges the nodes, runs the cross-value checks and builds the cluster. Returns `None` if any
+/// error has been recorded.
+pub fn resolve_cluster(
+    doc: &InventoryDocument,
+    diagnostics: &mut DiagnosticCollector,
+) -> Option<Cluster> {
     let merged = merge::merge_nodes(doc);
     let witnesses = merge::effective_witnesses(doc, &merged);
     check::check_inventory(doc, &merged, &witnesses, diagnostics);
     if !diagnostics.is_error_free() {
         return None;
     }
-    let masters: Vec<usize> = (0..merged.len()).filter(|at| merged[*at].has_role(NodeRole::Master)).collect();
+    let masters: Vec<usize> =
+        (0..merged.len()).filter(|at| merged[*at].has_role(NodeRole::Master)).collect();
     let priorities = merge::effective_priorities(doc, &merged);
     let mut jobs = doc.jobs.clone();
     if let Some(backup) = jobs.as_mut().and_then(|jobs| jobs.backup.as_mut()) {
@@ -24,7 +31,11 @@ pub fn resolve_cluster(doc: &InventoryDocument, diagnostics: &mut DiagnosticColl
     }
     Some(Cluster {
         name: doc.name.clone(),
-        nodes: merged.iter().zip(priorities).map(|(node, priority)| resolve_node(node, priority)).collect::<Option<_>>()?,
+        nodes: merged
+            .iter()
+            .zip(priorities)
+            .map(|(node, priority)| resolve_node(node, priority))
+            .collect::<Option<_>>()?,
         master_indices: masters.try_into().ok()?,
         vip: doc.vip.as_ref()?.value.clone(),
         drbd: doc.drbd.as_ref()?.value.clone(),
@@ -40,14 +51,20 @@ pub fn resolve_cluster(doc: &InventoryDocument, diagnostics: &mut DiagnosticColl
         tenants: doc.tenants.iter().map(|t| t.tenant.clone()).collect(),
         notify: doc.notify.clone(),
         jobs,
-        groups: doc.groups.iter().map(|g| (g.name.clone(), g.nodes.iter().map(|n| n.value.clone()).collect())).collect(),
+        groups: doc
+            .groups
+            .iter()
+            .map(|g| (g.name.clone(), g.nodes.iter().map(|n| n.value.clone()).collect()))
+            .collect(),
     })
 }
 
-/// Converts a merged node to its final form, dropping the daemon settings of roles that it lacks. Returns `None` if it has no address.
+/// Converts a merged node to its final form, dropping the daemon settings of roles that it lacks.
+/// Returns `None` if it has no address.
 fn resolve_node(node: &MergedNode<'_>, priority: Option<u8>) -> Option<Node> {
-    let settings_for =
-        |role, settings: &LocatedSettings| if node.has_role(role) { strip_positions(settings) } else { DaemonSettings::new() };
+    let settings_for = |role, settings: &LocatedSettings| {
+        if node.has_role(role) { strip_positions(settings) } else { DaemonSettings::new() }
+    };
     Some(Node {
         name: node.name().to_owned(),
         address: node.written.address.as_ref()?.value,

@@ -1,6 +1,8 @@
-//! Validators for the strings of an inventory. Each returns a [`ValidationResult`], whose error states what is allowed.
+//! Validators for the strings of an inventory. Each returns a [`ValidationResult`], whose error
+//! states what is allowed.
 //!
-//! Names, paths and secrets end up in configuration files, fstab lines and device paths, whose formats cannot quote everything.
+//! Names, paths and secrets end up in configuration files, fstab lines and device paths, whose
+//! formats cannot quote everything.
 
 use std::net::Ipv4Addr;
 
@@ -10,7 +12,8 @@ use remote::{ConnectionTarget, ssh};
 /// The result of validating a string. The error states what is allowed.
 pub type ValidationResult = Result<(), &'static str>;
 
-/// A problem that involves several values, or a secret that cannot be read, together with its fix. It never contains any part of a secret.
+/// A problem that involves several values, or a secret that cannot be read, together with its fix.
+/// It never contains any part of a secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InputProblem {
     /// What is wrong.
@@ -37,15 +40,23 @@ fn require_valid(is_valid: bool, hint: &'static str) -> ValidationResult {
 
 /// Validates a host name, which consists of RFC 1123 labels.
 pub fn validate_host_name(text: &str) -> ValidationResult {
-    let label = |l: &str| !l.is_empty() && l.len() <= 63 && is_alphanumeric_or(l, "-") && !l.starts_with('-') && !l.ends_with('-');
+    let label = |l: &str| {
+        !l.is_empty()
+            && l.len() <= 63
+            && is_alphanumeric_or(l, "-")
+            && !l.starts_with('-')
+            && !l.ends_with('-')
+    };
     let numeric = text.rsplit('.').next().is_some_and(|l| l.chars().all(|c| c.is_ascii_digit()));
     require_valid(
         text.len() <= 253 && text.split('.').all(label) && !numeric,
-        "a host name has letters, digits and hyphens, at most 63 between dots, starts and ends with a letter or digit, and is not a number",
+        "a host name has letters, digits and hyphens, at most 63 between dots, starts and ends \
+         with a letter or digit, and is not a number",
     )
 }
 
-/// Validates a node name, as `uname -n` prints it. Unlike a DNS name it may contain underscores, as many machine names do.
+/// Validates a node name, as `uname -n` prints it. Unlike a DNS name it may contain underscores, as
+/// many machine names do.
 pub fn validate_node_name(text: &str) -> ValidationResult {
     validate_host_name(&text.replace('_', "-"))
 }
@@ -53,15 +64,22 @@ pub fn validate_node_name(text: &str) -> ValidationResult {
 /// Validates the name of the cluster, a group or a tenant, which must be safe in file names.
 pub fn validate_plain_name(text: &str) -> ValidationResult {
     require_valid(
-        text.len() <= 63 && is_alphanumeric_or(text, "._-") && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
-        "use letters, digits, `.`, `_` and `-`, starting with a letter or digit, at most 63 characters",
+        text.len() <= 63
+            && is_alphanumeric_or(text, "._-")
+            && text.starts_with(|c: char| c.is_ascii_alphanumeric()),
+        "use letters, digits, `.`, `_` and `-`, starting with a letter or digit, at most 63 \
+         characters",
     )
 }
 
-/// Validates the name of a MooseFS storage class. It must not contain a colon, because the MooseFS tools print it after one.
+/// Validates the name of a MooseFS storage class. It must not contain a colon, because the MooseFS
+/// tools print it after one.
 pub fn validate_storage_class(text: &str) -> ValidationResult {
     require_valid(
-        !text.is_empty() && text.len() <= 255 && text.trim() == text && !text.contains(|c: char| c.is_control() || c == ':'),
+        !text.is_empty()
+            && text.len() <= 255
+            && text.trim() == text
+            && !text.contains(|c: char| c.is_control() || c == ':'),
         "write the name as `mfslistsclass` shows it, without a colon",
     )
 }
@@ -69,10 +87,17 @@ pub fn validate_storage_class(text: &str) -> ValidationResult {
 /// Validates the name of a volume group or logical volume (lvm(8), VALID NAMES).
 pub fn validate_lvm_name(text: &str) -> ValidationResult {
     let reserved = matches!(text, "." | ".." | "snapshot" | "pvmove")
-        || ["_mlog", "_mimage", "_rimage", "_rmeta", "_tdata", "_tmeta", "_cdata", "_cmeta"].iter().any(|r| text.contains(r));
+        || ["_mlog", "_mimage", "_rimage", "_rmeta", "_tdata", "_tmeta", "_cdata", "_cmeta"]
+            .iter()
+            .any(|r| text.contains(r));
     require_valid(
-        !text.is_empty() && text.len() <= 127 && is_alphanumeric_or(text, "+_.-") && !text.starts_with('-') && !reserved,
-        "LVM names have letters, digits, `+`, `_`, `.` and `-`, do not start with `-`, and are not reserved words",
+        !text.is_empty()
+            && text.len() <= 127
+            && is_alphanumeric_or(text, "+_.-")
+            && !text.starts_with('-')
+            && !reserved,
+        "LVM names have letters, digits, `+`, `_`, `.` and `-`, do not start with `-`, and are not \
+         reserved words",
     )
 }
 
@@ -87,41 +112,62 @@ pub fn validate_lvm_pair(text: &str) -> ValidationResult {
 /// Validates the name of a DRBD resource.
 pub fn validate_drbd_resource_name(text: &str) -> ValidationResult {
     require_valid(
-        text.len() <= 60 && is_alphanumeric_or(text, "_-") && text.starts_with(|c: char| c.is_ascii_alphabetic()) && text != "all",
+        text.len() <= 60
+            && is_alphanumeric_or(text, "_-")
+            && text.starts_with(|c: char| c.is_ascii_alphabetic())
+            && text != "all",
         "a resource name has letters, digits, `_` and `-`, starts with a letter, and is not `all`",
     )
 }
 
 /// Validates a DRBD device path. It must be `/dev/drbdN`, because the minor number is read from it.
 pub fn validate_drbd_device(text: &str) -> ValidationResult {
-    let minor = text.strip_prefix("/dev/drbd").filter(|n| n.len() <= 3 && n.chars().all(|c| c.is_ascii_digit()));
-    require_valid(minor.and_then(|n| n.parse::<u16>().ok()).is_some_and(|n| n <= 255), "write /dev/drbd0 … /dev/drbd255")
+    let minor = text
+        .strip_prefix("/dev/drbd")
+        .filter(|n| n.len() <= 3 && n.chars().all(|c| c.is_ascii_digit()));
+    require_valid(
+        minor.and_then(|n| n.parse::<u16>().ok()).is_some_and(|n| n <= 255),
+        "write /dev/drbd0 … /dev/drbd255",
+    )
 }
 
-/// Validates a rate in DRBD's notation: digits followed by K, M or G, up to 4G. Without a unit, DRBD would assume KiB per second.
+/// Validates a rate in DRBD's notation: digits followed by K, M or G, up to 4G. Without a unit,
+/// DRBD would assume KiB per second.
 pub fn validate_drbd_rate(text: &str) -> ValidationResult {
-    require_valid(parse_drbd_rate(text).is_some(), "write a rate with its unit, in bytes per second: 200M; at most 4G")
+    require_valid(
+        parse_drbd_rate(text).is_some(),
+        "write a rate with its unit, in bytes per second: 200M; at most 4G",
+    )
 }
 
 /// Returns the bytes per second of a rate that [`validate_drbd_rate`] accepts.
 pub fn parse_drbd_rate(text: &str) -> Option<u64> {
     let units = [(10, ['K', 'k']), (20, ['M', 'm']), (30, ['G', 'g'])];
-    let (digits, shift) = units.into_iter().find_map(|(shift, unit)| Some((text.strip_suffix(unit)?, shift)))?;
-    Some(u64::from(digits.parse::<u32>().ok()?) << shift).filter(|bytes| is_alphanumeric_or(digits, "") && (1..=4 << 30).contains(bytes))
+    let (digits, shift) =
+        units.into_iter().find_map(|(shift, unit)| Some((text.strip_suffix(unit)?, shift)))?;
+    Some(u64::from(digits.parse::<u32>().ok()?) << shift)
+        .filter(|bytes| is_alphanumeric_or(digits, "") && (1..=4 << 30).contains(bytes))
 }
 
-/// Validates a size limit with the units that mfshdd.cfg supports, such as `100GiB`, `-5GiB` or `1.5T`.
+/// Validates a size limit with the units that mfshdd.cfg supports, such as `100GiB`, `-5GiB` or
+/// `1.5T`.
 pub fn validate_disk_limit(text: &str) -> ValidationResult {
     let size = text.strip_prefix('-').unwrap_or(text);
     let end = size.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(size.len());
     let unit = size[end..].strip_suffix('B').unwrap_or(&size[end..]);
-    let known = matches!(unit, "k" | "M" | "G" | "T" | "P" | "E" | "Ki" | "Mi" | "Gi" | "Ti" | "Pi" | "Ei");
+    let known =
+        matches!(unit, "k" | "M" | "G" | "T" | "P" | "E" | "Ki" | "Mi" | "Gi" | "Ti" | "Pi" | "Ei");
     let number = size[..end].parse::<f64>().unwrap_or_default();
-    let bytes = matches!(&size[end..], "" | "B") && number >= super::unit::MIN_UNITLESS_BYTES as f64;
-    require_valid(number > 0.0 && (known || bytes), "write a size with its unit: 100GiB to use at most, -5GiB to leave free")
+    let bytes =
+        matches!(&size[end..], "" | "B") && number >= super::unit::MIN_UNITLESS_BYTES as f64;
+    require_valid(
+        number > 0.0 && (known || bytes),
+        "write a size with its unit: 100GiB to use at most, -5GiB to leave free",
+    )
 }
 
-/// Validates an absolute, normalised path that needs no quoting in fstab, mfshdd.cfg and mfsexports.cfg.
+/// Validates an absolute, normalised path that needs no quoting in fstab, mfshdd.cfg and
+/// mfsexports.cfg.
 pub fn validate_path(text: &str) -> ValidationResult {
     let components = || text.split('/').skip(1);
     require_valid(
@@ -129,7 +175,8 @@ pub fn validate_path(text: &str) -> ValidationResult {
             && text.len() <= 1000
             && is_alphanumeric_or(text, "/._-+@=")
             && (text == "/" || components().all(|c| !c.is_empty() && c != "." && c != "..")),
-        "use an absolute path of letters, digits and `. _ - + @ =`, without `..`, `//` or a final `/`",
+        "use an absolute path of letters, digits and `. _ - + @ =`, without `..`, `//` or a final \
+         `/`",
     )
 }
 
@@ -137,29 +184,40 @@ pub fn validate_path(text: &str) -> ValidationResult {
 pub fn validate_mount_path(text: &str) -> ValidationResult {
     validate_path(text)?;
     let system = [
-        "/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/lib64", "/mnt", "/opt", "/proc", "/root", "/run", "/sbin", "/srv", "/sys",
-        "/tmp", "/usr", "/var",
+        "/", "/bin", "/boot", "/dev", "/etc", "/home", "/lib", "/lib64", "/mnt", "/opt", "/proc",
+        "/root", "/run", "/sbin", "/srv", "/sys", "/tmp", "/usr", "/var",
     ];
-    let inside = ["/dev/", "/proc/", "/sys/", "/etc/", "/boot/", "/usr/"].iter().any(|p| text.starts_with(p));
-    require_valid(!system.contains(&text) && !inside, "this directory belongs to the system: use a dedicated directory, e.g. /mnt/mfs")
+    let inside = ["/dev/", "/proc/", "/sys/", "/etc/", "/boot/", "/usr/"]
+        .iter()
+        .any(|p| text.starts_with(p));
+    require_valid(
+        !system.contains(&text) && !inside,
+        "this directory belongs to the system: use a dedicated directory, e.g. /mnt/mfs",
+    )
 }
 
-/// Validates a chunk directory like [`validate_mount_path`], with a special hint for the common mistake of naming the device.
+/// Validates a chunk directory like [`validate_mount_path`], with a special hint for the common
+/// mistake of naming the device.
 pub fn validate_chunk_path(text: &str) -> ValidationResult {
-    require_valid(!text.starts_with("/dev/"), "give both the directory and the device: {path: /mnt/mfs1, device: /dev/sdb}")?;
+    require_valid(
+        !text.starts_with("/dev/"),
+        "give both the directory and the device: {path: /mnt/mfs1, device: /dev/sdb}",
+    )?;
     validate_mount_path(text)
 }
 
-/// Validates a client's mount point like [`validate_mount_path`], but also allows `/mnt` itself, which exists for this purpose.
+/// Validates a client's mount point like [`validate_mount_path`], but also allows `/mnt` itself,
+/// which exists for this purpose.
 pub fn validate_client_mount_path(text: &str) -> ValidationResult {
     if text == "/mnt" { Ok(()) } else { validate_mount_path(text) }
 }
 
 /// Validates the path of a device below `/dev`.
 pub fn validate_device_path(text: &str) -> ValidationResult {
-    let is_valid = text
-        .strip_prefix("/dev/")
-        .is_some_and(|rest| is_alphanumeric_or(rest, "/._-+:@=") && rest.split('/').all(|c| !c.is_empty() && c != "." && c != ".."));
+    let is_valid = text.strip_prefix("/dev/").is_some_and(|rest| {
+        is_alphanumeric_or(rest, "/._-+:@=")
+            && rest.split('/').all(|c| !c.is_empty() && c != "." && c != "..")
+    });
     require_valid(is_valid, "write a device under /dev, e.g. /dev/sdb or /dev/disk/by-id/…")
 }
 
@@ -167,7 +225,8 @@ pub fn validate_device_path(text: &str) -> ValidationResult {
 pub fn validate_relative_directory(text: &str) -> ValidationResult {
     require_valid(
         validate_path(&format!("/{text}")).is_ok() && !text.is_empty(),
-        "a directory below the mount point, of letters, digits and `. _ - + @ =`, not beginning with `/`",
+        "a directory below the mount point, of letters, digits and `. _ - + @ =`, not beginning \
+         with `/`",
     )
 }
 
@@ -182,7 +241,10 @@ pub fn validate_interface_name(text: &str) -> ValidationResult {
 /// Validates an SSH login name.
 pub fn validate_login_name(text: &str) -> ValidationResult {
     require_valid(
-        !text.is_empty() && text.len() <= 64 && is_alphanumeric_or(text, "._-@\\$") && !text.starts_with('-'),
+        !text.is_empty()
+            && text.len() <= 64
+            && is_alphanumeric_or(text, "._-@\\$")
+            && !text.starts_with('-'),
         "a login name has letters, digits and `. _ - @`",
     )
 }
@@ -190,37 +252,50 @@ pub fn validate_login_name(text: &str) -> ValidationResult {
 /// Validates a host name or an IP address without a port.
 pub fn validate_host(text: &str) -> ValidationResult {
     let address = text.parse::<std::net::IpAddr>().is_ok();
-    require_valid(address || validate_host_name(text).is_ok(), "write a host name or an address; set the port with `port:`")
+    require_valid(
+        address || validate_host_name(text).is_ok(),
+        "write a host name or an address; set the port with `port:`",
+    )
 }
 
 /// Parses and validates `[user@]host[:port]`.
 pub fn parse_ssh_destination(text: &str) -> Result<ConnectionTarget, &'static str> {
-    let is_valid =
-        |to: &ConnectionTarget| to.user.as_deref().is_none_or(|user| validate_login_name(user).is_ok()) && validate_host(&to.host).is_ok();
+    let is_valid = |to: &ConnectionTarget| {
+        to.user.as_deref().is_none_or(|user| validate_login_name(user).is_ok())
+            && validate_host(&to.host).is_ok()
+    };
     ssh::parse_destination(text).filter(is_valid).ok_or("write [user@]host[:port]")
 }
 
 /// Validates `user` or `user:group`, given by name or number.
 pub fn validate_owner(text: &str) -> ValidationResult {
-    let name = |n: &str| !n.is_empty() && n.len() <= 32 && is_alphanumeric_or(n, "._-") && !n.starts_with('-');
+    let name = |n: &str| {
+        !n.is_empty() && n.len() <= 32 && is_alphanumeric_or(n, "._-") && !n.starts_with('-')
+    };
     let is_valid = text.split_once(':').map_or_else(|| name(text), |(u, g)| name(u) && name(g));
     require_valid(is_valid, "write user:group or uid:gid")
 }
 
 /// Validates the key of a daemon setting, which consists of capitals, digits and underscores.
 pub fn validate_setting_key(text: &str) -> ValidationResult {
-    let is_valid = !text.is_empty() && text.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
+    let is_valid = !text.is_empty()
+        && text.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
     require_valid(is_valid, "settings are written in capitals, digits and `_`, e.g. WORKERS_MAX")
 }
 
-/// Validates the value of a daemon setting. It must not be empty, have surrounding whitespace or contain `#`, which would start a comment.
+/// Validates the value of a daemon setting. It must not be empty, have surrounding whitespace or
+/// contain `#`, which would start a comment.
 pub fn validate_setting_value(text: &str) -> ValidationResult {
-    require_valid(!text.contains('#') && text.trim() == text && !text.is_empty(), "a value is one line without `#`, and not blank")
+    require_valid(
+        !text.contains('#') && text.trim() == text && !text.is_empty(),
+        "a value is one line without `#`, and not blank",
+    )
 }
 
 /// Validates a URL that must fit into a package manager's source line.
 pub fn validate_repository_url(text: &str) -> ValidationResult {
-    let rest = ["http://", "https://", "file:///", "ftp://"].iter().find_map(|s| text.strip_prefix(s));
+    let rest =
+        ["http://", "https://", "file:///", "ftp://"].iter().find_map(|s| text.strip_prefix(s));
     require_valid(
         rest.is_some_and(|r| !r.is_empty() && is_alphanumeric_or(r, "-._~:/?@!$&()*+,;=%")),
         "write http://host/path, https://… or file:///…",
@@ -239,17 +314,24 @@ pub fn validate_webhook_url(text: &str) -> ValidationResult {
 /// Validates a plain mail address of the form `user@host`.
 pub fn validate_mail_address(text: &str) -> ValidationResult {
     let is_valid = text.split_once('@').is_some_and(|(user, host)| {
-        !user.is_empty() && !user.starts_with('-') && is_alphanumeric_or(user, "._%+-=") && validate_host_name(host).is_ok()
+        !user.is_empty()
+            && !user.starts_with('-')
+            && is_alphanumeric_or(user, "._%+-=")
+            && validate_host_name(host).is_ok()
     });
     require_valid(is_valid, "write a plain address, user@host")
 }
 
 /// Validates the name of an apt suite or component.
 pub fn validate_apt_name(text: &str) -> ValidationResult {
-    require_valid(!text.is_empty() && is_alphanumeric_or(text, "._-/+~"), "use letters, digits and `. _ - / + ~`")
+    require_valid(
+        !text.is_empty() && is_alphanumeric_or(text, "._-/+~"),
+        "use letters, digits and `. _ - / + ~`",
+    )
 }
 
-/// Validates the characters of a mount option. fstab separates options with commas and fields with whitespace.
+/// Validates the characters of a mount option. fstab separates options with commas and fields with
+/// whitespace.
 pub fn validate_mount_option(text: &str) -> ValidationResult {
     require_valid(
         !text.is_empty() && is_alphanumeric_or(text, "._-+=:/@%"),
@@ -265,7 +347,8 @@ pub fn validate_export_option(text: &str) -> ValidationResult {
     )
 }
 
-/// Parses a network in the notation of mfsexports.cfg and mfstopology.cfg, and returns its first and last address.
+/// Parses a network in the notation of mfsexports.cfg and mfstopology.cfg, and returns its first
+/// and last address.
 pub fn parse_network_range(text: &str) -> Option<(u32, u32)> {
     if text == "*" {
         return Some((0, u32::MAX));
@@ -287,39 +370,51 @@ pub fn parse_network_range(text: &str) -> Option<(u32, u32)> {
     (first <= last).then_some((first.into(), last.into()))
 }
 
-/// Returns whether `text` consists only of printable ASCII characters other than the space and those in `forbidden`.
+/// Returns whether `text` consists only of printable ASCII characters other than the space and
+/// those in `forbidden`.
 fn is_printable_without(text: &str, forbidden: &str) -> bool {
     text.chars().all(|c| c.is_ascii_graphic() && !forbidden.contains(c))
 }
 
-/// Validates DRBD's `shared-secret`, which is written in double quotes. The kernel's field has 64 bytes, including the terminator.
+/// Validates DRBD's `shared-secret`, which is written in double quotes. The kernel's field has 64
+/// bytes, including the terminator.
 pub fn validate_drbd_secret(text: &str) -> ValidationResult {
     require_valid(
         (1..=63).contains(&text.len()) && is_printable_without(text, "\"\\"),
-        "a DRBD secret has 1 to 63 printable ASCII characters, no blanks, `\"` or `\\`; `openssl rand -hex 24` gives one",
+        "a DRBD secret has 1 to 63 printable ASCII characters, no blanks, `\"` or `\\`; `openssl \
+         rand -hex 24` gives one",
     )
 }
 
 /// Validates an `AUTH_CODE`. It is the rest of a line in a `.cfg` file, where `#` starts a comment.
 pub fn validate_auth_code(text: &str) -> ValidationResult {
-    require_valid(text.len() <= 255 && is_printable_without(text, "#"), "an AUTH_CODE has printable ASCII characters, no blanks and no `#`")
-}
-
-/// Validates a password for mfsexports.cfg and for mfsmount's options, both of which separate options with commas.
-pub fn validate_export_password(text: &str) -> ValidationResult {
     require_valid(
-        (1..=255).contains(&text.len()) && is_printable_without(text, ",#\"\\"),
-        "an export password has 1 to 255 printable ASCII characters, no blanks, commas, `#`, `\"` or `\\`: MooseFS \
-         would truncate the password",
+        text.len() <= 255 && is_printable_without(text, "#"),
+        "an AUTH_CODE has printable ASCII characters, no blanks and no `#`",
     )
 }
 
-/// Validates a VRRP password. keepalived keeps only 8 characters and gives `"`, `!`, `#`, `$`, `@`, `~`, `\` and braces a special meaning.
+/// Validates a password for mfsexports.cfg and for mfsmount's options, both of which separate
+/// options with commas.
+pub fn validate_export_password(text: &str) -> ValidationResult {
+    require_valid(
+        (1..=255).contains(&text.len()) && is_printable_without(text, ",#\"\\"),
+        "an export password has 1 to 255 printable ASCII characters, no blanks, commas, `#`, `\"` \
+         or `\\`: MooseFS would truncate the password",
+    )
+}
+
+/// Validates a VRRP password. keepalived keeps only 8 characters and gives `"`, `!`, `#`, `$`, `@`,
+/// `~`, `\` and braces a special meaning.
 pub fn validate_vrrp_password(text: &str) -> ValidationResult {
-    require_valid(text.len() <= 8, "keepalived uses only the first 8 characters: choose at most 8")?;
+    require_valid(
+        text.len() <= 8,
+        "keepalived uses only the first 8 characters: choose at most 8",
+    )?;
     require_valid(
         is_printable_without(text, "\"'!#$@~\\{}"),
-        "a VRRP password has letters, digits and simple punctuation, no blanks or any of `\" ' ! # $ @ ~ \\ { }`",
+        "a VRRP password has letters, digits and simple punctuation, no blanks or any of `\" ' ! # \
+         $ @ ~ \\ { }`",
     )
 }
 
@@ -331,20 +426,30 @@ pub fn validate_witness_secret(text: &str) -> ValidationResult {
     )
 }
 
-/// Validates the login name for a mail server. curl separates it from the password at the first colon.
+/// Validates the login name for a mail server. curl separates it from the password at the first
+/// colon.
 pub fn validate_smtp_user(text: &str) -> ValidationResult {
-    require_valid(!text.is_empty() && text.len() <= 255 && !text.contains(':'), "an SMTP user name cannot contain a colon")
+    require_valid(
+        !text.is_empty() && text.len() <= 255 && !text.contains(':'),
+        "an SMTP user name cannot contain a colon",
+    )
 }
 
 /// Validates a bearer token (RFC 6750), which is a single word.
 pub fn validate_bearer_token(text: &str) -> ValidationResult {
-    require_valid(text.len() <= 4096 && is_printable_without(text, ""), "a token is one word of printable ASCII characters")
+    require_valid(
+        text.len() <= 4096 && is_printable_without(text, ""),
+        "a token is one word of printable ASCII characters",
+    )
 }
 
 /// Validates an HTTP header of the form `Name: value`.
 pub fn validate_http_header(text: &str) -> ValidationResult {
     let is_valid = text.split_once(':').is_some_and(|(name, value)| {
-        !name.is_empty() && is_alphanumeric_or(name, "!#$%&'*+-.^_`|~") && !value.trim().is_empty() && !value.chars().any(char::is_control)
+        !name.is_empty()
+            && is_alphanumeric_or(name, "!#$%&'*+-.^_`|~")
+            && !value.trim().is_empty()
+            && !value.chars().any(char::is_control)
     });
     require_valid(is_valid && text.len() <= 4096, "write `Name: value` on one line")
 }
@@ -352,8 +457,13 @@ pub fn validate_http_header(text: &str) -> ValidationResult {
 /// Validates that a text holds complete PEM certificates and no private key.
 pub fn validate_certificates(text: &str) -> ValidationResult {
     let whole = text.matches("-----BEGIN CERTIFICATE-----").count();
-    let is_valid = whole > 0 && whole == text.matches("-----END CERTIFICATE-----").count() && !text.contains("PRIVATE KEY");
-    require_valid(is_valid && text.is_ascii(), "write PEM: `-----BEGIN CERTIFICATE-----` … `-----END CERTIFICATE-----`, no private key")
+    let is_valid = whole > 0
+        && whole == text.matches("-----END CERTIFICATE-----").count()
+        && !text.contains("PRIVATE KEY");
+    require_valid(
+        is_valid && text.is_ascii(),
+        "write PEM: `-----BEGIN CERTIFICATE-----` … `-----END CERTIFICATE-----`, no private key",
+    )
 }
 
 /// Validates a password without further restrictions: one line of at most 1024 bytes.
@@ -366,7 +476,11 @@ pub fn validate_password(text: &str) -> ValidationResult {
 
 /// Accepts a shell command, which may have several lines.
 pub fn validate_shell_command(text: &str) -> ValidationResult {
-    if text.trim().is_empty() || text.contains('\0') { Err("write a shell command") } else { Ok(()) }
+    if text.trim().is_empty() || text.contains('\0') {
+        Err("write a shell command")
+    } else {
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -378,10 +492,27 @@ mod tests {
         for good in ["node1", "a", "n-1.example.com", "3com"] {
             assert!(validate_host_name(good).is_ok(), "{good}");
         }
-        for bad in ["", "-a", "a-", "a b", "a_b", "a..b", "10.0.0.1", "7", "é", &"a".repeat(64), "a;b", "a/b"] {
+        for bad in [
+            "",
+            "-a",
+            "a-",
+            "a b",
+            "a_b",
+            "a..b",
+            "10.0.0.1",
+            "7",
+            "é",
+            &"a".repeat(64),
+            "a;b",
+            "a/b",
+        ] {
             assert!(validate_host_name(bad).is_err(), "{bad}");
         }
-        assert!(validate_node_name("cs_3").is_ok() && validate_node_name("_cs").is_err() && validate_node_name("1_2").is_ok());
+        assert!(
+            validate_node_name("cs_3").is_ok()
+                && validate_node_name("_cs").is_err()
+                && validate_node_name("1_2").is_ok()
+        );
         assert!(
             validate_lvm_name("vgdrbr").is_ok()
                 && validate_lvm_name("-x").is_err()
@@ -410,7 +541,19 @@ mod tests {
         for good in ["gw", "root@gw.example:2222", "fd00::1", "[fd00::1]", "root@[fd00::1]:2222"] {
             assert!(parse_ssh_destination(good).is_ok(), "{good}");
         }
-        for bad in ["", "-x", "a b", "@gw", "gw;x", "gw:0", "gw:x", "a,b", "fd00::1:65535", "[fd00::1", "[fd00::1]x"] {
+        for bad in [
+            "",
+            "-x",
+            "a b",
+            "@gw",
+            "gw;x",
+            "gw:0",
+            "gw:x",
+            "a,b",
+            "fd00::1:65535",
+            "[fd00::1",
+            "[fd00::1]x",
+        ] {
             assert!(parse_ssh_destination(bad).is_err(), "{bad}");
         }
     }
@@ -420,10 +563,17 @@ mod tests {
         for good in ["/data/drbd", "/mnt/mfs1", "/"] {
             assert!(validate_path(good).is_ok(), "{good}");
         }
-        for bad in ["", "data", "/a/../b", "/a//b", "/a/", "/a b", "/a#b", "/a,b", "/a\\040b", "/./a", "/a'b", "/a$b"] {
+        for bad in [
+            "", "data", "/a/../b", "/a//b", "/a/", "/a b", "/a#b", "/a,b", "/a\\040b", "/./a",
+            "/a'b", "/a$b",
+        ] {
             assert!(validate_path(bad).is_err(), "{bad}");
         }
-        assert!(validate_mount_path("/mnt").is_err() && validate_mount_path("/etc/x").is_err() && validate_mount_path("/mnt/mfs").is_ok());
+        assert!(
+            validate_mount_path("/mnt").is_err()
+                && validate_mount_path("/etc/x").is_err()
+                && validate_mount_path("/mnt/mfs").is_ok()
+        );
         assert!(
             validate_client_mount_path("/mnt").is_ok()
                 && validate_client_mount_path("/srv").is_err()
@@ -441,17 +591,34 @@ mod tests {
         let ip = |t: &str| t.parse::<Ipv4Addr>().map(u32::from).unwrap_or_default();
         assert_eq!(parse_network_range("*"), Some((0, u32::MAX)));
         assert_eq!(parse_network_range("10.0.0.7/24"), Some((ip("10.0.0.0"), ip("10.0.0.255"))));
-        assert_eq!(parse_network_range("10.0.0.0/255.255.255.0"), Some((ip("10.0.0.0"), ip("10.0.0.255"))));
-        assert_eq!(parse_network_range("10.0.0.1-10.0.0.9"), Some((ip("10.0.0.1"), ip("10.0.0.9"))));
+        assert_eq!(
+            parse_network_range("10.0.0.0/255.255.255.0"),
+            Some((ip("10.0.0.0"), ip("10.0.0.255")))
+        );
+        assert_eq!(
+            parse_network_range("10.0.0.1-10.0.0.9"),
+            Some((ip("10.0.0.1"), ip("10.0.0.9")))
+        );
         assert_eq!(parse_network_range("0.0.0.0/0"), Some((0, u32::MAX)));
-        for bad in ["", "10.0.0", "10.0.0.1/33", "10.0.0.9-10.0.0.1", "host", "10.0.0.0/255.0.255.0", "10.0.0.0/+8"] {
+        for bad in [
+            "",
+            "10.0.0",
+            "10.0.0.1/33",
+            "10.0.0.9-10.0.0.1",
+            "host",
+            "10.0.0.0/255.0.255.0",
+            "10.0.0.0/+8",
+        ] {
             assert_eq!(parse_network_range(bad), None, "{bad}");
         }
     }
 
     #[test]
     fn secrets_are_validated() {
-        assert!(validate_vrrp_password("12345678").is_ok() && validate_vrrp_password("123456789").is_err());
+        assert!(
+            validate_vrrp_password("12345678").is_ok()
+                && validate_vrrp_password("123456789").is_err()
+        );
         assert!(
             validate_export_password("a,b").is_err()
                 && validate_export_password("a b").is_err()

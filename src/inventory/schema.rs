@@ -1,4 +1,5 @@
-//! Generates the JSON Schema of inventories, for editors, from the declared keys. The entry point is [`inventory_json_schema`].
+//! Generates the JSON Schema of inventories, for editors, from the declared keys. The entry point
+//! is [`inventory_json_schema`].
 
 use serde_json::{Map, Value, json};
 
@@ -17,10 +18,20 @@ pub fn inventory_json_schema() -> Value {
 
 /// Returns the JSON Schema of a mapping, and adds those of its nested mappings to `definitions`.
 fn section_to_schema(section: &SectionSchema, definitions: &mut Map<String, Value>) -> Value {
-    let properties: Map<String, Value> = section.fields.iter().map(|f| (f.key.to_owned(), field_to_schema(f, definitions))).collect();
+    let properties: Map<String, Value> = section
+        .fields
+        .iter()
+        .map(|f| (f.key.to_owned(), field_to_schema(f, definitions)))
+        .collect();
     let required: Vec<&str> = section.fields.iter().filter(|f| f.required).map(|f| f.key).collect();
     let free = json!({ "^x-": true });
-    json!({ "type": "object", "additionalProperties": false, "required": required, "properties": properties, "patternProperties": free })
+    json!({
+        "type": "object",
+        "additionalProperties": false,
+        "required": required,
+        "properties": properties,
+        "patternProperties": free,
+    })
 }
 
 /// Returns the JSON Schema of a key's value, with its description.
@@ -36,20 +47,46 @@ fn shape_to_schema(shape: &ValueShape, definitions: &mut Map<String, Value>) -> 
         ValueShape::Text => json!({ "type": ["string", "number"] }),
         ValueShape::Secret => json!({ "type": ["string", "number"], "minLength": 1 }),
         ValueShape::Bool => json!({ "type": "boolean" }),
-        ValueShape::Int(low, high) => json!({ "type": "integer", "minimum": low, "maximum": high }),
+        ValueShape::Int(low, high) => json!({
+            "type": "integer",
+            "minimum": low,
+            "maximum": high,
+        }),
         ValueShape::Number => json!({ "type": "number" }),
-        ValueShape::Duration => json!({ "type": "string", "pattern": "^([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?$", "minLength": 2 }),
-        ValueShape::Size => json!({ "type": ["string", "integer"], "pattern": "^[0-9]+ ?(B|K|KiB|M|MiB|G|GiB|T|TiB)?$" }),
+        ValueShape::Duration => {
+            json!({
+                "type": "string",
+                "pattern": "^([0-9]+h)?([0-9]+m)?([0-9]+s)?([0-9]+ms)?$",
+                "minLength": 2,
+            })
+        }
+        ValueShape::Size => {
+            json!({
+                "type": ["string", "integer"],
+                "pattern": "^[0-9]+ ?(B|K|KiB|M|MiB|G|GiB|T|TiB)?$",
+            })
+        }
         ValueShape::OneOf(words) => json!({ "enum": words }),
-        ValueShape::List(item) => json!({ "type": "array", "items": shape_to_schema(item, definitions) }),
+        ValueShape::List(item) => {
+            json!({ "type": "array", "items": shape_to_schema(item, definitions) })
+        }
         ValueShape::Settings => json!({
             "type": "object",
             "propertyNames": { "pattern": "^[A-Z0-9_]+$" },
             "additionalProperties": { "type": ["string", "number", "boolean"] },
         }),
         ValueShape::Section(inner) => section_reference(inner, definitions),
-        ValueShape::NamedSections(inner) => json!({ "type": "object", "additionalProperties": section_reference(inner, definitions) }),
-        ValueShape::AnyOf(shapes) => json!({ "anyOf": shapes.iter().map(|s| shape_to_schema(s, definitions)).collect::<Vec<_>>() }),
+        ValueShape::NamedSections(inner) => {
+            json!({
+                "type": "object",
+                "additionalProperties": section_reference(inner, definitions),
+            })
+        }
+        ValueShape::AnyOf(shapes) => {
+            json!({
+                "anyOf": shapes.iter().map(|s| shape_to_schema(s, definitions)).collect::<Vec<_>>(),
+            })
+        }
     }
 }
 

@@ -7,7 +7,8 @@ use serde::{Serialize, Serializer};
 /// The text that is shown in place of a secret.
 pub const MASK: &str = "********";
 
-/// A secret string. `Debug`, `Display` and `Serialize` produce [`MASK`], and only [`Secret::expose`] returns the content.
+/// A secret string. `Debug`, `Display` and `Serialize` produce [`MASK`], and only
+/// [`Secret::expose`] returns the content.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 

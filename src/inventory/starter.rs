@@ -1,4 +1,5 @@
-//! Generates the commented inventory that `mfsctl inventory init` writes. The entry point is [`StarterInventory::render`].
+//! Generates the commented inventory that `mfsctl inventory init` writes. The entry point is
+//! [`StarterInventory::render`].
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -43,7 +44,12 @@ pub struct StarterNode {
 impl StarterNode {
     /// Creates a node with default roles and no further keys.
     pub fn new(name: impl Into<String>, address: Ipv4Addr) -> Self {
-        Self { name: name.into(), address: Some(address), roles: BTreeSet::new(), extra_keys: Vec::new() }
+        Self {
+            name: name.into(),
+            address: Some(address),
+            roles: BTreeSet::new(),
+            extra_keys: Vec::new(),
+        }
     }
 
     /// Gives a master the role chunkserver in addition to its default roles.
@@ -52,7 +58,8 @@ impl StarterNode {
     }
 }
 
-/// Generates a random secret of 32 letters and digits (190 bits) with a cryptographic generator that the system seeds.
+/// Generates a random secret of 32 letters and digits (190 bits) with a cryptographic generator
+/// that the system seeds.
 pub fn generate_secret() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 32)
@@ -61,7 +68,11 @@ pub fn generate_secret() -> String {
 impl Default for StarterInventory {
     /// Returns the reference cluster of two masters, three chunkservers and three clients.
     fn default() -> Self {
-        let nodes = |list: &[(&str, u8)]| list.iter().map(|(n, last)| StarterNode::new(*n, Ipv4Addr::new(172, 16, 0, *last))).collect();
+        let nodes = |list: &[(&str, u8)]| {
+            list.iter()
+                .map(|(n, last)| StarterNode::new(*n, Ipv4Addr::new(172, 16, 0, *last)))
+                .collect()
+        };
         Self {
             name: "mfs".to_owned(),
             vip: Some(Ipv4Addr::new(172, 16, 0, 47)),
@@ -76,26 +87,47 @@ impl Default for StarterInventory {
 }
 
 impl StarterInventory {
-    /// Returns a message about the first invalid name or disk, or about a duplicate name or address. Returns `None` if there is no problem.
+    /// Returns a message about the first invalid name or disk, or about a duplicate name or
+    /// address. Returns `None` if there is no problem.
     pub fn find_problem(&self) -> Option<String> {
-        let nodes: Vec<&StarterNode> = [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten().collect();
-        let describe =
-            |label: &str, text: &str, result: rule::ValidationResult| result.err().map(|rule| format!("{label} {text:?}: {rule}"));
+        let nodes: Vec<&StarterNode> =
+            [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten().collect();
+        let describe = |label: &str, text: &str, result: rule::ValidationResult| {
+            result.err().map(|rule| format!("{label} {text:?}: {rule}"))
+        };
         describe("--name", &self.name, rule::validate_plain_name(&self.name))
-            .or_else(|| self.disk.as_ref().and_then(|disk| describe("--disk", disk, rule::validate_device_path(disk))))
-            .or_else(|| nodes.iter().find_map(|n| describe("node name", &n.name, rule::validate_node_name(&n.name))))
-            .or_else(|| nodes.iter().enumerate().find_map(|(at, node)| self.find_conflict(&nodes[..at], node)))
+            .or_else(|| {
+                self.disk
+                    .as_ref()
+                    .and_then(|disk| describe("--disk", disk, rule::validate_device_path(disk)))
+            })
+            .or_else(|| {
+                nodes
+                    .iter()
+                    .find_map(|n| describe("node name", &n.name, rule::validate_node_name(&n.name)))
+            })
+            .or_else(|| {
+                nodes
+                    .iter()
+                    .enumerate()
+                    .find_map(|(at, node)| self.find_conflict(&nodes[..at], node))
+            })
     }
 
-    /// Returns a message if `node` has the virtual IP as its address, or shares a name or an address with an `earlier` node.
+    /// Returns a message if `node` has the virtual IP as its address, or shares a name or an
+    /// address with an `earlier` node.
     fn find_conflict(&self, earlier: &[&StarterNode], node: &StarterNode) -> Option<String> {
         let StarterNode { name, address, .. } = node;
         if let Some(address) = address.filter(|address| self.vip == Some(*address)) {
             return Some(format!("the virtual IP {address} is the address of {name}"));
         }
-        let other = earlier.iter().find(|other| other.name == *name || (address.is_some() && other.address == *address))?;
+        let other = earlier.iter().find(|other| {
+            other.name == *name || (address.is_some() && other.address == *address)
+        })?;
         Some(match address {
-            Some(address) if other.name != *name => format!("{} and {name} have the same address, {address}", other.name),
+            Some(address) if other.name != *name => {
+                format!("{} and {name} have the same address, {address}", other.name)
+            }
             _ => format!("two nodes are named {name}"),
         })
     }
@@ -103,7 +135,11 @@ impl StarterInventory {
     /// Returns the host name of the virtual IP, which no node may have.
     pub fn vip_name(&self) -> &'static str {
         let mut nodes = [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten();
-        if nodes.any(|node| node.name.eq_ignore_ascii_case(DEFAULT_VIP_NAME)) { "mfsvip" } else { DEFAULT_VIP_NAME }
+        if nodes.any(|node| node.name.eq_ignore_ascii_case(DEFAULT_VIP_NAME)) {
+            "mfsvip"
+        } else {
+            DEFAULT_VIP_NAME
+        }
     }
 
     /// Renders the inventory as commented YAML, with the given DRBD, MooseFS and witness secrets.
@@ -112,14 +148,19 @@ impl StarterInventory {
         let vip_name = self.vip_name();
         let vip = match vip {
             _ if vip_name != DEFAULT_VIP_NAME => {
-                let prefix = if *prefix == 24 { String::new() } else { format!("prefix: {prefix}, ") };
-                format!("{{{}{prefix}name: {vip_name}}}", vip.map(|vip| format!("address: {vip}, ")).unwrap_or_default())
+                let prefix =
+                    if *prefix == 24 { String::new() } else { format!("prefix: {prefix}, ") };
+                format!(
+                    "{{{}{prefix}name: {vip_name}}}",
+                    vip.map(|vip| format!("address: {vip}, ")).unwrap_or_default()
+                )
             }
             Some(vip) if *prefix == 24 => vip.to_string(),
             Some(vip) => format!("{{address: {vip}, prefix: {prefix}}}"),
             None => String::new(),
         };
-        let ssh = self.user.as_ref().map_or_else(String::new, |user| format!("ssh:\n  user: {user}\n"));
+        let ssh =
+            self.user.as_ref().map_or_else(String::new, |user| format!("ssh:\n  user: {user}\n"));
         let disk = match &self.disk {
             Some(disk) => format!("masters:\n  disk: {disk}\n"),
             None => "# The disk is set for each master under `nodes`.\n".to_owned(),
@@ -128,52 +169,76 @@ impl StarterInventory {
             "# A MooseFS cluster, as mfsctl provisions and runs it.\n\
              # Check it:   mfsctl -i THIS_FILE inventory check\n\
              # All keys:   mfsctl docs inventory-keys\n\
-             # This file has secrets: keep its mode 0600, or keep them elsewhere with !env, !file, !command or !age.\n\
+             # This file has secrets: keep its mode 0600, or keep them elsewhere with !env, !file, \
+             !command or !age.\n\
              name: {name}\n\n\
-             # The virtual IP: clients and chunkservers find the active master here, under the name {vip_name}.\n\
+             # The virtual IP: clients and chunkservers find the active master here, under the \
+             name {vip_name}.\n\
              vip: {vip}\n\n\
-             # How mfsctl logs in to the nodes. Missing keys come from ~/.ssh/config. A user other than root needs sudo.\n\
+             # How mfsctl logs in to the nodes. Missing keys come from ~/.ssh/config. A user other \
+             than root needs sudo.\n\
              {ssh}\n\
              # An empty disk on both masters, for the metadata. DRBD mirrors it.\n\
              {disk}\n\
              drbd:\n  secret: {drbd}\n\n\
              moosefs:\n  version: \"3.0\"          # 2.0, 3.0 or 4\n  auth: {auth}\n\n\
-             # Chunkservers act as witnesses: if the masters lose contact, only the master with quorum may serve.\n\
+             # Chunkservers act as witnesses: if the masters lose contact, only the master with \
+             quorum may serve.\n\
              ha:\n  witness_secret: {witness}\n\n\
-             repositories:\n  moosefs: official       # or distribution, or {{mirror: {{url: …, key: !file key.asc}}}}\n\n\
-             # Who may mount what. `.` is the trash. Without a password everybody in the network may mount it.\n\
+             repositories:\n  moosefs: official       # or distribution, or {{mirror: {{url: …, \
+             key: !file key.asc}}}}\n\n\
+             # Who may mount what. `.` is the trash. Without a password everybody in the network \
+             may mount it.\n\
              exports:\n"
         );
         text.push_str("  - {network: \"*\", path: /, options: [rw, alldirs, maproot=0]}\n");
-        if let Some(StarterNode { name, address: Some(address), .. }) = self.clients.first().or(self.chunkservers.first()) {
+        if let Some(StarterNode { name, address: Some(address), .. }) =
+            self.clients.first().or(self.chunkservers.first())
+        {
             let _ = writeln!(
                 text,
-                "  # Quotas, storage classes and protection can only be changed with `admin`. mfsctl does it through {name}.\n\
-                 \u{20} - {{network: {address}, path: /, options: [rw, alldirs, maproot=0, admin]}}"
+                "  # Quotas, storage classes and protection can only be changed with `admin`. \
+                 mfsctl does it through {name}.\n\u{20} - {{network: {address}, path: /, options: \
+                 [rw, alldirs, maproot=0, admin]}}"
             );
         }
         text.push_str("  - {network: \"*\", path: ., options: [rw]}\n");
         text.push_str(
-            "\n# Directories for the chunks, ideally one per disk, e.g. {path: /mnt/mfs1, device: /dev/sdb}.\n\
+            "\n\
+             # Directories for the chunks, ideally one per disk, e.g. {path: /mnt/mfs1, device: \
+             /dev/sdb}.\n\
              chunkservers:\n  disks: [/mnt/mfs1]\n\n\
              clients:\n  mounts: [/mnt/mfs]\n\n\
              # A directory, an export and mounts for each tenant:\n\
-             # tenants:\n#   - {name: business1, password: …, clients: [NODE], mount: /mnt/business1}\n\n\
-             # Scheduled jobs (mfsctl docs jobs). Both masters and two other servers store the backups.\n\
-             jobs:\n  backup:\n    schedule: hourly\n    directory: /var/backups/mfs\n\
-             \u{20}   keep: {hourly: 24, daily: 7, weekly: 4}\n    test_restore: weekly\n  verify: monthly\n\n\
-             # Who gets alerts about failovers and faults (mfsctl docs alerts); test it with `mfsctl notify test`:\n\
-             # notify:\n#   to: [ops@example.com]\n\
-             #   smtp:\n#     - {host: mail.example.com, from: mfs@example.com, user: mfs, password: …}\n\n\
+             # tenants:\n\
+             #   - {name: business1, password: …, clients: [NODE], mount: /mnt/business1}\n\n\
+             # Scheduled jobs (mfsctl docs jobs). Both masters and two other servers store the \
+             backups.\n\
+             jobs:\n  backup:\n    schedule: hourly\n    directory: /var/backups/mfs\n\u{20}   \
+             keep: {hourly: 24, daily: 7, weekly: 4}\n    test_restore: weekly\n  verify: \
+             monthly\n\n\
+             # Who gets alerts about failovers and faults (mfsctl docs alerts); test it with \
+             `mfsctl notify test`:\n\
+             # notify:\n\
+             #   to: [ops@example.com]\n\
+             #   smtp:\n\
+             #     - {host: mail.example.com, from: mfs@example.com, user: mfs, password: …}\n\n\
              # Names of masters must be their host names (`uname -n`).\n\
              nodes:\n",
         );
-        for (nodes, default_roles) in
-            [(&self.masters, "master, metalogger"), (&self.chunkservers, "chunkserver"), (&self.clients, "client")]
-        {
+        for (nodes, default_roles) in [
+            (&self.masters, "master, metalogger"),
+            (&self.chunkservers, "chunkserver"),
+            (&self.clients, "client"),
+        ] {
             for StarterNode { name, address, roles, extra_keys } in nodes {
-                let address = address.map(|address| format!("address: {address}, ")).unwrap_or_default();
-                let roles = if roles.is_empty() { default_roles.to_owned() } else { NodeRole::format_list(roles) };
+                let address =
+                    address.map(|address| format!("address: {address}, ")).unwrap_or_default();
+                let roles = if roles.is_empty() {
+                    default_roles.to_owned()
+                } else {
+                    NodeRole::format_list(roles)
+                };
                 let extra_keys: String = extra_keys.iter().map(|key| format!(", {key}")).collect();
                 let _ = writeln!(text, "  {name}: {{{address}roles: [{roles}]{extra_keys}}}");
             }

@@ -1,5 +1,5 @@
-//! Records where the secrets of an inventory are stored, and replaces them in its text while preserving all other bytes. Start with
-//! [`StoredSecret`].
+//! Records where the secrets of an inventory are stored, and replaces them in its text while
+//! preserving all other bytes. Start with [`StoredSecret`].
 
 use super::diagnostic::SourcePosition;
 use super::secret::Secret;
@@ -8,7 +8,8 @@ use super::source::SecretSource;
 const AGE_BEGIN: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 const AGE_END: &str = "-----END AGE ENCRYPTED FILE-----";
 
-/// The purpose of a secret that the cluster's own daemons check, and that `mfsctl rotate-secrets` can therefore replace.
+/// The purpose of a secret that the cluster's own daemons check, and that `mfsctl rotate-secrets`
+/// can therefore replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SecretKind {
     /// The `AUTH_CODE` of master and chunkservers.
@@ -36,26 +37,30 @@ pub struct StoredSecret {
     pub at: SourcePosition,
     /// The kind of place that holds the secret.
     pub source: SecretSource,
-    /// The argument of the reference: a path, a variable, a command or armoured ciphertext. It is empty for an inline secret.
+    /// The argument of the reference: a path, a variable, a command or armoured ciphertext. It is
+    /// empty for an inline secret.
     pub text: String,
     pub value: Secret,
 }
 
-/// Returns the inventory text with the inline secret `old` replaced by `new`, which must not need quoting. Returns `None` if the old secret
-/// is written in a form that cannot be edited safely.
+/// Returns the inventory text with the inline secret `old` replaced by `new`, which must not need
+/// quoting. Returns `None` if the old secret is written in a form that cannot be edited safely.
 pub fn replace_inline_secret(text: &str, old: &StoredSecret, new: &str) -> Option<String> {
     let (before, rest) = text.split_at(old.at.byte_offset(text)?);
     let written = old.value.expose();
     // A secret that needs no escaping appears verbatim between its quotes.
     let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\'')).map_or(0, char::len_utf8);
     let after = rest.get(quote..)?.strip_prefix(written)?;
-    let closed =
-        if quote == 1 { after.starts_with(&rest[..1]) } else { after.starts_with([' ', '\r', '\n', ',', '}', ']']) || after.is_empty() };
+    let closed = if quote == 1 {
+        after.starts_with(&rest[..1])
+    } else {
+        after.starts_with([' ', '\r', '\n', ',', '}', ']']) || after.is_empty()
+    };
     closed.then(|| format!("{before}{}{new}{after}", &rest[..quote]))
 }
 
-/// Returns the inventory text with the age ciphertext of `old` replaced by `armoured`, at the same indentation. Returns `None` if it is not
-/// written as a block.
+/// Returns the inventory text with the age ciphertext of `old` replaced by `armoured`, at the same
+/// indentation. Returns `None` if it is not written as a block.
 pub fn replace_age_secret(text: &str, old: &StoredSecret, armoured: &str) -> Option<String> {
     let lines: Vec<&str> = text.split_inclusive('\n').collect();
     let key = old.at.line.checked_sub(1)?;
@@ -76,7 +81,14 @@ mod tests {
 
     fn secret_at(line: usize, column: usize, value: &str) -> StoredSecret {
         let at = SourcePosition { file: 0, line, column };
-        StoredSecret { label: "x".into(), kind: None, at, source: SecretSource::Plain, text: String::new(), value: Secret::new(value) }
+        StoredSecret {
+            label: "x".into(),
+            kind: None,
+            at,
+            source: SecretSource::Plain,
+            text: String::new(),
+            value: Secret::new(value),
+        }
     }
 
     #[test]
@@ -91,24 +103,37 @@ mod tests {
             ("a\nauth: \"o\\x6cd\"\n", 7, None),
             ("a\n", 7, None),
         ] {
-            assert_eq!(replace_inline_secret(text, &secret_at(2, column, "old"), "new").as_deref(), expected, "{text}");
+            assert_eq!(
+                replace_inline_secret(text, &secret_at(2, column, "old"), "new").as_deref(),
+                expected,
+                "{text}"
+            );
         }
     }
 
     #[test]
     fn an_armoured_text_keeps_its_indentation() {
-        let text = format!("auth: !age |  # mine\n    {AGE_BEGIN}\n    xx\n    {AGE_END}\nnext: 1\n");
+        let text =
+            format!("auth: !age |  # mine\n    {AGE_BEGIN}\n    xx\n    {AGE_END}\nnext: 1\n");
         let new = format!("{AGE_BEGIN}\nyy\nzz\n{AGE_END}\n");
-        let wanted = format!("auth: !age |  # mine\n    {AGE_BEGIN}\n    yy\n    zz\n    {AGE_END}\nnext: 1\n");
-        let old = StoredSecret { text: format!("{AGE_BEGIN}\nxx\n{AGE_END}\n"), ..secret_at(1, 12, "") };
+        let wanted = format!(
+            "auth: !age |  # mine\n    {AGE_BEGIN}\n    yy\n    zz\n    {AGE_END}\n\
+             next: 1\n"
+        );
+        let old =
+            StoredSecret { text: format!("{AGE_BEGIN}\nxx\n{AGE_END}\n"), ..secret_at(1, 12, "") };
         assert_eq!(replace_age_secret(&text, &old, &new).unwrap(), wanted);
         assert_eq!(replace_age_secret("auth: !age \"x\"\n", &secret_at(1, 12, ""), &new), None);
     }
 
     #[test]
     fn the_block_of_the_next_key_is_left_alone() {
-        let text = format!("auth: !age \"{AGE_BEGIN}\\nxx\\n{AGE_END}\"\nnext: !age |\n  {AGE_BEGIN}\n  other\n  {AGE_END}\n");
-        let old = StoredSecret { text: format!("{AGE_BEGIN}\nxx\n{AGE_END}"), ..secret_at(1, 12, "") };
+        let text = format!(
+            "auth: !age \"{AGE_BEGIN}\\nxx\\n{AGE_END}\"\n\
+             next: !age |\n  {AGE_BEGIN}\n  other\n  {AGE_END}\n"
+        );
+        let old =
+            StoredSecret { text: format!("{AGE_BEGIN}\nxx\n{AGE_END}"), ..secret_at(1, 12, "") };
         assert_eq!(replace_age_secret(&text, &old, &format!("{AGE_BEGIN}\nyy\n{AGE_END}\n")), None);
     }
 

@@ -1,4 +1,5 @@
-//! The supported lines of MooseFS releases ([`VersionLine`]), and the editing of the version in an inventory.
+//! The supported lines of MooseFS releases ([`VersionLine`]), and the editing of the version in an
+//! inventory.
 
 use serde::Serialize;
 
@@ -27,8 +28,9 @@ impl VersionLine {
     }
 }
 
-/// Returns the inventory text with `moosefs.version` set to `version` and all other bytes preserved. Returns `None` if `moosefs` is not
-/// written in a form that can be edited safely. The caller must load the result and compare it before writing it.
+/// Returns the inventory text with `moosefs.version` set to `version` and all other bytes
+/// preserved. Returns `None` if `moosefs` is not written in a form that can be edited safely. The
+/// caller must load the result and compare it before writing it.
 pub fn replace_moosefs_version(text: &str, version: &str) -> Option<String> {
     let tree = tree::parse_yaml(text, 0, &mut DiagnosticCollector::default())?;
     let moosefs = tree.get("moosefs")?;
@@ -39,7 +41,8 @@ pub fn replace_moosefs_version(text: &str, version: &str) -> Option<String> {
         let rest = &text[at..];
         let length = if *plain { written.len() } else { rest[1..].find(rest.chars().next()?)? + 2 };
         let actual = rest.get(..length)?.trim_matches(['"', '\'']);
-        return (old.tag.is_none() && actual == written).then(|| format!("{}{version}{}", &text[..at], &rest[length..]));
+        return (old.tag.is_none() && actual == written)
+            .then(|| format!("{}{version}{}", &text[..at], &rest[length..]));
     }
     // Insert the version before the first key, in the same block or flow style.
     let (first, _) = entries.first()?;
@@ -56,7 +59,10 @@ mod tests {
     #[test]
     fn only_the_version_changes() {
         for (before, after) in [
-            ("a: 1\nmoosefs:\n  auth: x # é\n  version: 3.0  # old\nb: 2\n", "a: 1\nmoosefs:\n  auth: x # é\n  version: 4  # old\nb: 2\n"),
+            (
+                "a: 1\nmoosefs:\n  auth: x # é\n  version: 3.0  # old\nb: 2\n",
+                "a: 1\nmoosefs:\n  auth: x # é\n  version: 4  # old\nb: 2\n",
+            ),
             ("moosefs: {version: \"3.0\", auth: x}\n", "moosefs: {version: 4, auth: x}\n"),
             ("moosefs: {version: '3', auth: x}\n", "moosefs: {version: 4, auth: x}\n"),
             ("moosefs: {auth: x}\n", "moosefs: {version: 4, auth: x}\n"),

@@ -1,5 +1,5 @@
-//! Reads inventory files and secrets on the operator's machine. It is the only part of `inventory` that does I/O. Start with
-//! [`SecretResolver`] and [`read_inventory_file`].
+//! Reads inventory files and secrets on the operator's machine. It is the only part of `inventory`
+//! that does I/O. Start with [`SecretResolver`] and [`read_inventory_file`].
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -38,8 +38,14 @@ pub struct SecretResolver {
 }
 
 impl SecretResolver {
-    /// Returns the secret that `text` refers to in the given `source`. Relative paths start at `base`. The error is safe to display.
-    pub fn resolve(&self, source: SecretSource, text: &str, base: &Path) -> Result<String, InputProblem> {
+    /// Returns the secret that `text` refers to in the given `source`. Relative paths start at
+    /// `base`. The error is safe to display.
+    pub fn resolve(
+        &self,
+        source: SecretSource,
+        text: &str,
+        base: &Path,
+    ) -> Result<String, InputProblem> {
         match source {
             SecretSource::Plain => Ok(text.to_owned()),
             SecretSource::Env => read_env_secret(text),
@@ -60,48 +66,80 @@ impl SecretResolver {
     /// Decrypts armoured age ciphertext with the configured identities.
     fn decrypt_age(&self, armoured: &str) -> Result<String, InputProblem> {
         if self.age_identities.is_empty() {
-            return Err(InputProblem::new("no age identity to decrypt it with", "give --age-identity FILE, or set MFSCTL_AGE_IDENTITY"));
+            return Err(InputProblem::new(
+                "no age identity to decrypt it with",
+                "give --age-identity FILE, or set MFSCTL_AGE_IDENTITY",
+            ));
         }
         let mut identities: Vec<Box<dyn age::Identity>> = Vec::new();
         for path in &self.age_identities {
             let displayed = path.display();
-            let file = read_identity_file(path).and_then(|text| age::IdentityFile::from_buffer(text.as_bytes())).map_err(|e| {
-                InputProblem::new(format!("cannot read age identity {displayed}: {e}"), "use an identity file created by age-keygen")
+            let file = read_identity_file(path)
+                .and_then(|text| age::IdentityFile::from_buffer(text.as_bytes()))
+                .map_err(|e| {
+                    InputProblem::new(
+                        format!("cannot read age identity {displayed}: {e}"),
+                        "use an identity file created by age-keygen",
+                    )
+                })?;
+            let file_identities = file.into_identities().map_err(|e| {
+                InputProblem::new(
+                    format!("age identity {displayed}: {e}"),
+                    "use an identity file created by age-keygen",
+                )
             })?;
-            let file_identities = file
-                .into_identities()
-                .map_err(|e| InputProblem::new(format!("age identity {displayed}: {e}"), "use an identity file created by age-keygen"))?;
             identities.extend(file_identities.into_iter().map(|i| i as Box<dyn age::Identity>));
         }
         let to_problem = |e: age::DecryptError| match e {
-            age::DecryptError::NoMatchingKeys => {
-                InputProblem::new("none of the age identities can decrypt it", "encrypt it again for one of them: age -a -r RECIPIENT")
-            }
-            other => InputProblem::new(format!("not an age-encrypted text: {other}"), "paste the output of age -a under `!age |`"),
+            age::DecryptError::NoMatchingKeys => InputProblem::new(
+                "none of the age identities can decrypt it",
+                "encrypt it again for one of them: age -a -r RECIPIENT",
+            ),
+            other => InputProblem::new(
+                format!("not an age-encrypted text: {other}"),
+                "paste the output of age -a under `!age |`",
+            ),
         };
-        let decryptor = age::Decryptor::new_buffered(age::armor::ArmoredReader::new(armoured.trim().as_bytes())).map_err(to_problem)?;
+        let decryptor = age::Decryptor::new_buffered(age::armor::ArmoredReader::new(
+            armoured.trim().as_bytes(),
+        ))
+        .map_err(to_problem)?;
         let reader = decryptor.decrypt(identities.iter().map(AsRef::as_ref)).map_err(to_problem)?;
         read_secret_stream(reader, "the age-encrypted text")
     }
 
-    /// Encrypts `secret` for the same recipients as the ciphertext `armoured`. The recipients can only be derived from their identities, so
-    /// this fails unless all of those are configured.
-    pub fn encrypt_for_same_recipients(&self, armoured: &str, secret: &str) -> Result<String, InputProblem> {
+    /// Encrypts `secret` for the same recipients as the ciphertext `armoured`. The recipients can
+    /// only be derived from their identities, so this fails unless all of those are configured.
+    pub fn encrypt_for_same_recipients(
+        &self,
+        armoured: &str,
+        secret: &str,
+    ) -> Result<String, InputProblem> {
         let unable = |reason: String| {
-            let fix = "encrypt a new secret yourself: `age -a -r RECIPIENT`, with one -r for each key, and write it into the inventory";
+            let fix = "encrypt a new secret yourself: `age -a -r RECIPIENT`, with one -r for each \
+                       key, and write it into the inventory";
             InputProblem::new(reason, fix)
         };
         let mut header = Vec::new();
-        let read = age::armor::ArmoredReader::new(armoured.trim().as_bytes()).take(MAX_SECRET_BYTES).read_to_end(&mut header);
+        let read = age::armor::ArmoredReader::new(armoured.trim().as_bytes())
+            .take(MAX_SECRET_BYTES)
+            .read_to_end(&mut header);
         read.map_err(|e| unable(format!("not an age-encrypted text: {e}")))?;
-        let lines = header.split(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"---"));
+        let lines =
+            header.split(|byte| *byte == b'\n').take_while(|line| !line.starts_with(b"---"));
         // age adds a "grease" stanza that belongs to no recipient.
-        let readers = lines.filter(|line| line.starts_with(b"-> ") && !String::from_utf8_lossy(line).contains("-grease")).count();
+        let readers = lines
+            .filter(|line| {
+                line.starts_with(b"-> ") && !String::from_utf8_lossy(line).contains("-grease")
+            })
+            .count();
         let mut recipients: Vec<age::x25519::Recipient> = Vec::new();
         for path in &self.age_identities {
             let text = read_identity_file(path).map_err(|e| unable(e.to_string()))?;
             // The files may also contain old or unrelated keys, and one key may be in two files.
-            for identity in text.lines().filter_map(|line| line.parse::<age::x25519::Identity>().ok()) {
+            for identity in
+                text.lines().filter_map(|line| line.parse::<age::x25519::Identity>().ok())
+            {
                 let recipient = identity.to_public();
                 if can_decrypt(&identity, armoured) && !recipients.contains(&recipient) {
                     recipients.push(recipient);
@@ -111,7 +149,8 @@ impl SecretResolver {
         if readers != recipients.len() {
             let given = recipients.len();
             return Err(unable(format!(
-                "the old secret is encrypted for {readers} keys, but the given identities include {given} of them"
+                "the old secret is encrypted for {readers} keys, but the given identities include \
+                 {given} of them"
             )));
         }
         encrypt_armoured(&recipients, secret).map_err(unable)
@@ -120,37 +159,56 @@ impl SecretResolver {
 
 /// Returns whether `identity` can decrypt the armoured ciphertext.
 fn can_decrypt(identity: &dyn age::Identity, armoured: &str) -> bool {
-    let decryptor = age::Decryptor::new_buffered(age::armor::ArmoredReader::new(armoured.trim().as_bytes()));
+    let decryptor =
+        age::Decryptor::new_buffered(age::armor::ArmoredReader::new(armoured.trim().as_bytes()));
     decryptor.is_ok_and(|decryptor| decryptor.decrypt(std::iter::once(identity)).is_ok())
 }
 
 /// Encrypts a secret for the given recipients as armoured age ciphertext.
 fn encrypt_armoured(recipients: &[age::x25519::Recipient], secret: &str) -> Result<String, String> {
-    let encryptor = age::Encryptor::with_recipients(recipients.iter().map(|r| r as &dyn age::Recipient)).map_err(|e| e.to_string())?;
-    let armour = age::armor::ArmoredWriter::wrap_output(Vec::new(), age::armor::Format::AsciiArmor).map_err(|e| e.to_string())?;
+    let encryptor =
+        age::Encryptor::with_recipients(recipients.iter().map(|r| r as &dyn age::Recipient))
+            .map_err(|e| e.to_string())?;
+    let armour = age::armor::ArmoredWriter::wrap_output(Vec::new(), age::armor::Format::AsciiArmor)
+        .map_err(|e| e.to_string())?;
     let mut writer = encryptor.wrap_output(armour).map_err(|e| e.to_string())?;
     writer.write_all(secret.as_bytes()).map_err(|e| e.to_string())?;
-    let bytes = writer.finish().and_then(age::armor::ArmoredWriter::finish).map_err(|e| e.to_string())?;
+    let bytes =
+        writer.finish().and_then(age::armor::ArmoredWriter::finish).map_err(|e| e.to_string())?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Reads a file of age identities and removes what editors add, because age rejects a byte-order mark and trailing whitespace.
+/// Reads a file of age identities and removes what editors add, because age rejects a byte-order
+/// mark and trailing whitespace.
 fn read_identity_file(path: &Path) -> std::io::Result<String> {
-    let text = read_secret_stream(std::fs::File::open(path)?, "the file").map_err(|problem| std::io::Error::other(problem.message))?;
+    let text = read_secret_stream(std::fs::File::open(path)?, "the file")
+        .map_err(|problem| std::io::Error::other(problem.message))?;
     Ok(text.lines().map(|line| format!("{}\n", line.trim())).collect())
 }
 
 /// Reads a secret from the environment variable `name`.
 fn read_env_secret(name: &str) -> Result<String, InputProblem> {
-    let is_valid_name = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let is_valid_name =
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     if !is_valid_name {
-        return Err(InputProblem::new("!env needs the name of an environment variable", "write !env MFS_AUTH"));
+        return Err(InputProblem::new(
+            "!env needs the name of an environment variable",
+            "write !env MFS_AUTH",
+        ));
     }
     let text = std::env::var_os(name).ok_or_else(|| {
-        let fix = format!("run `read -rs {name}; export {name}` and type the value, which keeps it out of the shell's history");
+        let fix = format!(
+            "run `read -rs {name}; export {name}` and type the value, which keeps it out of the \
+             shell's history"
+        );
         InputProblem::new(format!("environment variable {name} is not set"), fix)
     })?;
-    text.into_string().map_err(|_| InputProblem::new(format!("environment variable {name} is not UTF-8"), "export it again as UTF-8"))
+    text.into_string().map_err(|_| {
+        InputProblem::new(
+            format!("environment variable {name} is not UTF-8"),
+            "export it again as UTF-8",
+        )
+    })
 }
 
 /// Reads a secret from the file at `path`, relative to `base`, and removes one trailing line break.
@@ -161,29 +219,39 @@ fn read_file_secret(path: &str, base: &Path) -> Result<String, InputProblem> {
     let path = base.join(path);
     let displayed = path.display();
     let file = open_regular_file(&path).map_err(|e| {
-        InputProblem::new(format!("cannot read {displayed}: {e}"), "name a file; the path is relative to the inventory's directory")
+        InputProblem::new(
+            format!("cannot read {displayed}: {e}"),
+            "name a file; the path is relative to the inventory's directory",
+        )
     })?;
     read_secret_stream(file, &displayed.to_string())
 }
 
-/// Opens a regular file, or a descriptor that the shell has already opened (`<(…)`, `/dev/stdin`). Other special files are rejected,
-/// because a named pipe would block its reader forever.
+/// Opens a regular file, or a descriptor that the shell has already opened (`<(…)`, `/dev/stdin`).
+/// Other special files are rejected, because a named pipe would block its reader forever.
 fn open_regular_file(path: &Path) -> std::io::Result<std::fs::File> {
     let is_descriptor = ["/dev", "/proc/self/fd"].iter().any(|dir| path.starts_with(dir));
     let kind = std::fs::metadata(path)?.file_type();
     match is_descriptor || kind.is_file() {
         true => std::fs::File::open(path),
-        false => Err(std::io::Error::other(if kind.is_dir() { "it is a directory" } else { "it is not a regular file" })),
+        false => Err(std::io::Error::other(if kind.is_dir() {
+            "it is a directory"
+        } else {
+            "it is not a regular file"
+        })),
     }
 }
 
-/// Reads a secret of limited size from `input` and removes one trailing line break. `origin` names the source in errors.
+/// Reads a secret of limited size from `input` and removes one trailing line break. `origin` names
+/// the source in errors.
 fn read_secret_stream(input: impl Read, origin: &str) -> Result<String, InputProblem> {
     let mut bytes = Vec::new();
-    input
-        .take(MAX_SECRET_BYTES + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|e| InputProblem::new(format!("cannot read {origin}: {e}"), "check that it can be read to its end"))?;
+    input.take(MAX_SECRET_BYTES + 1).read_to_end(&mut bytes).map_err(|e| {
+        InputProblem::new(
+            format!("cannot read {origin}: {e}"),
+            "check that it can be read to its end",
+        )
+    })?;
     if bytes.len() as u64 > MAX_SECRET_BYTES {
         return Err(InputProblem::new(
             format!("{origin} is too large for a secret"),
@@ -195,13 +263,14 @@ fn read_secret_stream(input: impl Read, origin: &str) -> Result<String, InputPro
 
 /// Decodes a secret and removes one trailing line break. `origin` names the source in errors.
 fn decode_secret(bytes: Vec<u8>, origin: &str) -> Result<String, InputProblem> {
-    let text = encoding::decode_text(bytes)
-        .map_err(|_| InputProblem::new(format!("{origin} is not UTF-8 text"), "a secret is one line of text"))?;
+    let text = encoding::decode_text(bytes).map_err(|_| {
+        InputProblem::new(format!("{origin} is not UTF-8 text"), "a secret is one line of text")
+    })?;
     Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(&text).to_owned())
 }
 
-/// Splits a line into words at whitespace. Quotes protect whitespace, and no other character is special. Returns `None` for an unclosed
-/// quote or an empty line.
+/// Splits a line into words at whitespace. Quotes protect whitespace, and no other character is
+/// special. Returns `None` for an unclosed quote or an empty line.
 pub fn split_command_line(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word = None::<String>;
@@ -221,11 +290,15 @@ pub fn split_command_line(line: &str) -> Option<Vec<String>> {
     (quote.is_none() && !words.is_empty()).then_some(words)
 }
 
-/// Runs a command line without a shell in the directory `base`, and returns its standard output as the secret. Errors may include its
-/// standard error, but never its standard output.
+/// Runs a command line without a shell in the directory `base`, and returns its standard output as
+/// the secret. Errors may include its standard error, but never its standard output.
 fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<String, InputProblem> {
-    let syntax_problem =
-        || InputProblem::new("!command needs a command line with balanced quotes", "write !command \"pass show mfs/auth\"");
+    let syntax_problem = || {
+        InputProblem::new(
+            "!command needs a command line with balanced quotes",
+            "write !command \"pass show mfs/auth\"",
+        )
+    };
     let argv = split_command_line(line).ok_or_else(syntax_problem)?;
     let (program, arguments) = argv.split_first().ok_or_else(syntax_problem)?;
     let mut command = Command::new(program);
@@ -233,9 +306,12 @@ fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<Str
     if !base.as_os_str().is_empty() {
         command.current_dir(base);
     }
-    let mut child = command
-        .spawn()
-        .map_err(|e| InputProblem::new(format!("cannot run {program}: {e}"), "the command runs without a shell: no pipes, no variables"))?;
+    let mut child = command.spawn().map_err(|e| {
+        InputProblem::new(
+            format!("cannot run {program}: {e}"),
+            "the command runs without a shell: no pipes, no variables",
+        )
+    })?;
     let ended = Arc::new(AtomicBool::new(false));
     let stdout = child.stdout.take().map(|pipe| drain_pipe(pipe, &ended));
     let stderr = child.stderr.take().map(|pipe| drain_pipe(pipe, &ended));
@@ -251,22 +327,44 @@ fn read_command_secret(line: &str, base: &Path, timeout: Duration) -> Result<Str
         let left = end.saturating_duration_since(Instant::now()).max(Duration::from_secs(1));
         pipe.and_then(|p| p.recv_timeout(left).ok())
     };
-    let stderr_note = String::from_utf8_lossy(&collect(stderr).unwrap_or_default()).trim().chars().take(500).collect::<String>();
-    let stderr_note = if stderr_note.is_empty() { "it printed nothing on stderr".to_owned() } else { format!("it printed: {stderr_note}") };
+    let stderr_note = String::from_utf8_lossy(&collect(stderr).unwrap_or_default())
+        .trim()
+        .chars()
+        .take(500)
+        .collect::<String>();
+    let stderr_note = if stderr_note.is_empty() {
+        "it printed nothing on stderr".to_owned()
+    } else {
+        format!("it printed: {stderr_note}")
+    };
     match (status, collect(stdout)) {
-        (None, _) => Err(InputProblem::new(format!("{program} timed out after {} s", timeout.as_secs()), stderr_note)),
+        (None, _) => Err(InputProblem::new(
+            format!("{program} timed out after {} s", timeout.as_secs()),
+            stderr_note,
+        )),
         // Too much output closes the pipe, which may be why the command has failed.
-        (Some(status), Some(bytes)) if status.success() || bytes.len() as u64 > MAX_SECRET_BYTES => {
+        (Some(status), Some(bytes))
+            if status.success() || bytes.len() as u64 > MAX_SECRET_BYTES =>
+        {
             read_secret_stream(bytes.as_slice(), &format!("the output of {program}"))
         }
-        (Some(status), _) if !status.success() => Err(InputProblem::new(format!("{program} failed ({status})"), stderr_note)),
-        (Some(_), _) => Err(InputProblem::new(format!("{program} exited, but a process that it started is still writing"), stderr_note)),
+        (Some(status), _) if !status.success() => {
+            Err(InputProblem::new(format!("{program} failed ({status})"), stderr_note))
+        }
+        (Some(_), _) => Err(InputProblem::new(
+            format!("{program} exited, but a process that it started is still writing"),
+            stderr_note,
+        )),
     }
 }
 
-/// Reads a pipe on a new thread and delivers its content through the returned channel. Reading stops at the end of the pipe, or when it is
-/// empty after the command has `ended`, because a child of the command may hold it open forever.
-fn drain_pipe(mut pipe: impl Read + AsFd + Send + 'static, ended: &Arc<AtomicBool>) -> Receiver<Vec<u8>> {
+/// Reads a pipe on a new thread and delivers its content through the returned channel. Reading
+/// stops at the end of the pipe, or when it is empty after the command has `ended`, because a child
+/// of the command may hold it open forever.
+fn drain_pipe(
+    mut pipe: impl Read + AsFd + Send + 'static,
+    ended: &Arc<AtomicBool>,
+) -> Receiver<Vec<u8>> {
     const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
     let (sender, receiver) = channel();
     let ended = Arc::clone(ended);
@@ -274,7 +372,8 @@ fn drain_pipe(mut pipe: impl Read + AsFd + Send + 'static, ended: &Arc<AtomicBoo
         let mut bytes = Vec::new();
         let mut buffer = [0; 4096];
         while bytes.len() as u64 <= MAX_SECRET_BYTES {
-            // The flag is read before polling, because everything that the command wrote is in the pipe by then.
+            // The flag is read before polling, because everything that the command wrote is in the
+            // pipe by then.
             let is_last = ended.load(Ordering::Acquire);
             match poll(&mut [PollFd::new(&pipe, PollFlags::IN)], Some(&POLL_INTERVAL)) {
                 Ok(0) if is_last => break,
@@ -295,7 +394,8 @@ fn drain_pipe(mut pipe: impl Read + AsFd + Send + 'static, ended: &Arc<AtomicBoo
 /// Reads an inventory file as text. The path `-` stands for standard input.
 ///
 /// # Errors
-/// The file cannot be read, is too large or is not text. In the last case, the diagnostic has the position of the first invalid byte.
+/// The file cannot be read, is too large or is not text. In the last case, the diagnostic has the
+/// position of the first invalid byte.
 pub fn read_inventory_file(path: &Path) -> Result<String, Box<Diagnostic>> {
     let name = path.display().to_string();
     if path == Path::new(STDIN) {
@@ -303,7 +403,9 @@ pub fn read_inventory_file(path: &Path) -> Result<String, Box<Diagnostic>> {
     }
     let file = open_regular_file(path).map_err(|e| {
         let hint = match e.kind() {
-            std::io::ErrorKind::NotFound => "name it with -i FILE, or write one with `mfsctl inventory init`",
+            std::io::ErrorKind::NotFound => {
+                "name it with -i FILE, or write one with `mfsctl inventory init`"
+            }
             std::io::ErrorKind::Other => "name a file with -i FILE",
             _ => "check its owner and permissions",
         };
@@ -315,26 +417,40 @@ pub fn read_inventory_file(path: &Path) -> Result<String, Box<Diagnostic>> {
 /// The file name that stands for standard input.
 pub const STDIN: &str = "-";
 
-/// Reads standard input to its end. The content is cached, so that loading the inventory again gives the same result.
+/// Reads standard input to its end. The content is cached, so that loading the inventory again
+/// gives the same result.
 fn read_stdin_once() -> Result<Vec<u8>, Box<Diagnostic>> {
     static CACHED_STDIN: Mutex<Option<Vec<u8>>> = Mutex::new(None);
     let mut cached = CACHED_STDIN.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(bytes) = &*cached {
         return Ok(bytes.clone());
     }
-    let content = read_inventory_bytes(STDIN, std::io::stdin().lock(), "redirect a file into it: mfsctl -i - … < inventory.yaml")?;
+    let content = read_inventory_bytes(
+        STDIN,
+        std::io::stdin().lock(),
+        "redirect a file into it: mfsctl -i - … < inventory.yaml",
+    )?;
     Ok(cached.insert(content).clone())
 }
 
-/// Reads all of `input`, and fails if it is too large to be an inventory. `hint` accompanies a read error.
-fn read_inventory_bytes(name: &str, input: impl Read, hint: &str) -> Result<Vec<u8>, Box<Diagnostic>> {
+/// Reads all of `input`, and fails if it is too large to be an inventory. `hint` accompanies a read
+/// error.
+fn read_inventory_bytes(
+    name: &str,
+    input: impl Read,
+    hint: &str,
+) -> Result<Vec<u8>, Box<Diagnostic>> {
     let mut bytes = Vec::new();
     input
         .take(MAX_INVENTORY_BYTES + 1)
         .read_to_end(&mut bytes)
         .map_err(|e| file_diagnostic(name, format!("cannot read the inventory: {e}"), hint))?;
     if bytes.len() as u64 > MAX_INVENTORY_BYTES {
-        return Err(file_diagnostic(name, "larger than 16 MiB".to_owned(), "this is not an inventory"));
+        return Err(file_diagnostic(
+            name,
+            "larger than 16 MiB".to_owned(),
+            "this is not an inventory",
+        ));
     }
     Ok(bytes)
 }
@@ -352,17 +468,27 @@ fn file_diagnostic(name: &str, message: String, hint: &str) -> Box<Diagnostic> {
     })
 }
 
-/// Decodes the bytes of an inventory. If that fails, the diagnostic explains how to convert the file.
+/// Decodes the bytes of an inventory. If that fails, the diagnostic explains how to convert the
+/// file.
 fn decode_inventory(name: &str, bytes: Vec<u8>) -> Result<String, Box<Diagnostic>> {
     encoding::decode_text(bytes).map_err(|error| {
         let hint = match error.likely_encoding {
             Some(encoding) => {
-                let convert = format!("iconv -f {encoding} -t UTF-8 {} > inventory-utf8.yaml", shell_quote(name));
+                let convert = format!(
+                    "iconv -f {encoding} -t UTF-8 {} > inventory-utf8.yaml",
+                    shell_quote(name)
+                );
                 format!("save the file as UTF-8, or convert it: {convert}")
             }
-            None => "save it as plain text: Word documents, Excel files and archives cannot be read".to_owned(),
+            None => "save it as plain text: Word documents, Excel files and archives cannot be \
+                     read"
+                .to_owned(),
         };
-        Box::new(Diagnostic { line: error.line, column: error.column, ..*file_diagnostic(name, error.to_string(), &hint) })
+        Box::new(Diagnostic {
+            line: error.line,
+            column: error.column,
+            ..*file_diagnostic(name, error.to_string(), &hint)
+        })
     })
 }
 
@@ -393,9 +519,14 @@ mod tests {
         let old = encrypt_armoured(&[mine, colleague], "old").unwrap();
         for names in [["mine", "earlier"], ["mine", "mine"]] {
             let refused = given(&names).encrypt_for_same_recipients(&old, "new").unwrap_err();
-            assert_eq!(refused.message, "the old secret is encrypted for 2 keys, but the given identities include 1 of them");
+            assert_eq!(
+                refused.message,
+                "the old secret is encrypted for 2 keys, but the given identities include 1 of them"
+            );
         }
-        let new = given(&["earlier", "mine", "colleague"]).encrypt_for_same_recipients(&old, "new").unwrap();
+        let new = given(&["earlier", "mine", "colleague"])
+            .encrypt_for_same_recipients(&old, "new")
+            .unwrap();
         for (name, reads) in [("mine", true), ("colleague", true), ("earlier", false)] {
             let read = given(&[name]).resolve(SecretSource::Age, &new, Path::new(""));
             assert_eq!(read.is_ok_and(|secret| secret == "new"), reads, "{name}");
@@ -404,22 +535,38 @@ mod tests {
 
     #[test]
     fn quotes_protect_whitespace_in_command_lines() {
-        assert_eq!(split_command_line("pass show 'a b' \"\"").unwrap(), ["pass", "show", "a b", ""]);
+        assert_eq!(
+            split_command_line("pass show 'a b' \"\"").unwrap(),
+            ["pass", "show", "a b", ""]
+        );
         assert_eq!(split_command_line("  "), None);
         assert_eq!(split_command_line("a 'b"), None);
     }
 
     #[test]
     fn command_secrets_handle_failures_and_timeouts() {
-        let run = |line: &str, ms| read_command_secret(line, Path::new(""), Duration::from_millis(ms));
+        let run =
+            |line: &str, ms| read_command_secret(line, Path::new(""), Duration::from_millis(ms));
         assert_eq!(run("printf 's3cret\\n'", 30_000).unwrap(), "s3cret");
         let failed = run("sh -c 'echo s3cret; echo locked >&2; exit 3'", 30_000).unwrap_err();
-        assert!(failed.fix.contains("locked") && !format!("{failed:?}").contains("s3cret"), "{failed:?}");
+        assert!(
+            failed.fix.contains("locked") && !format!("{failed:?}").contains("s3cret"),
+            "{failed:?}"
+        );
         let started = Instant::now();
-        assert!(run("sh -c 'echo s3cret; sleep 20 & sleep 20'", 300).unwrap_err().message.contains("timed out after"));
+        assert!(
+            run("sh -c 'echo s3cret; sleep 20 & sleep 20'", 300)
+                .unwrap_err()
+                .message
+                .contains("timed out after")
+        );
         assert!(started.elapsed() < Duration::from_secs(10));
         let started = Instant::now();
-        assert_eq!(run("sh -c 'sleep 20 & echo s3cret'", 30_000).unwrap(), "s3cret", "what it started holds its output open");
+        assert_eq!(
+            run("sh -c 'sleep 20 & echo s3cret'", 30_000).unwrap(),
+            "s3cret",
+            "what it started holds its output open"
+        );
         assert!(started.elapsed() < Duration::from_secs(10));
         assert!(run("/no/such/program", 300).unwrap_err().message.contains("cannot run"));
         assert_eq!(run("echo $HOME", 30_000).unwrap(), "$HOME");
@@ -428,11 +575,23 @@ mod tests {
     #[test]
     fn oversized_output_of_a_command_is_an_error() {
         let print = |bytes: u64| {
-            read_command_secret(&format!("sh -c 'yes abc | head -c {bytes}'"), Path::new(""), COMMAND_TIMEOUT).map(|text| text.len() as u64)
+            read_command_secret(
+                &format!("sh -c 'yes abc | head -c {bytes}'"),
+                Path::new(""),
+                COMMAND_TIMEOUT,
+            )
+            .map(|text| text.len() as u64)
         };
-        assert_eq!(print(MAX_SECRET_BYTES).unwrap(), MAX_SECRET_BYTES - 1, "without its last line break");
+        assert_eq!(
+            print(MAX_SECRET_BYTES).unwrap(),
+            MAX_SECRET_BYTES - 1,
+            "without its last line break"
+        );
         for bytes in [MAX_SECRET_BYTES + 1, 4 * MAX_SECRET_BYTES] {
-            assert_eq!(print(bytes).unwrap_err().message, "the output of sh is too large for a secret");
+            assert_eq!(
+                print(bytes).unwrap_err().message,
+                "the output of sh is too large for a secret"
+            );
         }
     }
 
@@ -442,10 +601,22 @@ mod tests {
         let pipe = dir.path().join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
         std::os::unix::fs::symlink(&pipe, dir.path().join("link")).unwrap();
-        assert!(read_inventory_file(&pipe).unwrap_err().to_string().ends_with("not a regular file\n  hint: name a file with -i FILE"));
-        for (name, expected) in [("pipe", "not a regular file"), ("link", "not a regular file"), (".", "is a directory")] {
+        assert!(
+            read_inventory_file(&pipe)
+                .unwrap_err()
+                .to_string()
+                .ends_with("not a regular file\n  hint: name a file with -i FILE")
+        );
+        for (name, expected) in [
+            ("pipe", "not a regular file"),
+            ("link", "not a regular file"),
+            (".", "is a directory"),
+        ] {
             let failed = read_file_secret(name, dir.path()).unwrap_err();
-            assert!(failed.message.contains(expected) && failed.fix.contains("name a file"), "{failed:?}");
+            assert!(
+                failed.message.contains(expected) && failed.fix.contains("name a file"),
+                "{failed:?}"
+            );
         }
     }
 
@@ -462,7 +633,9 @@ mod tests {
 
     #[test]
     fn env_secrets_need_a_valid_and_set_variable() {
-        assert!(read_env_secret("MFSCTL_NO_SUCH_VARIABLE").unwrap_err().message.contains("is not set"));
+        assert!(
+            read_env_secret("MFSCTL_NO_SUCH_VARIABLE").unwrap_err().message.contains("is not set")
+        );
         assert!(read_env_secret("A B").is_err());
         assert!(read_env_secret("PATH").is_ok());
     }

@@ -1,5 +1,5 @@
-//! Computes the plan: the exact, ordered actions for each host. `--dry-run` prints the same value that the engine executes. The entry point
-//! is [`build_plan`].
+//! Computes the plan: the exact, ordered actions for each host. `--dry-run` prints the same value
+//! that the engine executes. The entry point is [`build_plan`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,11 +9,14 @@ use crate::error::{Error, Result, quote_if_needed};
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
 use crate::step::config::file::ManagedFile;
-use crate::step::{self, ActionCommand, ClusterState, HostAction, RunOptions, StepOutcome, StepRefusal, StepView};
+use crate::step::{
+    self, ActionCommand, ClusterState, HostAction, RunOptions, StepOutcome, StepRefusal, StepView,
+};
 
 /// The longest time that a site-specific command (`run`) may take.
 const SITE_COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
-/// The name of the stage, and of its step, that creates the tenants' directories through the first client.
+/// The name of the stage, and of its step, that creates the tenants' directories through the first
+/// client.
 const TENANTS_STAGE: &str = "tenants";
 
 /// Restricts a plan to some nodes and stages.
@@ -28,7 +31,8 @@ pub struct PlanScope {
 }
 
 impl PlanScope {
-    /// Returns the scope of the given stages on the given hosts. An empty `stages` means all stages.
+    /// Returns the scope of the given stages on the given hosts. An empty `stages` means all
+    /// stages.
     pub fn for_hosts(hosts: impl IntoIterator<Item = String>, stages: &[&str]) -> Self {
         Self { hosts: Some(hosts.into_iter().collect()), ..Self::for_stages(stages) }
     }
@@ -38,11 +42,14 @@ impl PlanScope {
         Self { only: stages.iter().map(|s| (*s).to_owned()).collect(), ..Self::default() }
     }
 
-    /// Returns the nodes whose facts are needed: those in scope, and the masters, on which everything else depends.
+    /// Returns the nodes whose facts are needed: those in scope, and the masters, on which
+    /// everything else depends.
     pub fn hosts_to_observe(&self, cluster: &Cluster) -> BTreeSet<String> {
         match &self.hosts {
             None => cluster.all_names(),
-            Some(hosts) => hosts.iter().cloned().chain(cluster.names_with_role(NodeRole::Master)).collect(),
+            Some(hosts) => {
+                hosts.iter().cloned().chain(cluster.names_with_role(NodeRole::Master)).collect()
+            }
         }
     }
 }
@@ -103,7 +110,11 @@ impl HostPlan {
 
     /// Returns the planning outcomes of the host's steps in a stage.
     fn outcomes_in(&self, stage: &str) -> impl Iterator<Item = &StepOutcome> {
-        self.stages.iter().filter(move |s| s.id == stage).flat_map(|s| &s.steps).map(|step| &step.outcome)
+        self.stages
+            .iter()
+            .filter(move |s| s.id == stage)
+            .flat_map(|s| &s.steps)
+            .map(|step| &step.outcome)
     }
 
     /// Returns whether the host has something to do in a stage.
@@ -113,10 +124,14 @@ impl HostPlan {
 
     /// Returns the host's commands in a stage that must not run on several hosts at the same time.
     pub fn exclusive_commands_in(&self, stage: &str) -> impl Iterator<Item = &ActionCommand> {
-        self.outcomes_in(stage).flat_map(StepOutcome::actions).filter_map(HostAction::command).filter(|run| run.serialized)
+        self.outcomes_in(stage)
+            .flat_map(StepOutcome::actions)
+            .filter_map(HostAction::command)
+            .filter(|run| run.serialized)
     }
 
-    /// Returns whether the host has a command in a stage that must not run on several hosts at the same time.
+    /// Returns whether the host has a command in a stage that must not run on several hosts at the
+    /// same time.
     pub fn has_exclusive_commands_in(&self, stage: &str) -> bool {
         self.exclusive_commands_in(stage).next().is_some()
     }
@@ -149,8 +164,8 @@ impl ClusterPlan {
     }
 }
 
-/// Plans a playbook for the nodes and stages in `scope`, given the observed `state`. Fails only if `scope` names an unknown stage; refusals
-/// and unknown hosts are part of the plan.
+/// Plans a playbook for the nodes and stages in `scope`, given the observed `state`. Fails only if
+/// `scope` names an unknown stage; refusals and unknown hosts are part of the plan.
 pub fn build_plan(
     playbook: &Playbook,
     cluster: &Cluster,
@@ -161,35 +176,67 @@ pub fn build_plan(
     let known = |id: &String| playbook.stages.iter().any(|s| s.id == *id);
     if let Some(unknown) = scope.only.iter().chain(&scope.skip).find(|id| !known(id)) {
         let all: Vec<&str> = playbook.stages.iter().map(|s| s.id.as_str()).collect();
-        let message = format!("there is no stage {} in {}; its stages are: {}", quote_if_needed(unknown), playbook.name, all.join(", "));
+        let message = format!(
+            "there is no stage {} in {}; its stages are: {}",
+            quote_if_needed(unknown),
+            playbook.name,
+            all.join(", ")
+        );
         return Err(Error::input(message));
     }
-    let is_selected = |s: &&PlaybookStage| (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id);
-    let mut stages: Vec<PlaybookStage> = playbook.stages.iter().filter(is_selected).cloned().collect();
+    let is_selected = |s: &&PlaybookStage| {
+        (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id)
+    };
+    let mut stages: Vec<PlaybookStage> =
+        playbook.stages.iter().filter(is_selected).cloned().collect();
     let in_scope = |n: &&Node| scope.hosts.as_ref().is_none_or(|hosts| hosts.contains(&n.name));
     let plan_hosts = |refused_nodes: &[String]| -> Vec<HostPlan> {
-        cluster.nodes.iter().filter(in_scope).map(|n| build_host_plan(&stages, cluster, state, options, refused_nodes, n)).collect()
+        cluster
+            .nodes
+            .iter()
+            .filter(in_scope)
+            .map(|n| build_host_plan(&stages, cluster, state, options, refused_nodes, n))
+            .collect()
     };
     let mut hosts = plan_hosts(&[]);
-    let refused_nodes: Vec<String> = hosts.iter().filter(|host| host.first_refusal().is_some()).map(|host| host.node.clone()).collect();
+    let refused_nodes: Vec<String> = hosts
+        .iter()
+        .filter(|host| host.first_refusal().is_some())
+        .map(|host| host.node.clone())
+        .collect();
     if !refused_nodes.is_empty() {
         // Plan again, so that the other nodes do not wait for these.
         hosts = plan_hosts(&refused_nodes);
     }
-    let directories_first = playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
+    let directories_first =
+        playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
     for stage in &mut stages {
         // Otherwise no client could mount while the first client is switched off.
         stage.after.retain(|id| id != TENANTS_STAGE || directories_first);
     }
-    let notes = if playbook.name == "provision" { step::moosefs::version_limits::version_limit_notes(cluster, state) } else { Vec::new() };
+    let notes = if playbook.name == "provision" {
+        step::moosefs::version_limits::version_limit_notes(cluster, state)
+    } else {
+        Vec::new()
+    };
     let plan = ClusterPlan { playbook: playbook.name.clone(), stages, hosts, notes };
-    tracing::debug!(target: "plan", playbook = plan.playbook, hosts = plan.hosts.len(), actions = plan.len(), "plan complete");
+    tracing::debug!(
+        target: "plan",
+        playbook = plan.playbook,
+        hosts = plan.hosts.len(),
+        actions = plan.len(),
+        "plan complete"
+    );
     Ok(plan)
 }
 
-/// Returns whether tenant directories have to be created, or may have to be. If the first client does not respond, directories that are in
-/// use are known to exist.
-fn may_create_tenant_directories(cluster: &Cluster, state: &ClusterState, hosts: &[HostPlan]) -> bool {
+/// Returns whether tenant directories have to be created, or may have to be. If the first client
+/// does not respond, directories that are in use are known to exist.
+fn may_create_tenant_directories(
+    cluster: &Cluster,
+    state: &ClusterState,
+    hosts: &[HostPlan],
+) -> bool {
     let mut steps = hosts.iter().flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
     match steps.find(|step| step.name == TENANTS_STAGE) {
         Some(step) => !matches!(step.outcome, StepOutcome::Unchanged(_)),
@@ -206,16 +253,37 @@ fn is_tenant_mounted(state: &ClusterState, tenant: &Tenant) -> bool {
 /// Writes what a step has decided to the debug log.
 fn log_outcome(node: &str, stage: &str, step: &str, outcome: &StepOutcome) {
     match outcome {
-        StepOutcome::Unchanged(reason) => tracing::trace!(target: "plan", node, stage, step, reason, "nothing to do"),
-        StepOutcome::Refused(refusal) => tracing::debug!(target: "plan", node, stage, step, reason = refusal.found, "refused"),
-        StepOutcome::Actions(actions) => {
-            actions.iter().for_each(|action| tracing::debug!(target: "plan", node, stage, step, action = action.title, "planned"))
-        }
+        StepOutcome::Unchanged(reason) => tracing::trace!(
+            target: "plan",
+            node,
+            stage,
+            step,
+            reason,
+            "nothing to do"
+        ),
+        StepOutcome::Refused(refusal) => tracing::debug!(
+            target: "plan",
+            node,
+            stage,
+            step,
+            reason = refusal.found,
+            "refused"
+        ),
+        StepOutcome::Actions(actions) => actions.iter().for_each(|action| {
+            tracing::debug!(
+                target: "plan",
+                node,
+                stage,
+                step,
+                action = action.title,
+                "planned"
+            )
+        }),
     }
 }
 
-/// Plans the stages that apply to one node. After the first refusal no further steps are planned, and a node without facts gets stages
-/// without steps.
+/// Plans the stages that apply to one node. After the first refusal no further steps are planned,
+/// and a node without facts gets stages without steps.
 fn build_host_plan(
     stages: &[PlaybookStage],
     cluster: &Cluster,
@@ -227,7 +295,9 @@ fn build_host_plan(
     let applicable = stages.iter().filter(|s| s.on.matches(cluster, state, node));
     let Some(facts) = step::facts_of(state, &node.name) else {
         let unknown = Some(step::survey_failure_reason(state, &node.name).to_owned());
-        let stages = applicable.map(|s| HostStage { id: s.id.clone(), steps: Vec::new(), undo: Vec::new() }).collect();
+        let stages = applicable
+            .map(|s| HostStage { id: s.id.clone(), steps: Vec::new(), undo: Vec::new() })
+            .collect();
         return HostPlan { node: node.name.clone(), unknown, stages };
     };
     let mut pending = facts.pending.clone();
@@ -253,14 +323,25 @@ fn build_host_plan(
             log_outcome(&node.name, &stage.id, definition.name, &outcome);
             refused = matches!(outcome, StepOutcome::Refused(_));
             update_pending_markers(outcome.actions(), &mut pending);
-            if let Some(write) = outcome.actions().iter().filter_map(HostAction::file).rfind(|write| write.path == FSTAB) {
+            if let Some(write) = outcome
+                .actions()
+                .iter()
+                .filter_map(HostAction::file)
+                .rfind(|write| write.path == FSTAB)
+            {
                 fstab = Some(write.content.clone());
             }
             steps.push(PlannedStep { name: definition.name, outcome });
         }
         if !stage.run.is_empty() && !refused {
-            let action = HostAction::run(format!("run {}", remote::shell::shell_join(&stage.run)), stage.run.iter().cloned());
-            steps.push(PlannedStep { name: "run", outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]) });
+            let action = HostAction::run(
+                format!("run {}", remote::shell::shell_join(&stage.run)),
+                stage.run.iter().cloned(),
+            );
+            steps.push(PlannedStep {
+                name: "run",
+                outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]),
+            });
         }
         let undo = |definition: &'static step::StepDefinition| {
             let outcome = (definition.plan)(&StepView {
@@ -282,8 +363,8 @@ fn build_host_plan(
     HostPlan { node: node.name.clone(), unknown: None, stages }
 }
 
-/// Adds the markers that the planned writes will set to `pending`, and removes those that the actions will clear, so that later steps plan
-/// with them.
+/// Adds the markers that the planned writes will set to `pending`, and removes those that the
+/// actions will clear, so that later steps plan with them.
 fn update_pending_markers(actions: &[HostAction], pending: &mut BTreeSet<String>) {
     for action in actions {
         pending.extend(action.file().into_iter().flat_map(|file| file.markers.iter().cloned()));
@@ -302,7 +383,14 @@ mod tests {
     impl StepFixture {
         /// Plans a built-in playbook for this world. The tests of the steps use it too.
         pub fn plan_playbook(&self, name: &str, scope: &PlanScope) -> ClusterPlan {
-            build_plan(&crate::playbook::load_embedded_playbook(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
+            build_plan(
+                &crate::playbook::load_embedded_playbook(name).unwrap(),
+                &self.cluster,
+                &self.state,
+                scope,
+                &self.options,
+            )
+            .unwrap()
         }
     }
 
@@ -320,7 +408,8 @@ mod tests {
     fn chunkservers_that_clients_use_restart_one_after_the_other() {
         for names in [&["node3"][..], &["node3", "node4"]] {
             let plan = plan_chunkserver_restart(&mut StepFixture::new(), names);
-            let hosts = plan.hosts.iter().filter(|host| host.has_exclusive_commands_in("chunkservers"));
+            let hosts =
+                plan.hosts.iter().filter(|host| host.has_exclusive_commands_in("chunkservers"));
             assert_eq!(hosts.map(|host| host.node.as_str()).collect::<Vec<_>>(), names);
         }
     }
@@ -331,15 +420,20 @@ mod tests {
         let mut world = StepFixture::new();
         world.facts_mut("node4").node_program.architecture = "s390x".to_owned();
         let plan = plan_chunkserver_restart(&mut world, &["node3", "node4"]);
-        let refused = plan.hosts.iter().filter_map(|host| Some(host.first_refusal()?.2.found.as_str()));
-        assert_eq!(refused.collect::<Vec<_>>(), ["node4 has the CPU architecture s390x, for which this mfsctl has no node program"]);
+        let refused =
+            plan.hosts.iter().filter_map(|host| Some(host.first_refusal()?.2.found.as_str()));
+        assert_eq!(
+            refused.collect::<Vec<_>>(),
+            ["node4 has the CPU architecture s390x, for which this mfsctl has no node program"]
+        );
     }
 
     #[test]
     fn the_master_does_not_wait_for_a_chunkserver_whose_plan_is_refused() {
         let mut world = StepFixture::new();
         world.node_mut("node4").disks[0].device = Some("/dev/missing".into());
-        let plan = world.plan_playbook("provision", &PlanScope::for_stages(&["chunkservers", "joined"]));
+        let plan =
+            world.plan_playbook("provision", &PlanScope::for_stages(&["chunkservers", "joined"]));
         assert!(plan.host("node4").unwrap().first_refusal().is_some());
         let wait = format!("{:?}", plan.host("node1").unwrap().stages[0].steps[0].outcome);
         assert!(wait.contains("node3=") && !wait.contains("node4="), "{wait}");
@@ -350,8 +444,13 @@ mod tests {
     fn a_start_without_the_preferred_master_waits_for_the_other_one() {
         let mut world = StepFixture::new();
         let waits = |world: &StepFixture, hosts: &[&str]| {
-            let plan = world.plan_playbook("start", &PlanScope::for_hosts(hosts.iter().map(|name| (*name).to_owned()), &[]));
-            plan.host("node2").is_some_and(|host| host.has_work_in_stage("serving") && host.has_work_in_stage("connected"))
+            let plan = world.plan_playbook(
+                "start",
+                &PlanScope::for_hosts(hosts.iter().map(|name| (*name).to_owned()), &[]),
+            );
+            plan.host("node2").is_some_and(|host| {
+                host.has_work_in_stage("serving") && host.has_work_in_stage("connected")
+            })
         };
         assert!(!waits(&world, &["node1", "node2"]), "node1 waits");
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
@@ -371,9 +470,19 @@ mod tests {
         world.state.insert("node6".to_owned(), Err("no route".to_owned()));
         assert!(!waits(&world), "there are none");
         let clients = vec!["node7".into()];
-        world.cluster.tenants.push(Tenant { name: "a".into(), folder: "/a".into(), mount: "/mnt/a".into(), clients, ..Tenant::default() });
+        world.cluster.tenants.push(Tenant {
+            name: "a".into(),
+            folder: "/a".into(),
+            mount: "/mnt/a".into(),
+            clients,
+            ..Tenant::default()
+        });
         assert!(waits(&world), "nobody knows whether its folder is there");
-        world.facts_mut("node7").moosefs.mount_space.insert("/mnt/a".into(), Some(FilesystemSpace::default()));
+        world
+            .facts_mut("node7")
+            .moosefs
+            .mount_space
+            .insert("/mnt/a".into(), Some(FilesystemSpace::default()));
         assert!(!waits(&world), "somebody uses it");
     }
 
@@ -381,24 +490,41 @@ mod tests {
     #[test]
     fn provision_before_a_restore_needs_no_active_master() {
         let manual = include_str!("../../docs/disasters.md");
-        let skipped = manual.split_once("--limit masters --skip ").unwrap().1.lines().next().unwrap();
+        let skipped =
+            manual.split_once("--limit masters --skip ").unwrap().1.lines().next().unwrap();
         let hosts = Some(["node1".to_owned(), "node2".to_owned()].into());
-        let scope = PlanScope { hosts, skip: skipped.split(',').map(str::to_owned).collect(), ..PlanScope::default() };
+        let scope = PlanScope {
+            hosts,
+            skip: skipped.split(',').map(str::to_owned).collect(),
+            ..PlanScope::default()
+        };
         let plan = StepFixture::new().plan_playbook("provision", &scope);
-        let waits = |stage: &&PlaybookStage| stage.after.iter().any(|id| id == "serving" || id == "standby");
-        let acts = |stage: &&PlaybookStage| plan.hosts.iter().any(|host| host.has_work_in_stage(&stage.id));
-        let wrong: Vec<&str> = plan.stages.iter().filter(waits).filter(acts).map(|stage| stage.id.as_str()).collect();
+        let waits = |stage: &&PlaybookStage| {
+            stage.after.iter().any(|id| id == "serving" || id == "standby")
+        };
+        let acts = |stage: &&PlaybookStage| {
+            plan.hosts.iter().any(|host| host.has_work_in_stage(&stage.id))
+        };
+        let wrong: Vec<&str> =
+            plan.stages.iter().filter(waits).filter(acts).map(|stage| stage.id.as_str()).collect();
         assert!(wrong.is_empty(), "{wrong:?}");
     }
 
     #[test]
     fn three_machines_are_provisioned_as_chunkservers_with_one_witness() {
-        let inventory = "name: small\nvip: 172.16.0.47\nmasters: {disk: /dev/ubdb}\ndrbd: {secret: drbd-secret}\nmoosefs: {auth: auth-code}\n\
-                         ha: {witness_secret: witness-secret}\nchunkservers: {disks: [/mnt/mfs1]}\nnodes:\n  \
-                         a: {address: 172.16.0.41, roles: [master, metalogger, chunkserver]}\n  \
-                         b: {address: 172.16.0.42, roles: [master, metalogger, chunkserver]}\n  \
-                         c: {address: 172.16.0.43, roles: [chunkserver]}\n";
-        let world = StepFixture::for_cluster(crate::inventory::parse_inventory_text("small.yaml", inventory).unwrap().cluster);
+        let inventory = "name: small\n\
+                         vip: 172.16.0.47\n\
+                         masters: {disk: /dev/ubdb}\n\
+                         drbd: {secret: drbd-secret}\n\
+                         moosefs: {auth: auth-code}\n\
+                         ha: {witness_secret: witness-secret}\n\
+                         chunkservers: {disks: [/mnt/mfs1]}\n\
+                         nodes:\n  a: {address: 172.16.0.41, roles: [master, metalogger, \
+                         chunkserver]}\n  b: {address: 172.16.0.42, roles: [master, metalogger, \
+                         chunkserver]}\n  c: {address: 172.16.0.43, roles: [chunkserver]}\n";
+        let world = StepFixture::for_cluster(
+            crate::inventory::parse_inventory_text("small.yaml", inventory).unwrap().cluster,
+        );
         assert_eq!(world.cluster.ha.witnesses, ["c"]);
         for host in world.plan_playbook("provision", &PlanScope::default()).hosts {
             assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());

@@ -1,4 +1,5 @@
-//! Renders what was discovered about an unmanaged cluster. Start with [`render_discovered_machines`] and [`render_remarks`].
+//! Renders what was discovered about an unmanaged cluster. Start with
+//! [`render_discovered_machines`] and [`render_remarks`].
 
 use indexmap::IndexMap;
 use serde_json::{Value, json};
@@ -12,14 +13,31 @@ use crate::inventory::model::NodeRole;
 /// Renders a table of the discovered machines with their addresses, roles, data disks and mounts.
 pub fn render_discovered_machines(draft: &InventoryDraft, color: bool) -> String {
     let rows = draft.nodes.iter().map(|node| {
-        let paths = node.disks.iter().map(|d| d.path.clone()).chain(node.mounts.iter().map(|m| m.path.clone()));
+        let paths = node
+            .disks
+            .iter()
+            .map(|d| d.path.clone())
+            .chain(node.mounts.iter().map(|m| m.path.clone()));
         let paths: Vec<String> = paths.collect();
-        [node.name.clone(), node.address.to_string(), NodeRole::format_list(&node.roles), paths.join(", ")].map(plain_cell).to_vec()
+        [
+            node.name.clone(),
+            node.address.to_string(),
+            NodeRole::format_list(&node.roles),
+            paths.join(", "),
+        ]
+        .map(plain_cell)
+        .to_vec()
     });
-    table::render_table("Machines", &["name", "address", "roles", "data, mounts"], &rows.collect::<Vec<_>>(), color)
+    table::render_table(
+        "Machines",
+        &["name", "address", "roles", "data, mounts"],
+        &rows.collect::<Vec<_>>(),
+        color,
+    )
 }
 
-/// Renders the remarks grouped by weight, the most serious first. Identical remarks about several machines share one line.
+/// Renders the remarks grouped by weight, the most serious first. Identical remarks about several
+/// machines share one line.
 pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
     let mut text = String::new();
     for (weight, title) in [
@@ -29,7 +47,10 @@ pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
     ] {
         let mut lines: IndexMap<(&str, &str), Vec<&str>> = IndexMap::new();
         for remark in remarks.iter().filter(|r| r.severity == weight) {
-            lines.entry((remark.observation.as_str(), remark.advice.as_str())).or_default().extend(remark.node.as_deref());
+            lines
+                .entry((remark.observation.as_str(), remark.advice.as_str()))
+                .or_default()
+                .extend(remark.node.as_deref());
         }
         if lines.is_empty() {
             continue;
@@ -37,15 +58,24 @@ pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
         text.push_str(&format!("\n{title}:\n"));
         for ((found, then), mut nodes) in lines {
             nodes.sort_unstable();
-            let nodes = if nodes.is_empty() { String::new() } else { format!("{}: ", nodes.join(", ")) };
-            text.push_str(&format!("- {nodes}{}\n    {}\n", sanitize_line(found), sanitize_line(then)));
+            let nodes =
+                if nodes.is_empty() { String::new() } else { format!("{}: ", nodes.join(", ")) };
+            text.push_str(&format!(
+                "- {nodes}{}\n    {}\n",
+                sanitize_line(found),
+                sanitize_line(then)
+            ));
         }
     }
     text
 }
 
 /// Builds the JSON document of a discovered cluster: the inventory, the nodes and the remarks.
-pub fn adoption_json(draft: &InventoryDraft, all_remarks: &[AdoptionRemark], inventory: &str) -> Value {
+pub fn adoption_json(
+    draft: &InventoryDraft,
+    all_remarks: &[AdoptionRemark],
+    inventory: &str,
+) -> Value {
     let weight = |weight| match weight {
         RemarkSeverity::Blocker => "stops",
         RemarkSeverity::Risk => "risk",
@@ -53,8 +83,19 @@ pub fn adoption_json(draft: &InventoryDraft, all_remarks: &[AdoptionRemark], inv
     };
     let remarks: Vec<Value> = all_remarks
         .iter()
-        .map(|r| json!({ "weight": weight(r.severity), "node": r.node, "found": r.observation, "then": r.advice }))
+        .map(|r| {
+            json!({
+                "weight": weight(r.severity),
+                "node": r.node,
+                "found": r.observation,
+                "then": r.advice,
+            })
+        })
         .collect();
-    let nodes: Vec<Value> = draft.nodes.iter().map(|n| json!({ "name": n.name, "address": n.address, "roles": n.roles })).collect();
+    let nodes: Vec<Value> = draft
+        .nodes
+        .iter()
+        .map(|n| json!({ "name": n.name, "address": n.address, "roles": n.roles }))
+        .collect();
     json!({ "inventory": inventory, "nodes": nodes, "remarks": remarks })
 }

@@ -1,4 +1,5 @@
-//! Renders the result of creating or verifying a backup. See [`render_backup_summary`] and [`render_verified_backup`].
+//! Renders the result of creating or verifying a backup. See [`render_backup_summary`] and
+//! [`render_verified_backup`].
 
 use std::path::PathBuf;
 
@@ -22,7 +23,8 @@ pub struct BackupSummary<'a> {
     pub removed: Vec<PathBuf>,
 }
 
-/// Renders the result of a backup: its directory, version, source and size, why it is degraded, and which older backups were removed.
+/// Renders the result of a backup: its directory, version, source and size, why it is degraded, and
+/// which older backups were removed.
 pub fn render_backup_summary(summary: &BackupSummary) -> String {
     let m = summary.manifest;
     let mut text = format!(
@@ -38,7 +40,11 @@ pub fn render_backup_summary(summary: &BackupSummary) -> String {
     }
     text += &format!("\n  {} in {} s", format::format_bytes(summary.bytes), summary.seconds);
     if m.degraded.is_empty() {
-        text += &format!(", with every change since version {} of {}", format::format_number(m.base_version), m.base);
+        text += &format!(
+            ", with every change since version {} of {}",
+            format::format_number(m.base_version),
+            m.base
+        );
     }
     for reason in &m.degraded {
         text += &format!("\n  degraded: {reason}");
@@ -64,7 +70,8 @@ pub fn render_verified_backup(verified: &VerifiedBackup) -> String {
     let m = verified.manifest;
     let proof = verified.restored;
     format!(
-        "{}\n  restored on {} with mfsmaster {}: version {} of file system {}, matching the manifest; temporary files removed",
+        "{}\n  restored on {} with mfsmaster {}: version {} of file system {}, matching the \
+         manifest; temporary files removed",
         verified.backup.display(),
         proof.node,
         proof.mfsmaster,
@@ -87,16 +94,35 @@ mod tests {
     #[test]
     fn json_has_unique_keys_and_both_directories() {
         let manifest = sample_manifest();
-        let proof = RestoreProof { time: "t".into(), node: "node2".into(), mfsmaster: "3.0.117-1".into(), version: 10203 };
+        let proof = RestoreProof {
+            time: "t".into(),
+            node: "node2".into(),
+            mfsmaster: "3.0.117-1".into(),
+            version: 10203,
+        };
         let backup = PathBuf::from("/backup/prod-1");
         let removed = vec![PathBuf::from("/backup/prod-0")];
-        let made =
-            serde_json::to_string(&BackupSummary { backup: backup.clone(), manifest: &manifest, bytes: 5, seconds: 2, removed }).unwrap();
-        let verified = serde_json::to_string(&VerifiedBackup { backup, manifest: &manifest, restored: &proof }).unwrap();
+        let made = serde_json::to_string(&BackupSummary {
+            backup: backup.clone(),
+            manifest: &manifest,
+            bytes: 5,
+            seconds: 2,
+            removed,
+        })
+        .unwrap();
+        let verified = serde_json::to_string(&VerifiedBackup {
+            backup,
+            manifest: &manifest,
+            restored: &proof,
+        })
+        .unwrap();
         for text in [made, verified] {
             assert_eq!(text.matches("\"path\":").count(), 1, "{text}");
             let document: serde_json::Value = serde_json::from_str(&text).unwrap();
-            assert_eq!((document["backup"].as_str(), document["path"].as_str()), (Some("/backup/prod-1"), Some("/data/drbd/mfs")));
+            assert_eq!(
+                (document["backup"].as_str(), document["path"].as_str()),
+                (Some("/backup/prod-1"), Some("/data/drbd/mfs"))
+            );
         }
     }
 
@@ -113,9 +139,16 @@ mod tests {
             })
         };
         let sound = render(&manifest);
-        assert!(sound.contains("with every change since version") && sound.contains("removed /backup/prod-0"), "{sound}");
+        assert!(
+            sound.contains("with every change since version")
+                && sound.contains("removed /backup/prod-0"),
+            "{sound}"
+        );
         manifest.degraded = vec!["behind".into()];
         let degraded = render(&manifest);
-        assert!(!degraded.contains("with every change") && degraded.contains("degraded: behind"), "{degraded}");
+        assert!(
+            !degraded.contains("with every change") && degraded.contains("degraded: behind"),
+            "{degraded}"
+        );
     }
 }

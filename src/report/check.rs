@@ -1,12 +1,14 @@
-//! Output of `mfsctl status --check`: one line and an exit status for Nagios, Icinga and compatible systems. The entry point is
-//! [`render_plugin_output`].
+//! Output of `mfsctl status --check`: one line and an exit status for Nagios, Icinga and compatible
+//! systems. The entry point is [`render_plugin_output`].
 //!
-//! It follows the Monitoring Plugins Development Guidelines: 0 is ok, 1 warning, 2 critical and 3 unknown, and performance data has the
-//! form `| label=value;warn;crit;min;max`.
+//! It follows the Monitoring Plugins Development Guidelines: 0 is ok, 1 warning, 2 critical and 3
+//! unknown, and performance data has the form `| label=value;warn;crit;min;max`.
 
 use super::format::sanitize_line;
 use super::status::health_headline;
-use crate::health::{ClusterReport, Finding, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT, Severity};
+use crate::health::{
+    ClusterReport, Finding, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT, Severity,
+};
 use crate::inventory::model::NodeRole;
 
 /// The result of a monitoring plugin. The discriminants are the conventional exit statuses.
@@ -40,9 +42,12 @@ impl PluginStatus {
 /// Number of findings that the line spells out. The rest are only counted and listed by id.
 const MAX_LISTED_FINDINGS: usize = 3;
 
-/// Returns the plugin status and the output line with its performance data. The worst finding decides; the status is unknown if no node is
-/// reachable.
-pub fn render_plugin_output(report: &ClusterReport, findings: &[Finding]) -> (PluginStatus, String) {
+/// Returns the plugin status and the output line with its performance data. The worst finding
+/// decides; the status is unknown if no node is reachable.
+pub fn render_plugin_output(
+    report: &ClusterReport,
+    findings: &[Finding],
+) -> (PluginStatus, String) {
     let status = if report.nodes.iter().all(|n| !n.reachable) {
         PluginStatus::Unknown
     } else {
@@ -52,14 +57,24 @@ pub fn render_plugin_output(report: &ClusterReport, findings: &[Finding]) -> (Pl
             _ => PluginStatus::Ok,
         }
     };
-    let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Notice).collect();
+    let problems: Vec<&Finding> =
+        findings.iter().filter(|f| f.severity > Severity::Notice).collect();
     let id = |f: &Finding| f.id.unwrap_or(f.rule);
     let mut parts = vec![health_headline(findings)];
-    parts.extend(problems.iter().take(MAX_LISTED_FINDINGS).map(|f| format!("{}: {} [{}]", f.subject, f.message, id(f))));
+    parts.extend(
+        problems
+            .iter()
+            .take(MAX_LISTED_FINDINGS)
+            .map(|f| format!("{}: {} [{}]", f.subject, f.message, id(f))),
+    );
     if problems.len() > MAX_LISTED_FINDINGS {
         let mut rest: Vec<&str> = problems[MAX_LISTED_FINDINGS..].iter().map(|f| id(f)).collect();
         rest.dedup();
-        parts.push(format!("and {} more: {}", problems.len() - MAX_LISTED_FINDINGS, rest.join(", ")));
+        parts.push(format!(
+            "and {} more: {}",
+            problems.len() - MAX_LISTED_FINDINGS,
+            rest.join(", ")
+        ));
     }
     // `|` separates the text from the performance data, so the text must not contain one.
     let summary = sanitize_line(&parts.join("; ")).replace('|', "/");
@@ -77,16 +92,27 @@ pub fn render_plugin_output(report: &ClusterReport, findings: &[Finding]) -> (Pl
 /// Returns the status and the output line for a check that could not be run at all.
 pub fn render_unknown_plugin_output(reason: &str) -> (PluginStatus, String) {
     let words: Vec<&str> = reason.split_whitespace().collect();
-    (PluginStatus::Unknown, format!("MFS {} - {}", PluginStatus::Unknown.label(), sanitize_line(&words.join(" ")).replace('|', "/")))
+    (
+        PluginStatus::Unknown,
+        format!(
+            "MFS {} - {}",
+            PluginStatus::Unknown.label(),
+            sanitize_line(&words.join(" ")).replace('|', "/")
+        ),
+    )
 }
 
-/// Returns the `label=value;warn;crit;min;max` items of the performance data. Unknown values are omitted.
+/// Returns the `label=value;warn;crit;min;max` items of the performance data. Unknown values are
+/// omitted.
 fn performance_data(report: &ClusterReport) -> Vec<String> {
     let reachable = report.nodes.iter().filter(|n| n.reachable).count();
     let mut out = vec![format!("nodes={reachable};{all}:;;0;{all}", all = report.nodes.len())];
     let Some(master) = report.master_report() else { return out };
     let expected = report.with_role(NodeRole::Chunkserver).count();
-    let connected = report.with_role(NodeRole::Chunkserver).filter(|n| report.is_chunkserver_connected(n)).count();
+    let connected = report
+        .with_role(NodeRole::Chunkserver)
+        .filter(|n| report.is_chunkserver_connected(n))
+        .count();
     let total = master.info.total_space;
     let free = master.info.free_bytes();
     let sum = &master.chunks.all;
@@ -95,10 +121,14 @@ fn performance_data(report: &ClusterReport) -> Vec<String> {
     out.push(format!("missing={};;0;0", sum.missing));
     out.push(format!("endangered={};0;;0", sum.endangered));
     out.push(format!("undergoal={};0;;0", sum.undergoal));
-    let [warning, critical] = [SPACE_WARNING_PERCENT, SPACE_CRITICAL_PERCENT].map(|percent| total / 100 * u64::from(percent));
+    let [warning, critical] = [SPACE_WARNING_PERCENT, SPACE_CRITICAL_PERCENT]
+        .map(|percent| total / 100 * u64::from(percent));
     out.push(format!("used={}B;{warning};{critical};0;{total}", total.saturating_sub(free)));
     out.push(format!("files={};;;0", master.info.files));
-    out.push(format!("sessions={};;;0", master.sessions.iter().filter(|s| s.connections > 0).count()));
+    out.push(format!(
+        "sessions={};;;0",
+        master.sessions.iter().filter(|s| s.connections > 0).count()
+    ));
     out.push(format!("metadata_version={}c", master.info.metadata_version));
     out
 }
@@ -130,7 +160,10 @@ mod tests {
         report.master_report_mut().chunks.all.endangered = 2;
         let (status, line) = run_check(&report);
         assert_eq!((status.exit_code(), line.starts_with("MFS WARNING - ")), (1, true), "{line}");
-        assert!(line.contains("endangered=2;0;;0") && line.contains("2 chunks are endangered"), "{line}");
+        assert!(
+            line.contains("endangered=2;0;;0") && line.contains("2 chunks are endangered"),
+            "{line}"
+        );
 
         report.make_unreachable("node3");
         report.make_unreachable("node4");

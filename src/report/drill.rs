@@ -5,16 +5,28 @@ use super::{preflight, switchover};
 use crate::fact::journal::DrillRecord;
 use crate::health::preflight::CheckResult;
 
-/// Renders a drill's checks, the timings of each move, the longest service gap, and the result of the test client's writes.
+/// Renders a drill's checks, the timings of each move, the longest service gap, and the result of
+/// the test client's writes.
 pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: bool) -> String {
-    let mut out = if checks.is_empty() { String::new() } else { preflight::render_check_results("Checks", checks, color) };
-    drill.moves.iter().for_each(|timings| out.push_str(&switchover::render_switchover_timings(timings, color)));
+    let mut out = if checks.is_empty() {
+        String::new()
+    } else {
+        preflight::render_check_results("Checks", checks, color)
+    };
+    drill
+        .moves
+        .iter()
+        .for_each(|timings| out.push_str(&switchover::render_switchover_timings(timings, color)));
     let gap = drill.gap_ms.map_or_else(|| "not measured".to_owned(), format_ms_as_seconds);
     out.push_str(&format!("Longest gap: {gap}\n"));
     match &drill.client {
         None => out.push_str("No client has a mount to write to\n"),
         Some(client) => {
-            let missing = if client.read_back_error.is_some() { "not read back".to_owned() } else { format!("{} missing", client.missing) };
+            let missing = if client.read_back_error.is_some() {
+                "not read back".to_owned()
+            } else {
+                format!("{} missing", client.missing)
+            };
             out.push_str(&format!(
                 "{} wrote {} records to {}: longest write {}, {} failed, {missing}\n",
                 client.node,
@@ -24,8 +36,12 @@ pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: b
                 client.failed
             ));
             if !client.confirmed.is_empty() {
-                let masters: Vec<&str> = client.confirmed.iter().map(|writes| writes.master.as_str()).collect();
-                out.push_str(&format!("The client completed writes through {}\n", masters.join(", then ")));
+                let masters: Vec<&str> =
+                    client.confirmed.iter().map(|writes| writes.master.as_str()).collect();
+                out.push_str(&format!(
+                    "The client completed writes through {}\n",
+                    masters.join(", then ")
+                ));
             }
             if let Some(note) = &client.note {
                 out.push_str(&format!("The client stopped writing: {}\n", sanitize_line(note)));
@@ -49,9 +65,16 @@ mod tests {
             gap_ms: gap,
             ..SwitchoverTimings::default()
         };
-        let client =
-            ClientWriteStats { node: "cl1".into(), mount: "/mnt/mfs".into(), records: 90, longest_ms: 5200, ..ClientWriteStats::default() };
-        let confirmed = ["m1", "m2", "m1"].map(|master| ConfirmedWrites { master: master.into(), records: 20 }).into();
+        let client = ClientWriteStats {
+            node: "cl1".into(),
+            mount: "/mnt/mfs".into(),
+            records: 90,
+            longest_ms: 5200,
+            ..ClientWriteStats::default()
+        };
+        let confirmed = ["m1", "m2", "m1"]
+            .map(|master| ConfirmedWrites { master: master.into(), records: 20 })
+            .into();
         let client = ClientWriteStats { confirmed, ..client };
         let moves = vec![timings("m1", "m2", Some(4800)), timings("m2", "m1", Some(3900))];
         let drill = DrillRecord { crash: false, gap_ms: Some(4800), moves, client: Some(client) };
@@ -69,8 +92,19 @@ mod tests {
 
     #[test]
     fn records_that_were_not_read_back_are_not_reported_as_complete() {
-        let client = ClientWriteStats { records: 90, read_back_error: Some("timeout".into()), ..ClientWriteStats::default() };
-        let report = render_drill_result(&DrillRecord { client: Some(client), ..DrillRecord::default() }, &[], false);
-        assert!(report.contains("0 failed, not read back\n") && !report.contains("missing"), "{report}");
+        let client = ClientWriteStats {
+            records: 90,
+            read_back_error: Some("timeout".into()),
+            ..ClientWriteStats::default()
+        };
+        let report = render_drill_result(
+            &DrillRecord { client: Some(client), ..DrillRecord::default() },
+            &[],
+            false,
+        );
+        assert!(
+            report.contains("0 failed, not read back\n") && !report.contains("missing"),
+            "{report}"
+        );
     }
 }

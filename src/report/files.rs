@@ -1,11 +1,15 @@
-//! Output of the commands that work on files, quotas and the trash. Each function is independent; [`render_file_chunks`] is a typical one.
+//! Output of the commands that work on files, quotas and the trash. Each function is independent;
+//! [`render_file_chunks`] is a typical one.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use jiff::Zoned;
 use moosefs::protocol::ClassFulfillment;
-use moosefs::protocol::files::{ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState, StoragePolicy};
+use moosefs::protocol::files::{
+    ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState,
+    StoragePolicy,
+};
 
 use super::format;
 use super::table::{self, CellTone, TableCell, plain_cell};
@@ -14,7 +18,8 @@ use crate::files::trash::SelectedTrashFile;
 
 /// Formats a Unix time from the master as date and time in the time zone of `zone`.
 pub fn format_master_time(seconds: u32, zone: &Zoned) -> String {
-    let at = jiff::Timestamp::from_second(i64::from(seconds)).map(|t| t.to_zoned(zone.time_zone().clone()));
+    let at = jiff::Timestamp::from_second(i64::from(seconds))
+        .map(|t| t.to_zoned(zone.time_zone().clone()));
     at.map_or_else(|_| "-".to_owned(), |t| t.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
@@ -28,17 +33,25 @@ pub fn format_short_duration(seconds: u64) -> String {
     }
 }
 
-/// Renders deleted files, one per line, with the time until each expires. It is not a table, because one with a hundred thousand rows would
-/// be slow and unreadable.
+/// Renders deleted files, one per line, with the time until each expires. It is not a table,
+/// because one with a hundred thousand rows would be slow and unreadable.
 pub fn render_trash_list(files: &[SelectedTrashFile], now: &Zoned) -> String {
     let mut out = String::new();
     for SelectedTrashFile { file, .. } in files {
         let left = file.expires_at().saturating_sub(now.timestamp().as_second().unsigned_abs());
-        let left = if left == 0 { "now".to_owned() } else { format!("in {}", format_short_duration(left)) };
+        let left = if left == 0 {
+            "now".to_owned()
+        } else {
+            format!("in {}", format_short_duration(left))
+        };
         let number = format!("id:{}", file.inode.0);
         let deleted = format_master_time(file.attr.changed, now);
         let size = format::format_bytes(file.attr.length);
-        let _ = writeln!(out, "{number:<13} deleted {deleted}  gone {left:<8} {size:>9}  {}", path::display_path(&file.path));
+        let _ = writeln!(
+            out,
+            "{number:<13} deleted {deleted}  gone {left:<8} {size:>9}  {}",
+            path::display_path(&file.path)
+        );
     }
     out
 }
@@ -54,19 +67,34 @@ pub fn class_fulfillment_cell(state: ClassFulfillment) -> TableCell {
     (label.to_owned(), tone)
 }
 
-/// Renders a table of deleted files that are still open. Each row is the path, the length, the inode number and the clients that hold the
-/// file.
-pub fn render_sustained_files(rows: &[(Vec<u8>, u64, u32, Vec<String>)], color: bool, width: Option<u16>) -> String {
+/// Renders a table of deleted files that are still open. Each row is the path, the length, the
+/// inode number and the clients that hold the file.
+pub fn render_sustained_files(
+    rows: &[(Vec<u8>, u64, u32, Vec<String>)],
+    color: bool,
+    width: Option<u16>,
+) -> String {
     let rows: Vec<_> = rows
         .iter()
         .map(|(file, length, _, holders)| {
-            vec![plain_cell(path::display_path(file)), plain_cell(format::format_bytes(*length)), plain_cell(holders.join("\n"))]
+            vec![
+                plain_cell(path::display_path(file)),
+                plain_cell(format::format_bytes(*length)),
+                plain_cell(holders.join("\n")),
+            ]
         })
         .collect();
-    table::render_table_within("Deleted files that are still open", &["path", "size", "open on"], &rows, color, width)
+    table::render_table_within(
+        "Deleted files that are still open",
+        &["path", "size", "open on"],
+        &rows,
+        color,
+        width,
+    )
 }
 
-/// Renders a table of usage and limits by directory. A directory with a quota shows only the limited resources, any other shows all.
+/// Renders a table of usage and limits by directory. A directory with a quota shows only the
+/// limited resources, any other shows all.
 pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Option<u16>) -> String {
     let mut rows = Vec::new();
     for (directory, quota) in quotas {
@@ -77,7 +105,9 @@ pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Optio
             ("all replicas", quota.real_size, bytes),
             ("files and directories", quota.inodes, format::format_number as fn(u64) -> String),
         ];
-        let limited = resources.iter().filter(|(_, bound, _)| !quota.has_limits() || bound.soft.or(bound.hard).is_some());
+        let limited = resources
+            .iter()
+            .filter(|(_, bound, _)| !quota.has_limits() || bound.soft.or(bound.hard).is_some());
         for (resource, bound, show) in limited {
             let limit = |limit: Option<u64>| plain_cell(limit.map_or_else(|| "-".to_owned(), show));
             let tone = match bound.used_fraction() {
@@ -94,15 +124,36 @@ pub fn render_quotas(quotas: &[(Vec<u8>, QuotaState)], color: bool, width: Optio
             ]);
         }
     }
-    table::render_table_within("Quotas", &["directory", "resource", "used", "soft limit", "hard limit"], &rows, color, width)
+    table::render_table_within(
+        "Quotas",
+        &["directory", "resource", "used", "soft limit", "hard limit"],
+        &rows,
+        color,
+        width,
+    )
 }
 
-/// Renders a table with the counts and sizes below each directory. `stats` is in the order of `paths`.
-pub fn render_directory_stats(paths: &[Vec<u8>], stats: &[DirStats], color: bool, width: Option<u16>) -> String {
+/// Renders a table with the counts and sizes below each directory. `stats` is in the order of
+/// `paths`.
+pub fn render_directory_stats(
+    paths: &[Vec<u8>],
+    stats: &[DirStats],
+    color: bool,
+    width: Option<u16>,
+) -> String {
     let count = |n: u32| plain_cell(format::format_number(u64::from(n)));
     let row = |(directory, s): (&Vec<u8>, &DirStats)| {
         let bytes = [s.length, s.size, s.real_size].map(|b| plain_cell(format::format_bytes(b)));
-        [vec![plain_cell(path::display_path(directory)), count(s.files), count(s.directories), count(s.chunks)], bytes.to_vec()].concat()
+        [
+            vec![
+                plain_cell(path::display_path(directory)),
+                count(s.files),
+                count(s.directories),
+                count(s.chunks),
+            ],
+            bytes.to_vec(),
+        ]
+        .concat()
     };
     let rows: Vec<_> = paths.iter().zip(stats).map(row).collect();
     table::render_table_within(
@@ -126,12 +177,13 @@ pub fn render_copy_counts(counts: &CopyHistogram, color: bool) -> String {
         let tone = [CellTone::Bad, CellTone::Warn].get(copies).copied().unwrap_or(CellTone::Plain);
         vec![(label, tone), plain_cell(format::format_number(u64::from(*count)))]
     };
-    let rows: Vec<_> = counts.by_copies.iter().enumerate().filter(|(_, count)| **count > 0).map(row).collect();
+    let rows: Vec<_> =
+        counts.by_copies.iter().enumerate().filter(|(_, count)| **count > 0).map(row).collect();
     table::render_table("Chunks", &["replicas", "chunks"], &rows, color)
 }
 
-/// Renders a file's attributes and a table of its chunks with the location of each copy. `node_name` maps a chunkserver's address to its
-/// node.
+/// Renders a file's attributes and a table of its chunks with the location of each copy.
+/// `node_name` maps a chunkserver's address to its node.
 pub fn render_file_chunks(
     path: &[u8],
     entry: &DirectoryEntry,
@@ -149,7 +201,13 @@ pub fn render_file_chunks(
     };
     let size = format::format_bytes(attr.length);
     let changed = format_master_time(attr.modified, zone);
-    let title = format!("{}\n  {size}, {goal}, {}:{} {:04o}, changed {changed}", path::display_path(path), attr.uid, attr.gid, attr.mode);
+    let title = format!(
+        "{}\n  {size}, {goal}, {}:{} {:04o}, changed {changed}",
+        path::display_path(path),
+        attr.uid,
+        attr.gid,
+        attr.mode
+    );
     let row = |chunk: &ChunkCopies| {
         let copy = |copy: &ChunkCopy| {
             let state = match copy.state {
@@ -158,8 +216,14 @@ pub fn render_file_chunks(
                 CopyState::Outdated | CopyState::OutdatedMarkedForRemoval => " (older version)",
                 CopyState::Invalid => " (damaged)",
             };
-            let part = copy.erasure_part().map(|(number, of)| format!(" part {number} ({of} are needed)")).unwrap_or_default();
-            format!("{}{part}{state}", node_name(copy.address).unwrap_or_else(|| copy.address.to_string()))
+            let part = copy
+                .erasure_part()
+                .map(|(number, of)| format!(" part {number} ({of} are needed)"))
+                .unwrap_or_default();
+            format!(
+                "{}{part}{state}",
+                node_name(copy.address).unwrap_or_else(|| copy.address.to_string())
+            )
         };
         let copies: Vec<String> = chunk.copies.iter().map(copy).collect();
         let (label, tone) = match (chunk.chunk, chunk.is_readable()) {
@@ -184,6 +248,9 @@ mod tests {
 
     #[test]
     fn short_durations_use_one_unit() {
-        assert_eq!([5, 300, 7200, 86_400, 172_800, 604_800].map(format_short_duration), ["5s", "5min", "2h", "24h", "2d", "7d"]);
+        assert_eq!(
+            [5, 300, 7200, 86_400, 172_800, 604_800].map(format_short_duration),
+            ["5s", "5min", "2h", "24h", "2d", "7d"]
+        );
     }
 }

@@ -1,11 +1,14 @@
-//! Output of `mfsctl ha status`: the layers of the HA stack on both masters, side by side. The entry point is [`render_ha_status`].
+//! Output of `mfsctl ha status`: the layers of the HA stack on both masters, side by side. The
+//! entry point is [`render_ha_status`].
 
 use serde_json::{Value, json};
 
 use super::format::sanitize_line;
 use super::status::{dash_cell, health_headline, render_findings, text_cell, unknown_cell};
 use super::table::{CellTone, TableCell, named_row, render_table_within};
-use crate::fact::ha_report::{HaReport, MetadataVolumeSpace, SpaceState, TimedSuspension, WitnessVoteState};
+use crate::fact::ha_report::{
+    HaReport, MetadataVolumeSpace, SpaceState, TimedSuspension, WitnessVoteState,
+};
 use crate::health::ha_agent::NamedAgentReport;
 use crate::health::{Finding, Severity, is_healthy};
 use crate::inventory::model::Cluster;
@@ -17,27 +20,48 @@ const ROWS: &[HaStatusRow] = &[
     ("requested role", |_, r| {
         text_cell(
             &r.requested_role,
-            if matches!(r.requested_role.as_str(), "master" | "backup") { CellTone::Plain } else { CellTone::Warn },
+            if matches!(r.requested_role.as_str(), "master" | "backup") {
+                CellTone::Plain
+            } else {
+                CellTone::Warn
+            },
         )
     }),
     ("keepalived", |_, r| unit_state_cell(&r.keepalived)),
-    ("worker", |_, r| if r.busy { text_cell("busy: a change is in progress", CellTone::Warn) } else { unit_state_cell(&r.worker) }),
+    ("worker", |_, r| {
+        if r.busy {
+            text_cell("busy: a change is in progress", CellTone::Warn)
+        } else {
+            unit_state_cell(&r.worker)
+        }
+    }),
     ("HA agent", |_, r| unit_state_cell(&r.agent)),
-    ("DRBD role", |_, r| text_cell(&r.role, if r.role == "Primary" { CellTone::Good } else { CellTone::Plain })),
+    ("DRBD role", |_, r| {
+        text_cell(&r.role, if r.role == "Primary" { CellTone::Good } else { CellTone::Plain })
+    }),
     ("connection", |_, r| match r.lost_seconds {
         Some(seconds) => text_cell(format!("{} for {seconds} s", r.connection), CellTone::Bad),
-        None => text_cell(&r.connection, if r.connection == "Connected" { CellTone::Good } else { CellTone::Bad }),
+        None => text_cell(
+            &r.connection,
+            if r.connection == "Connected" { CellTone::Good } else { CellTone::Bad },
+        ),
     }),
     ("disk / peer disk", |_, r| {
         let good = r.disk == "UpToDate" && r.peer_disk == "UpToDate";
-        text_cell(format!("{} / {}", r.disk, r.peer_disk), if good { CellTone::Good } else { CellTone::Bad })
+        text_cell(
+            format!("{} / {}", r.disk, r.peer_disk),
+            if good { CellTone::Good } else { CellTone::Bad },
+        )
     }),
     ("volume", |_, r| primary_resource_cell(r, r.mounted, "mounted", "not mounted")),
     ("space", |_, r| r.space.as_ref().map_or_else(dash_cell, volume_space_cell)),
-    (
-        "mfsmaster",
-        |_, r| if r.restarting { text_cell("is being restarted", CellTone::Warn) } else { text_cell(&r.master, CellTone::Plain) },
-    ),
+    ("mfsmaster", |_, r| {
+        if r.restarting {
+            text_cell("is being restarted", CellTone::Warn)
+        } else {
+            text_cell(&r.master, CellTone::Plain)
+        }
+    }),
     ("client port", |_, r| primary_resource_cell(r, r.listening, "open", "closed")),
     ("virtual IP", |_, r| primary_resource_cell(r, r.vip, "here", "not here")),
     ("health", |_, r| match r.healthy {
@@ -51,33 +75,63 @@ const ROWS: &[HaStatusRow] = &[
     ("witnesses", |c, r| text_cell(format_witness_votes(c, r), CellTone::Plain)),
 ];
 
-/// Renders a table with a column for each master and a row for each layer of the HA stack, followed by the findings.
-pub fn render_ha_status(cluster: &Cluster, layers: &[NamedAgentReport], findings: &[Finding], color: bool, width: Option<u16>) -> String {
+/// Renders a table with a column for each master and a row for each layer of the HA stack, followed
+/// by the findings.
+pub fn render_ha_status(
+    cluster: &Cluster,
+    layers: &[NamedAgentReport],
+    findings: &[Finding],
+    color: bool,
+    width: Option<u16>,
+) -> String {
     let width = width.map(|w| w.max(60));
     let mut headers = vec!["layer"];
     headers.extend(layers.iter().map(|(node, _)| node.as_str()));
     let row = |(name, read): &HaStatusRow| {
-        named_row(name, layers.iter().map(|(_, r)| r.as_ref().map_or_else(|_| unknown_cell(), |r| read(cluster, r))))
+        named_row(
+            name,
+            layers
+                .iter()
+                .map(|(_, r)| r.as_ref().map_or_else(|_| unknown_cell(), |r| read(cluster, r))),
+        )
     };
     let rows: Vec<Vec<TableCell>> = ROWS.iter().map(row).collect();
-    let title = format!("{}: automatic failover is {}", sanitize_line(&cluster.name), health_headline(findings));
-    render_table_within(&title, &headers, &rows, color, width) + &render_findings(findings, color, usize::from(width.unwrap_or(100)))
+    let title = format!(
+        "{}: automatic failover is {}",
+        sanitize_line(&cluster.name),
+        health_headline(findings)
+    );
+    render_table_within(&title, &headers, &rows, color, width)
+        + &render_findings(findings, color, usize::from(width.unwrap_or(100)))
 }
 
 /// Builds the JSON document of `mfsctl ha status`.
-pub fn ha_status_json(cluster: &Cluster, layers: &[NamedAgentReport], findings: &[Finding]) -> Value {
+pub fn ha_status_json(
+    cluster: &Cluster,
+    layers: &[NamedAgentReport],
+    findings: &[Finding],
+) -> Value {
     let nodes: Vec<Value> = layers
         .iter()
         .map(|(node, r)| match r {
             Ok(report) => json!({ "node": node, "reachable": true, "layers": report }),
-            Err(reason) => json!({ "node": node, "reachable": false, "reason": reason.to_string() }),
+            Err(reason) => {
+                json!({ "node": node, "reachable": false, "reason": reason.to_string() })
+            }
         })
         .collect();
     let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
-    json!({ "format": 1, "cluster": cluster.name, "healthy": is_healthy(findings), "nodes": nodes, "findings": problems })
+    json!({
+        "format": 1,
+        "cluster": cluster.name,
+        "healthy": is_healthy(findings),
+        "nodes": nodes,
+        "findings": problems,
+    })
 }
 
-/// Returns the cell that shows whether a master has claimed the quorum, or could claim it if its peer failed.
+/// Returns the cell that shows whether a master has claimed the quorum, or could claim it if its
+/// peer failed.
 fn quorum_cell(report: &HaReport) -> TableCell {
     let votes = match &report.votes {
         _ if report.holds_votes => return text_cell("claimed by this node", CellTone::Warn),
@@ -87,7 +141,11 @@ fn quorum_cell(report: &HaReport) -> TableCell {
     };
     let free = votes.iter().filter(|(_, vote)| matches!(vote, WitnessVoteState::Free)).count();
     let counts = format!("{free} of {} votes are free", votes.len());
-    if free * 2 > votes.len() { text_cell(format!("available: {counts}"), CellTone::Good) } else { text_cell(counts, CellTone::Warn) }
+    if free * 2 > votes.len() {
+        text_cell(format!("available: {counts}"), CellTone::Good)
+    } else {
+        text_cell(counts, CellTone::Warn)
+    }
 }
 
 /// Returns the cell for a systemd unit's state. Any state but `active` is marked as bad.
@@ -95,10 +153,14 @@ fn unit_state_cell(state: &str) -> TableCell {
     text_cell(state, if state == "active" { CellTone::Good } else { CellTone::Bad })
 }
 
-/// Returns the cell for a resource that only the DRBD Primary should have. A mismatch is marked as bad unless a role change is in progress.
+/// Returns the cell for a resource that only the DRBD Primary should have. A mismatch is marked as
+/// bad unless a role change is in progress.
 fn primary_resource_cell(report: &HaReport, present: bool, yes: &str, no: &str) -> TableCell {
     let consistent = present == (report.role == "Primary") || report.busy;
-    text_cell(if present { yes } else { no }, if consistent { CellTone::Plain } else { CellTone::Bad })
+    text_cell(
+        if present { yes } else { no },
+        if consistent { CellTone::Plain } else { CellTone::Bad },
+    )
 }
 
 /// Returns the cell for the metadata volume's free space, marked if it is low or full.
@@ -118,14 +180,19 @@ fn pause_cell(pause: Option<&TimedSuspension>) -> TableCell {
     text_cell(format!("{} left{by}: {}", pause.format_remaining(), pause.reason), CellTone::Warn)
 }
 
-/// Lists each witness with the state of its vote as one master sees it: free, held by a master, silent, or abstaining.
+/// Lists each witness with the state of its vote as one master sees it: free, held by a master,
+/// silent, or abstaining.
 fn format_witness_votes(cluster: &Cluster, report: &HaReport) -> String {
     let Some(votes) = &report.votes else { return "another query is running".to_owned() };
     if votes.is_empty() {
         return "none".to_owned();
     }
     let name = |address: &std::net::Ipv4Addr| {
-        cluster.nodes.iter().find(|n| n.address == *address).map_or_else(|| address.to_string(), |n| n.name.clone())
+        cluster
+            .nodes
+            .iter()
+            .find(|n| n.address == *address)
+            .map_or_else(|| address.to_string(), |n| n.name.clone())
     };
     let entries = votes.iter().map(|(address, vote)| {
         let vote = match vote {
@@ -148,13 +215,27 @@ mod tests {
     #[test]
     fn both_masters_are_shown_side_by_side_with_findings() {
         let cluster = crate::step::testing::reference_cluster();
-        let active = parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
-        let unfit = parse_ha_report(include_str!("../../tests/fixtures/ha/report-unfit.txt")).unwrap();
+        let active =
+            parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
+        let unfit =
+            parse_ha_report(include_str!("../../tests/fixtures/ha/report-unfit.txt")).unwrap();
         let layers = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Ok(unfit))];
-        insta::assert_snapshot!("layers", render_ha_status(&cluster, &layers, &evaluate_agent_reports(&layers), false, Some(110)));
+        insta::assert_snapshot!(
+            "layers",
+            render_ha_status(&cluster, &layers, &evaluate_agent_reports(&layers), false, Some(110))
+        );
         let document = ha_status_json(&cluster, &layers, &evaluate_agent_reports(&layers));
-        assert_eq!((&document["healthy"], &document["nodes"][0]["layers"]["hold"]["by"]), (&json!(false), &json!("ann@desk")));
-        let lost = [("m1".to_owned(), Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())))];
-        assert!(render_ha_status(&cluster, &lost, &evaluate_agent_reports(&lost), false, None).contains('?'));
+        assert_eq!(
+            (&document["healthy"], &document["nodes"][0]["layers"]["hold"]["by"]),
+            (&json!(false), &json!("ann@desk"))
+        );
+        let lost = [(
+            "m1".to_owned(),
+            Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())),
+        )];
+        assert!(
+            render_ha_status(&cluster, &lost, &evaluate_agent_reports(&lost), false, None)
+                .contains('?')
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Keeps secrets out of all output, including text from nodes that quotes them. [`SecretMasker`] masks known secrets, and
-//! [`mask_values_after_keys`] masks unknown ones.
+//! Keeps secrets out of all output, including text from nodes that quotes them. [`SecretMasker`]
+//! masks known secrets, and [`mask_values_after_keys`] masks unknown ones.
 
 use crate::inventory::model::Cluster;
 use crate::inventory::secret::{MASK, Secret};
@@ -18,7 +18,8 @@ impl SecretMasker {
     }
 
     pub fn from_secrets(mut secrets: Vec<Secret>) -> Self {
-        // Mask the longest first. Otherwise a shorter secret contained in a longer one would leave the rest of that readable.
+        // Mask the longest first. Otherwise a shorter secret contained in a longer one would leave
+        // the rest of that readable.
         secrets.sort_by_key(|s| std::cmp::Reverse(s.expose().len()));
         Self(secrets)
     }
@@ -26,18 +27,22 @@ impl SecretMasker {
     /// Returns `text` with every known secret replaced by [`MASK`].
     pub fn mask(&self, text: &str) -> String {
         let known = self.0.iter().map(Secret::expose).filter(|s| s.len() >= MIN_SECRET_LENGTH);
-        known.fold(text.to_owned(), |text, secret| if text.contains(secret) { text.replace(secret, MASK) } else { text })
+        known.fold(text.to_owned(), |text, secret| {
+            if text.contains(secret) { text.replace(secret, MASK) } else { text }
+        })
     }
 }
 
-/// Keys that precede a secret in the files that mfsctl writes. They are needed because a file on a node may hold an old secret that is not
-/// in the inventory.
+/// Keys that precede a secret in the files that mfsctl writes. They are needed because a file on a
+/// node may hold an old secret that is not in the inventory.
 ///
-/// They also match as suffixes, as in `mfsmd5pass` or `shared-secret`. No key may be a prefix of another.
-pub(super) const SECRET_KEYS: &[&str] = &["password", "md5pass", "auth_code", "auth_pass", "secret"];
+/// They also match as suffixes, as in `mfsmd5pass` or `shared-secret`. No key may be a prefix of
+/// another.
+pub(super) const SECRET_KEYS: &[&str] =
+    &["password", "md5pass", "auth_code", "auth_pass", "secret"];
 
-/// Masks the value after each key such as `password=` or `AUTH_CODE =`, up to the end of the word or quoted text (for `AUTH_CODE`, of the
-/// line).
+/// Masks the value after each key such as `password=` or `AUTH_CODE =`, up to the end of the word
+/// or quoted text (for `AUTH_CODE`, of the line).
 pub fn mask_values_after_keys(text: &str) -> String {
     text.split_inclusive('\n').map(mask_values_in_line).collect()
 }
@@ -47,19 +52,29 @@ fn mask_values_in_line(line: &str) -> String {
     let lower = line.to_ascii_lowercase();
     let mut out = String::new();
     let mut at = 0;
-    while let Some((start, key)) = SECRET_KEYS.iter().filter_map(|k| lower[at..].find(k).map(|i| (at + i, *k))).min() {
+    while let Some((start, key)) =
+        SECRET_KEYS.iter().filter_map(|k| lower[at..].find(k).map(|i| (at + i, *k))).min()
+    {
         // The key may be a plural, as in `EARLIER_SECRETS=`.
         let is_plural = lower[start + key.len()..].starts_with("s=");
         let after = start + key.len() + usize::from(is_plural);
-        let value = after + line[after..].len() - line[after..].trim_start_matches([' ', '\t', '=', ':', '"', '\'']).len();
+        let value = after + line[after..].len()
+            - line[after..].trim_start_matches([' ', '\t', '=', ':', '"', '\'']).len();
         let to_line_end = key == "auth_code";
-        // A quoted shell assignment, or a string in indented JSON, ends at the last quote, whatever it contains.
-        let quote = [("='", '\''), ("\": \"", '"')].into_iter().find(|(opening, _)| line[after..].starts_with(opening));
-        let quoted = quote.and_then(|(_, closing)| line.rfind(closing)).filter(|last| *last >= value);
-        let stops: &[char] = if to_line_end { &['\n', '\r'] } else { &[' ', '\t', ',', '"', '\'', ';', '\n', '\r'] };
-        let end = quoted.unwrap_or_else(|| value + line[value..].find(stops).unwrap_or(line.len() - value));
+        // A quoted shell assignment, or a string in indented JSON, ends at the last quote, whatever
+        // it contains.
+        let quote = [("='", '\''), ("\": \"", '"')]
+            .into_iter()
+            .find(|(opening, _)| line[after..].starts_with(opening));
+        let quoted =
+            quote.and_then(|(_, closing)| line.rfind(closing)).filter(|last| *last >= value);
+        let stops: &[char] =
+            if to_line_end { &['\n', '\r'] } else { &[' ', '\t', ',', '"', '\'', ';', '\n', '\r'] };
+        let end = quoted
+            .unwrap_or_else(|| value + line[value..].find(stops).unwrap_or(line.len() - value));
         out.push_str(&line[at..value]);
-        // A key that is not followed by a separator is part of a longer word, so there is nothing to mask.
+        // A key that is not followed by a separator is part of a longer word, so there is nothing
+        // to mask.
         if value > after && end > value {
             out.push_str(MASK);
         } else {
@@ -83,29 +98,56 @@ mod tests {
 
     #[test]
     fn every_known_secret_is_masked_the_longest_first() {
-        let masker = SecretMasker::from_secrets(vec![Secret::new("abcd"), Secret::new("abcdef"), Secret::new("x")]);
+        let masker = SecretMasker::from_secrets(vec![
+            Secret::new("abcd"),
+            Secret::new("abcdef"),
+            Secret::new("x"),
+        ]);
         assert_eq!(masker.mask("a abcdef b abcd x"), "a ******** b ******** x");
     }
 
     #[test]
     fn parts_of_a_webhook_are_masked_where_they_stand_alone() {
-        let url = Secret::new("https://hooks.example.com/services/T0000/Xy12345678?key=0123456789abcd");
-        let webhook = crate::inventory::model::WebhookConfig { url, token: None, headers: Vec::new() };
-        let notify = crate::inventory::model::NotifyConfig { webhook: Some(webhook), ..Default::default() };
+        let url =
+            Secret::new("https://hooks.example.com/services/T0000/Xy12345678?key=0123456789abcd");
+        let webhook =
+            crate::inventory::model::WebhookConfig { url, token: None, headers: Vec::new() };
+        let notify =
+            crate::inventory::model::NotifyConfig { webhook: Some(webhook), ..Default::default() };
         let masker = SecretMasker::from_secrets(notify.secrets());
-        for text in ["Cannot POST /services/T0000/Xy12345678?key=0123456789abcd", "\"Xy12345678\" is not registered", "bad 0123456789abcd"]
-        {
+        for text in [
+            "Cannot POST /services/T0000/Xy12345678?key=0123456789abcd",
+            "\"Xy12345678\" is not registered",
+            "bad 0123456789abcd",
+        ] {
             let masked = masker.mask(text);
-            assert!(masked.contains("****") && !masked.contains("Xy12345678") && !masked.contains("456789ab"), "{masked}");
+            assert!(
+                masked.contains("****")
+                    && !masked.contains("Xy12345678")
+                    && !masked.contains("456789ab"),
+                "{masked}"
+            );
         }
         assert_eq!(masker.mask("services of hooks.example.com"), "services of hooks.example.com");
     }
 
     #[test]
     fn old_secrets_are_masked_by_their_keys() {
-        let text = "* / rw,password=old,alldirs\nAUTH_CODE = old one\n  shared-secret \"old\";\n auth_pass old\npasswords are fine\nWITNESS_SECRET='o'\nA1_PASSWORD='o l'\\''d'\nX_SECRET=''\nEARLIER_SECRETS='o1 o2'\n";
+        let text = "* / rw,password=old,alldirs\n\
+                    AUTH_CODE = old one\n  shared-secret \"old\";\n auth_pass old\n\
+                    passwords are fine\n\
+                    WITNESS_SECRET='o'\n\
+                    A1_PASSWORD='o l'\\''d'\n\
+                    X_SECRET=''\n\
+                    EARLIER_SECRETS='o1 o2'\n";
         let masked = mask_values_after_keys(text);
-        let expected = "* / rw,password=********,alldirs\nAUTH_CODE = ********\n  shared-secret \"********\";\n auth_pass ********\npasswords are fine\nWITNESS_SECRET='********'\nA1_PASSWORD='********'\nX_SECRET=''\nEARLIER_SECRETS='********'\n";
+        let expected = "* / rw,password=********,alldirs\n\
+                        AUTH_CODE = ********\n  shared-secret \"********\";\n auth_pass ********\n\
+                        passwords are fine\n\
+                        WITNESS_SECRET='********'\n\
+                        A1_PASSWORD='********'\n\
+                        X_SECRET=''\n\
+                        EARLIER_SECRETS='********'\n";
         assert_eq!(masked, expected);
     }
 }

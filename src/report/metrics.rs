@@ -1,8 +1,10 @@
-//! Renders the cluster report as Prometheus metrics (text exposition format 0.0.4) for `mfsctl status --format prometheus` and `mfsctl
-//! exporter`. The entry point is [`render_metrics`].
+//! Renders the cluster report as Prometheus metrics (text exposition format 0.0.4) for
+//! `mfsctl status --format prometheus` and `mfsctl exporter`. The entry point is
+//! [`render_metrics`].
 //!
-//! The output also suits the node exporter's textfile collector, or any scraper that reads files. Names begin with `mfs_`, units are base
-//! units, and a flag is 0 or 1. An unknown value has no sample at all, so that `absent()` and gaps in a graph distinguish it from zero.
+//! The output also suits the node exporter's textfile collector, or any scraper that reads files.
+//! Names begin with `mfs_`, units are base units, and a flag is 0 or 1. An unknown value has no
+//! sample at all, so that `absent()` and gaps in a graph distinguish it from zero.
 
 pub mod exporter;
 
@@ -12,7 +14,9 @@ use std::fmt::Write;
 use agent_status::{GroupCommitState, GroupCommitStatus};
 use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
 
-use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
+use crate::fact::drbd_status::{
+    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole,
+};
 use crate::fact::ha_report::MetadataVolumeSpace;
 use crate::health::job_status::JobStatus;
 use crate::health::warm_standby::WarmStandbyView;
@@ -24,9 +28,15 @@ pub fn render_metrics(report: &ClusterReport, findings: &[Finding]) -> String {
     render_metrics_with(report, findings, None)
 }
 
-/// Renders all metrics, with `placeholder` for unknown values. The manual's reference needs a sample of every metric.
-fn render_metrics_with(report: &ClusterReport, findings: &[Finding], placeholder: Option<f64>) -> String {
-    let mut writer = MetricsWriter { text: String::new(), cluster: report.cluster.clone(), placeholder };
+/// Renders all metrics, with `placeholder` for unknown values. The manual's reference needs a
+/// sample of every metric.
+fn render_metrics_with(
+    report: &ClusterReport,
+    findings: &[Finding],
+    placeholder: Option<f64>,
+) -> String {
+    let mut writer =
+        MetricsWriter { text: String::new(), cluster: report.cluster.clone(), placeholder };
     write_finding_metrics(&mut writer, findings);
     write_node_metrics(&mut writer, report);
     write_master_pair_metrics(&mut writer, report);
@@ -62,8 +72,14 @@ struct MetricsWriter {
 }
 
 impl MetricsWriter {
-    /// Writes a gauge with its samples. Samples without a value are skipped, and nothing is written if none remains.
-    fn write_gauge<'a>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (SampleLabels<'a>, Option<f64>)>) {
+    /// Writes a gauge with its samples. Samples without a value are skipped, and nothing is written
+    /// if none remains.
+    fn write_gauge<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = (SampleLabels<'a>, Option<f64>)>,
+    ) {
         let mut header_written = false;
         for (labels, value) in samples {
             let Some(value) = value.or(self.placeholder) else { continue };
@@ -94,7 +110,8 @@ fn escape_label_value(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
-/// Writes the cluster's overall health and the numbers of findings, by severity and by rule and subject.
+/// Writes the cluster's overall health and the numbers of findings, by severity and by rule and
+/// subject.
 fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
     writer.write_single_gauge(
         "mfs_cluster_healthy",
@@ -102,22 +119,34 @@ fn write_finding_metrics(writer: &mut MetricsWriter, findings: &[Finding]) {
         bool_to_sample(health::is_healthy(findings)),
     );
     let severities = [Severity::Notice, Severity::Warning, Severity::Critical];
-    let count = |severity: Severity| findings.iter().filter(|f| f.severity == severity).count() as f64;
+    let count =
+        |severity: Severity| findings.iter().filter(|f| f.severity == severity).count() as f64;
     let samples = severities.map(|s| (vec![("severity", s.as_str())], Some(count(s))));
     writer.write_gauge("mfs_findings", "Number of health findings, by severity.", samples);
-    // Findings with the same rule, subject and severity form one series, whose value is their number.
+    // Findings with the same rule, subject and severity form one series, whose value is their
+    // number.
     let mut series: BTreeMap<_, f64> = BTreeMap::new();
     for finding in findings.iter().filter(|f| f.severity > Severity::Ok) {
-        *series.entry((finding.rule, finding.subject.as_str(), finding.severity)).or_default() += 1.0;
+        *series.entry((finding.rule, finding.subject.as_str(), finding.severity)).or_default() +=
+            1.0;
     }
-    let labels = |(rule, subject, severity): (_, _, Severity)| vec![("rule", rule), ("severity", severity.as_str()), ("subject", subject)];
+    let labels = |(rule, subject, severity): (_, _, Severity)| {
+        vec![("rule", rule), ("severity", severity.as_str()), ("subject", subject)]
+    };
     let samples = series.into_iter().map(|(key, number)| (labels(key), Some(number)));
-    writer.write_gauge("mfs_finding", "Number of health findings, by rule, severity and subject.", samples);
+    writer.write_gauge(
+        "mfs_finding",
+        "Number of health findings, by rule, severity and subject.",
+        samples,
+    );
 }
 
 /// Writes each node's reachability and clock skew.
 fn write_node_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
-    let samples = report.nodes.iter().map(|n| (vec![("node", n.name.as_str())], Some(bool_to_sample(n.reachable))));
+    let samples = report
+        .nodes
+        .iter()
+        .map(|n| (vec![("node", n.name.as_str())], Some(bool_to_sample(n.reachable))));
     writer.write_gauge("mfs_node_reachable", "Whether mfsctl could reach the node.", samples);
     let skew = report.clock_skew_ms();
     let samples = skew.iter().map(|(node, ms)| (vec![("node", *node)], Some(*ms as f64 / 1000.0)));
@@ -128,11 +157,14 @@ fn write_node_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
     );
 }
 
-/// Writes the state of the virtual IP, DRBD, the metadata volume, mfsmaster and the HA agent on each master.
+/// Writes the state of the virtual IP, DRBD, the metadata volume, mfsmaster and the HA agent on
+/// each master.
 fn write_master_pair_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
     let masters: Vec<&NodeView> = report.with_role(NodeRole::Master).collect();
     let values: [MetricDefinition<NodeView, Option<f64>>; 14] = [
-        ("mfs_vip_present", "Whether the node has the virtual IP.", |n| n.vip_present.map(bool_to_sample)),
+        ("mfs_vip_present", "Whether the node has the virtual IP.", |n| {
+            n.vip_present.map(bool_to_sample)
+        }),
         ("mfs_drbd_primary", "Whether the node is DRBD Primary.", |n| {
             drbd_value(n, |d| bool_to_sample(d.role == DrbdResourceRole::Primary))
         }),
@@ -142,61 +174,109 @@ fn write_master_pair_metrics(writer: &mut MetricsWriter, report: &ClusterReport)
         ("mfs_drbd_standalone", "Whether DRBD no longer tries to connect (StandAlone).", |n| {
             drbd_value(n, |d| bool_to_sample(d.connection == DrbdConnectionState::StandAlone))
         }),
-        ("mfs_drbd_disk_up_to_date", "Whether the node's copy of the metadata volume is UpToDate.", |n| {
-            drbd_value(n, |d| bool_to_sample(d.disk == DrbdDataState::UpToDate))
+        (
+            "mfs_drbd_disk_up_to_date",
+            "Whether the node's copy of the metadata volume is UpToDate.",
+            |n| drbd_value(n, |d| bool_to_sample(d.disk == DrbdDataState::UpToDate)),
+        ),
+        ("mfs_volume_mounted", "Whether the metadata volume is mounted on the node.", |n| {
+            n.volume_mounted.map(bool_to_sample)
         }),
-        ("mfs_volume_mounted", "Whether the metadata volume is mounted on the node.", |n| n.volume_mounted.map(bool_to_sample)),
-        ("mfs_master_running", "Whether mfsmaster runs on the node.", |n| n.master_running.map(bool_to_sample)),
+        ("mfs_master_running", "Whether mfsmaster runs on the node.", |n| {
+            n.master_running.map(bool_to_sample)
+        }),
         ("mfs_takeover_agent_healthy", "Whether the HA agent reports the node as healthy.", |n| {
             n.agent.as_ref().map(|a| bool_to_sample(a.healthy))
         }),
-        ("mfs_drbd_out_of_sync_bytes", "Bytes of the metadata volume that DRBD still has to synchronize with its peer.", |n| {
-            drbd_value(n, |d| d.out_of_sync_kib as f64 * 1024.0)
+        (
+            "mfs_drbd_out_of_sync_bytes",
+            "Bytes of the metadata volume that DRBD still has to synchronize with its peer.",
+            |n| drbd_value(n, |d| d.out_of_sync_kib as f64 * 1024.0),
+        ),
+        (
+            "mfs_drbd_sync_ratio",
+            "Progress of the DRBD resync, from 0 to 1; absent when no resync is running.",
+            |n| n.drbd.as_ref().and_then(|d| d.sync.as_ref()).map(|s| s.percent / 100.0),
+        ),
+        ("mfs_volume_free_bytes", "Free space on the metadata volume, in bytes.", |n| {
+            volume_space_bytes(n, |s| s.free_mib)
         }),
-        ("mfs_drbd_sync_ratio", "Progress of the DRBD resync, from 0 to 1; absent when no resync is running.", |n| {
-            n.drbd.as_ref().and_then(|d| d.sync.as_ref()).map(|s| s.percent / 100.0)
+        ("mfs_volume_size_bytes", "Size of the metadata volume, in bytes.", |n| {
+            volume_space_bytes(n, |s| s.total_mib)
         }),
-        ("mfs_volume_free_bytes", "Free space on the metadata volume, in bytes.", |n| volume_space_bytes(n, |s| s.free_mib)),
-        ("mfs_volume_size_bytes", "Size of the metadata volume, in bytes.", |n| volume_space_bytes(n, |s| s.total_mib)),
-        ("mfs_volume_reserve_bytes", "Space reserved on the metadata volume for release when the volume is full, in bytes.", |n| {
-            volume_space_bytes(n, |s| s.reserve_mib)
-        }),
-        ("mfs_takeover_hold_seconds", "Seconds until paused automatic failover resumes; 0 when it is not paused.", |n| {
-            n.agent.as_ref().map(|a| a.hold.as_ref().map_or(0.0, |h| h.seconds_left as f64))
-        }),
+        (
+            "mfs_volume_reserve_bytes",
+            "Space reserved on the metadata volume for release when the volume is full, in bytes.",
+            |n| volume_space_bytes(n, |s| s.reserve_mib),
+        ),
+        (
+            "mfs_takeover_hold_seconds",
+            "Seconds until paused automatic failover resumes; 0 when it is not paused.",
+            |n| n.agent.as_ref().map(|a| a.hold.as_ref().map_or(0.0, |h| h.seconds_left as f64)),
+        ),
     ];
     for (name, help, value) in values {
-        writer.write_gauge(name, help, masters.iter().map(|n| (vec![("node", n.name.as_str())], value(n))));
+        writer.write_gauge(
+            name,
+            help,
+            masters.iter().map(|n| (vec![("node", n.name.as_str())], value(n))),
+        );
     }
 }
 
 /// Writes whether each master has group commit, and what its flushes cost.
 fn write_group_commit_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
     let metrics: [MetricDefinition<GroupCommitStatus, Option<f64>>; 3] = [
-        ("mfs_group_commit", "Whether the master uses group commit, or would after a promotion.", |status| {
-            Some(bool_to_sample(matches!(status.state, GroupCommitState::Active | GroupCommitState::Ready)))
-        }),
-        ("mfs_changelog_flush_seconds", "The mean duration of a flush of the changelog in the last minute.", |status| {
-            Some(status.recent.latency_ms()? / 1000.0)
-        }),
-        ("mfs_changelog_changes_per_flush", "The mean number of changes that one flush covered in the last minute.", |status| {
-            status.recent.changes_per_flush()
-        }),
+        (
+            "mfs_group_commit",
+            "Whether the master uses group commit, or would after a promotion.",
+            |status| {
+                Some(bool_to_sample(matches!(
+                    status.state,
+                    GroupCommitState::Active | GroupCommitState::Ready
+                )))
+            },
+        ),
+        (
+            "mfs_changelog_flush_seconds",
+            "The mean duration of a flush of the changelog in the last minute.",
+            |status| Some(status.recent.latency_ms()? / 1000.0),
+        ),
+        (
+            "mfs_changelog_changes_per_flush",
+            "The mean number of changes that one flush covered in the last minute.",
+            |status| status.recent.changes_per_flush(),
+        ),
     ];
 
     for (name, help, value) in metrics {
-        writer.write_gauge(name, help, report.group_commit_statuses().map(|(node, status)| (vec![("node", node)], value(status))));
+        writer.write_gauge(
+            name,
+            help,
+            report
+                .group_commit_statuses()
+                .map(|(node, status)| (vec![("node", node)], value(status))),
+        );
     }
 }
 
-/// Writes whether the standby is warm, its state, its load time, and how long clients would wait for it.
+/// Writes whether the standby is warm, its state, its load time, and how long clients would wait
+/// for it.
 fn write_warm_standby_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
     let Some(standby) = WarmStandbyView::of_standby(report) else { return };
     let node = ("node", standby.node.as_str());
     let seconds = |ms: Option<u64>| ms.map(|ms| ms as f64 / 1000.0);
     let values = [
-        ("mfs_standby_warm", "Whether the standby has the metadata in memory.", Some(bool_to_sample(standby.is_warm))),
-        ("mfs_standby_load_seconds", "Time that the standby took to load the metadata, in seconds.", seconds(standby.load_ms)),
+        (
+            "mfs_standby_warm",
+            "Whether the standby has the metadata in memory.",
+            Some(bool_to_sample(standby.is_warm)),
+        ),
+        (
+            "mfs_standby_load_seconds",
+            "Time that the standby took to load the metadata, in seconds.",
+            seconds(standby.load_ms),
+        ),
         (
             "mfs_standby_expected_downtime_seconds",
             "Estimated downtime for clients when the standby takes over, in seconds.",
@@ -207,7 +287,11 @@ fn write_warm_standby_metrics(writer: &mut MetricsWriter, report: &ClusterReport
         writer.write_gauge(name, help, [(vec![node], value)]);
     }
     let labels = vec![node, ("state", standby.state.as_str())];
-    writer.write_gauge("mfs_standby_warm_state", "Always 1; the state label shows why the standby is warm or cold.", [(labels, Some(1.0))]);
+    writer.write_gauge(
+        "mfs_standby_warm_state",
+        "Always 1; the state label shows why the standby is warm or cold.",
+        [(labels, Some(1.0))],
+    );
 }
 
 /// Reads a value from the node's DRBD resource. Returns `None` if its state is not known.
@@ -215,12 +299,14 @@ fn drbd_value(node: &NodeView, value: fn(&DrbdResource) -> f64) -> Option<f64> {
     node.drbd.as_ref().map(value)
 }
 
-/// Reads a size of the metadata volume, which the HA agent reports in MiB, and converts it to bytes.
+/// Reads a size of the metadata volume, which the HA agent reports in MiB, and converts it to
+/// bytes.
 fn volume_space_bytes(node: &NodeView, mib: fn(&MetadataVolumeSpace) -> u64) -> Option<f64> {
     node.agent.as_ref().and_then(|a| a.space.as_ref()).map(|s| mib(s) as f64 * f64::from(1 << 20))
 }
 
-/// Writes what the active mfsmaster reports: its version, resource usage, space, and numbers of files and chunks.
+/// Writes what the active mfsmaster reports: its version, resource usage, space, and numbers of
+/// files and chunks.
 fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
     let info = &master.info;
     let version = master.version.to_string();
@@ -231,11 +317,20 @@ fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
     );
     let sum = &master.chunks.all;
     let values: [(&str, &str, f64); 20] = [
-        ("mfs_metadata_version", "Metadata version (the id of the next change); it must never decrease.", info.metadata_version as f64),
-        ("mfs_master_memory_bytes", "Memory used by the active mfsmaster, in bytes.", info.memory as f64),
+        (
+            "mfs_metadata_version",
+            "Metadata version (the id of the next change); it must never decrease.",
+            info.metadata_version as f64,
+        ),
+        (
+            "mfs_master_memory_bytes",
+            "Memory used by the active mfsmaster, in bytes.",
+            info.memory as f64,
+        ),
         (
             "mfs_master_processor_ratio",
-            "CPU usage of mfsmaster in the last minute, as a fraction of the single CPU core that it can use.",
+            "CPU usage of mfsmaster in the last minute, as a fraction of the single CPU core that \
+             it can use.",
             (info.cpu_system_percent + info.cpu_user_percent) / 100.0,
         ),
         (
@@ -243,24 +338,57 @@ fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
             "Duration of the master's last metadata save, in seconds.",
             f64::from(info.last_save_duration_ms) / 1000.0,
         ),
-        ("mfs_space_total_bytes", "Total capacity of all connected chunkservers, in bytes.", info.total_space as f64),
-        ("mfs_space_available_bytes", "Free space available to clients, in bytes.", info.available_space as f64),
-        ("mfs_trash_bytes", "Total length of the files in the trash, in bytes.", info.trash_space as f64),
+        (
+            "mfs_space_total_bytes",
+            "Total capacity of all connected chunkservers, in bytes.",
+            info.total_space as f64,
+        ),
+        (
+            "mfs_space_available_bytes",
+            "Free space available to clients, in bytes.",
+            info.available_space as f64,
+        ),
+        (
+            "mfs_trash_bytes",
+            "Total length of the files in the trash, in bytes.",
+            info.trash_space as f64,
+        ),
         ("mfs_trash_files", "Number of files in the trash.", f64::from(info.trash_files)),
-        ("mfs_sustained_bytes", "Total length of deleted files that are still open, in bytes.", info.sustained_space as f64),
-        ("mfs_sustained_files", "Number of deleted files that are still open.", f64::from(info.sustained_files)),
+        (
+            "mfs_sustained_bytes",
+            "Total length of deleted files that are still open, in bytes.",
+            info.sustained_space as f64,
+        ),
+        (
+            "mfs_sustained_files",
+            "Number of deleted files that are still open.",
+            f64::from(info.sustained_files),
+        ),
         ("mfs_inodes", "Number of inodes in the file system.", f64::from(info.inodes)),
-        ("mfs_directories", "Number of directories in the file system.", f64::from(info.directories)),
+        (
+            "mfs_directories",
+            "Number of directories in the file system.",
+            f64::from(info.directories),
+        ),
         ("mfs_files", "Number of files in the file system.", f64::from(info.files)),
         ("mfs_chunks", "Number of chunks, excluding deleted chunks.", sum.live_chunks() as f64),
         ("mfs_chunks_missing", "Number of chunks without any replica.", sum.missing as f64),
-        ("mfs_chunks_endangered", "Number of chunks with only one replica left and a goal above 1.", sum.endangered as f64),
+        (
+            "mfs_chunks_endangered",
+            "Number of chunks with only one replica left and a goal above 1.",
+            sum.endangered as f64,
+        ),
         (
             "mfs_chunks_undergoal",
-            "Number of chunks with fewer replicas than their goal, excluding missing and endangered chunks.",
+            "Number of chunks with fewer replicas than their goal, excluding missing and \
+             endangered chunks.",
             sum.undergoal as f64,
         ),
-        ("mfs_chunks_overgoal", "Number of chunks with more replicas than their goal.", sum.overgoal as f64),
+        (
+            "mfs_chunks_overgoal",
+            "Number of chunks with more replicas than their goal.",
+            sum.overgoal as f64,
+        ),
         ("mfs_chunks_single_copy", "Number of chunks with goal 1.", sum.single_copy as f64),
         (
             "mfs_chunk_counters_settled",
@@ -272,112 +400,199 @@ fn write_mfsmaster_metrics(writer: &mut MetricsWriter, master: &MasterReport) {
         writer.write_single_gauge(name, help, value);
     }
     let stored = info.last_save_time.map(f64::from);
-    writer.write_gauge("mfs_metadata_stored_timestamp_seconds", "Unix time of the master's last metadata save.", [(vec![], stored)]);
+    writer.write_gauge(
+        "mfs_metadata_stored_timestamp_seconds",
+        "Unix time of the master's last metadata save.",
+        [(vec![], stored)],
+    );
 }
 
 /// Writes the state and usage of each chunkserver as the master sees it.
-fn write_chunkserver_metrics(writer: &mut MetricsWriter, report: &ClusterReport, master: &MasterReport) {
-    let names: Vec<(String, String)> = master.chunkservers.iter().map(|s| (report.name_of(s.address), s.id.to_string())).collect();
+fn write_chunkserver_metrics(
+    writer: &mut MetricsWriter,
+    report: &ClusterReport,
+    master: &MasterReport,
+) {
+    let names: Vec<(String, String)> =
+        master.chunkservers.iter().map(|s| (report.name_of(s.address), s.id.to_string())).collect();
     let labels = |at: usize| vec![("node", names[at].0.as_str()), ("id", names[at].1.as_str())];
     let values: [MetricDefinition<ChunkserverInfo, f64>; 7] = [
-        ("mfs_chunkserver_connected", "Whether the chunkserver is connected to the master.", |s| bool_to_sample(s.connected)),
+        ("mfs_chunkserver_connected", "Whether the chunkserver is connected to the master.", |s| {
+            bool_to_sample(s.connected)
+        }),
         (
             "mfs_chunkserver_maintenance",
-            "Whether the chunkserver is in maintenance mode, in which going offline starts no replication.",
+            "Whether the chunkserver is in maintenance mode, in which going offline starts no \
+             replication.",
             |s| bool_to_sample(s.maintenance != MaintenanceMode::Off),
         ),
-        ("mfs_chunkserver_used_bytes", "Used space on the chunkserver's disks, in bytes.", |s| s.used as f64),
-        ("mfs_chunkserver_size_bytes", "Total capacity of the chunkserver's disks, in bytes.", |s| s.total as f64),
-        ("mfs_chunkserver_chunks", "Number of chunks on the chunkserver.", |s| f64::from(s.chunks)),
-        ("mfs_chunkserver_removal_chunks", "Number of chunks on the chunkserver's disks that are marked for removal.", |s| {
-            f64::from(s.removal_chunks)
+        ("mfs_chunkserver_used_bytes", "Used space on the chunkserver's disks, in bytes.", |s| {
+            s.used as f64
         }),
-        ("mfs_chunkserver_queue_operations", "Number of operations in the chunkserver's queue.", |s| f64::from(s.queue)),
+        (
+            "mfs_chunkserver_size_bytes",
+            "Total capacity of the chunkserver's disks, in bytes.",
+            |s| s.total as f64,
+        ),
+        ("mfs_chunkserver_chunks", "Number of chunks on the chunkserver.", |s| f64::from(s.chunks)),
+        (
+            "mfs_chunkserver_removal_chunks",
+            "Number of chunks on the chunkserver's disks that are marked for removal.",
+            |s| f64::from(s.removal_chunks),
+        ),
+        (
+            "mfs_chunkserver_queue_operations",
+            "Number of operations in the chunkserver's queue.",
+            |s| f64::from(s.queue),
+        ),
     ];
     for (name, help, value) in values {
-        writer.write_gauge(name, help, master.chunkservers.iter().enumerate().map(|(at, s)| (labels(at), Some(value(s)))));
+        writer.write_gauge(
+            name,
+            help,
+            master.chunkservers.iter().enumerate().map(|(at, s)| (labels(at), Some(value(s)))),
+        );
     }
-    // A chunkserver of the inventory that never connected is not in the master's list, but must still appear in the metrics.
-    let unseen = report.with_role(NodeRole::Chunkserver).filter(|n| report.chunkserver(n).is_none());
+    // A chunkserver of the inventory that never connected is not in the master's list, but must
+    // still appear in the metrics.
+    let unseen =
+        report.with_role(NodeRole::Chunkserver).filter(|n| report.chunkserver(n).is_none());
     let samples = unseen.map(|n| (vec![("node", n.name.as_str())], Some(1.0)));
     writer.write_gauge(
         "mfs_chunkserver_unknown",
-        "1 for each chunkserver in the inventory that is not registered with the master; otherwise absent.",
+        "1 for each chunkserver in the inventory that is not registered with the master; otherwise \
+         absent.",
         samples,
     );
 }
 
-/// Writes whether each metalogger is connected, the operation counts of clients, and the numbers of sessions.
-fn write_metalogger_and_client_metrics(writer: &mut MetricsWriter, report: &ClusterReport, master: &MasterReport) {
-    let samples = report
-        .with_role(NodeRole::Metalogger)
-        .map(|n| (vec![("node", n.name.as_str())], Some(bool_to_sample(report.metalogger(n).is_some()))));
-    writer.write_gauge("mfs_metalogger_connected", "Whether the metalogger is connected to the master.", samples);
+/// Writes whether each metalogger is connected, the operation counts of clients, and the numbers of
+/// sessions.
+fn write_metalogger_and_client_metrics(
+    writer: &mut MetricsWriter,
+    report: &ClusterReport,
+    master: &MasterReport,
+) {
+    let samples = report.with_role(NodeRole::Metalogger).map(|n| {
+        (vec![("node", n.name.as_str())], Some(bool_to_sample(report.metalogger(n).is_some())))
+    });
+    writer.write_gauge(
+        "mfs_metalogger_connected",
+        "Whether the metalogger is connected to the master.",
+        samples,
+    );
     let mut operations: BTreeMap<&str, u64> = BTreeMap::new();
     for session in &master.sessions {
         // Machines outside the inventory share one series, because there may be thousands.
-        let node = report.with_role(NodeRole::Client).find(|node| report.is_source_address(node, session.address));
-        *operations.entry(node.map_or("other", |node| node.name.as_str())).or_default() += session.operations.0;
+        let node = report
+            .with_role(NodeRole::Client)
+            .find(|node| report.is_source_address(node, session.address));
+        *operations.entry(node.map_or("other", |node| node.name.as_str())).or_default() +=
+            session.operations.0;
     }
-    let samples = operations.into_iter().map(|(node, count)| (vec![("node", node)], Some(count as f64)));
+    let samples =
+        operations.into_iter().map(|(node, count)| (vec![("node", node)], Some(count as f64)));
     writer.write_gauge(
         "mfs_client_operations_total",
-        "Number of operations that clients have requested from the master since the start of the hour.",
+        "Number of operations that clients have requested from the master since the start of the \
+         hour.",
         samples,
     );
     let live = master.sessions.iter().filter(|s| s.connections > 0).count();
     writer.write_single_gauge("mfs_sessions", "Number of connected client sessions.", live as f64);
-    writer.write_single_gauge("mfs_sessions_away", "Number of disconnected client sessions.", (master.sessions.len() - live) as f64);
+    writer.write_single_gauge(
+        "mfs_sessions_away",
+        "Number of disconnected client sessions.",
+        (master.sessions.len() - live) as f64,
+    );
 }
 
-/// Returns the average duration of a disk operation in seconds, or `None` if there was no operation.
+/// Returns the average duration of a disk operation in seconds, or `None` if there was no
+/// operation.
 fn average_seconds(timed: protocol::LatencyStats) -> Option<f64> {
     timed.average_micros().map(|micros| micros as f64 / 1e6)
 }
 
 /// Writes the health, usage and latencies of each chunkserver disk.
 fn write_disk_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
-    let all: Vec<(&str, &protocol::ChunkserverDisk)> =
-        report.nodes.iter().flat_map(|n| n.disks.iter().flatten().map(|d| (n.name.as_str(), d))).collect();
+    let all: Vec<(&str, &protocol::ChunkserverDisk)> = report
+        .nodes
+        .iter()
+        .flat_map(|n| n.disks.iter().flatten().map(|d| (n.name.as_str(), d)))
+        .collect();
     let values: [MetricDefinition<protocol::ChunkserverDisk, Option<f64>>; 8] = [
-        ("mfs_disk_ok", "Whether a chunkserver's disk works without errors.", |d| Some(bool_to_sample(d.is_ok()))),
-        ("mfs_disk_used_bytes", "Used space on the chunkserver disk, in bytes.", |d| d.has_known_space().then_some(d.used as f64)),
-        ("mfs_disk_size_bytes", "Capacity of the chunkserver disk, in bytes.", |d| d.has_known_space().then_some(d.total as f64)),
-        ("mfs_disk_chunks", "Number of chunks on the chunkserver disk.", |d| Some(f64::from(d.chunks))),
-        ("mfs_disk_read_seconds", "Average read latency of the chunkserver disk in the last minute, in seconds.", |d| {
-            average_seconds(d.last_minute_io.read)
+        ("mfs_disk_ok", "Whether a chunkserver's disk works without errors.", |d| {
+            Some(bool_to_sample(d.is_ok()))
         }),
-        ("mfs_disk_write_seconds", "Average write latency of the chunkserver disk in the last minute, in seconds.", |d| {
-            average_seconds(d.last_minute_io.write)
+        ("mfs_disk_used_bytes", "Used space on the chunkserver disk, in bytes.", |d| {
+            d.has_known_space().then_some(d.used as f64)
         }),
-        ("mfs_disk_fsync_seconds", "Average fsync latency of the chunkserver disk in the last minute, in seconds.", |d| {
-            average_seconds(d.last_minute_io.fsync)
+        ("mfs_disk_size_bytes", "Capacity of the chunkserver disk, in bytes.", |d| {
+            d.has_known_space().then_some(d.total as f64)
         }),
-        ("mfs_disk_moved_bytes_last_minute", "Bytes read from and written to the chunkserver disk in the last minute.", |d| {
-            d.has_known_space().then_some((d.last_minute_io.bytes_read + d.last_minute_io.bytes_written) as f64)
+        ("mfs_disk_chunks", "Number of chunks on the chunkserver disk.", |d| {
+            Some(f64::from(d.chunks))
         }),
+        (
+            "mfs_disk_read_seconds",
+            "Average read latency of the chunkserver disk in the last minute, in seconds.",
+            |d| average_seconds(d.last_minute_io.read),
+        ),
+        (
+            "mfs_disk_write_seconds",
+            "Average write latency of the chunkserver disk in the last minute, in seconds.",
+            |d| average_seconds(d.last_minute_io.write),
+        ),
+        (
+            "mfs_disk_fsync_seconds",
+            "Average fsync latency of the chunkserver disk in the last minute, in seconds.",
+            |d| average_seconds(d.last_minute_io.fsync),
+        ),
+        (
+            "mfs_disk_moved_bytes_last_minute",
+            "Bytes read from and written to the chunkserver disk in the last minute.",
+            |d| {
+                d.has_known_space().then_some(
+                    (d.last_minute_io.bytes_read + d.last_minute_io.bytes_written) as f64,
+                )
+            },
+        ),
     ];
     for (name, help, value) in values {
-        writer.write_gauge(name, help, all.iter().map(|(node, d)| (vec![("node", *node), ("path", d.path.as_str())], value(d))));
+        writer.write_gauge(
+            name,
+            help,
+            all.iter()
+                .map(|(node, d)| (vec![("node", *node), ("path", d.path.as_str())], value(d))),
+        );
     }
 }
 
-/// Writes the results of the scheduled jobs. Their label is `name`, because Prometheus itself sets `job`.
+/// Writes the results of the scheduled jobs. Their label is `name`, because Prometheus itself sets
+/// `job`.
 fn write_job_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
     let statuses = report.job_statuses();
     let values: [MetricDefinition<JobStatus, Option<f64>>; 4] = [
-        ("mfs_job_last_success_timestamp_seconds", "Unix time of the scheduled job's last successful run.", |s| {
-            Some(s.last_success()?.time as f64)
-        }),
-        ("mfs_job_duration_seconds", "Duration of the scheduled job's last successful run, in seconds.", |s| {
-            Some(s.last_success()?.duration_ms as f64 / 1000.0)
-        }),
-        ("mfs_job_failures", "Number of failed runs of the scheduled job since its last success.", |s| {
-            Some(s.record.as_ref()?.failures.into())
-        }),
-        ("mfs_job_period_seconds", "Longest interval between two scheduled runs of the job, in seconds.", |s| {
-            Some(s.job.schedule.period() as f64)
-        }),
+        (
+            "mfs_job_last_success_timestamp_seconds",
+            "Unix time of the scheduled job's last successful run.",
+            |s| Some(s.last_success()?.time as f64),
+        ),
+        (
+            "mfs_job_duration_seconds",
+            "Duration of the scheduled job's last successful run, in seconds.",
+            |s| Some(s.last_success()?.duration_ms as f64 / 1000.0),
+        ),
+        (
+            "mfs_job_failures",
+            "Number of failed runs of the scheduled job since its last success.",
+            |s| Some(s.record.as_ref()?.failures.into()),
+        ),
+        (
+            "mfs_job_period_seconds",
+            "Longest interval between two scheduled runs of the job, in seconds.",
+            |s| Some(s.job.schedule.period() as f64),
+        ),
     ];
     for (name, help, value) in values {
         let samples = statuses.iter().map(|status| {
@@ -399,7 +614,11 @@ fn write_mount_metrics(writer: &mut MetricsWriter, report: &ClusterReport) {
         let up = m.mounted.map(|mounted| bool_to_sample(mounted && m.responds != Some(false)));
         (vec![("node", n.name.as_str()), ("path", m.path.as_str())], up)
     });
-    writer.write_gauge("mfs_mount_up", "Whether a client mount defined in the inventory is mounted and responds.", samples);
+    writer.write_gauge(
+        "mfs_mount_up",
+        "Whether a client mount defined in the inventory is mounted and responds.",
+        samples,
+    );
 }
 
 #[cfg(test)]
@@ -412,8 +631,8 @@ mod tests {
     use crate::health::testing::healthy_report;
     use crate::health::{MasterQueryResult, evaluate_health};
 
-    /// Parses metrics text as a scraper does and returns its series. Asserts that each family appears once, with help and type before its
-    /// samples, and that no series is repeated.
+    /// Parses metrics text as a scraper does and returns its series. Asserts that each family
+    /// appears once, with help and type before its samples, and that no series is repeated.
     fn parse_series(text: &str) -> BTreeSet<String> {
         let mut families = BTreeSet::new();
         let mut series = BTreeSet::new();
@@ -459,10 +678,24 @@ mod tests {
         let text = render_valid_metrics(&report);
         let series = parse_series(&text);
         let of = |name: &str| series.iter().filter(|s| s.starts_with(&format!("{name}{{"))).count();
-        assert_eq!((of("mfs_node_reachable"), of("mfs_vip_present"), of("mfs_drbd_primary"), of("mfs_mount_up")), (8, 1, 1, 2));
-        assert_eq!((of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")), (0, 0, 0));
+        assert_eq!(
+            (
+                of("mfs_node_reachable"),
+                of("mfs_vip_present"),
+                of("mfs_drbd_primary"),
+                of("mfs_mount_up")
+            ),
+            (8, 1, 1, 2)
+        );
+        assert_eq!(
+            (of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")),
+            (0, 0, 0)
+        );
         assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0"), "{text}");
-        assert!(text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"), "{text}");
+        assert!(
+            text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -473,7 +706,8 @@ mod tests {
         let text = render_valid_metrics(&report);
         assert_eq!(
             text.lines()
-                .filter(|line| line.starts_with("mfs_group_commit") || (line.contains("_flush") && !line.starts_with('#')))
+                .filter(|line| line.starts_with("mfs_group_commit")
+                    || (line.contains("_flush") && !line.starts_with('#')))
                 .collect::<Vec<_>>(),
             [
                 r#"mfs_group_commit{cluster="reference",node="node1"} 1"#,
@@ -490,7 +724,9 @@ mod tests {
         report.set_warm_status("node2", agent_status::WarmStandbyState::Warm, Some(13_500));
         let text = render_valid_metrics(&report);
         assert_eq!(
-            text.lines().filter(|line| line.contains("_standby_") && !line.starts_with('#')).collect::<Vec<_>>(),
+            text.lines()
+                .filter(|line| line.contains("_standby_") && !line.starts_with('#'))
+                .collect::<Vec<_>>(),
             [
                 r#"mfs_standby_warm{cluster="reference",node="node2"} 1"#,
                 r#"mfs_standby_load_seconds{cluster="reference",node="node2"} 13.5"#,
@@ -503,7 +739,8 @@ mod tests {
     #[test]
     fn label_values_are_escaped() {
         let mut report = healthy_report();
-        report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/a\"} 1\nevil{x=\"\\".to_owned();
+        report.node_mut("node3").disks.as_mut().unwrap()[0].path =
+            "/a\"} 1\nevil{x=\"\\".to_owned();
         let text = render_valid_metrics(&report);
         assert!(text.contains(r#"path="/a\"} 1\nevil{x=\"\\"} 1"#), "{text}");
     }
@@ -516,7 +753,10 @@ mod tests {
         disks.iter_mut().for_each(|d| d.damaged = true);
         disks[1].path = "/mnt/mfs2/".to_owned();
         let text = render_valid_metrics(&report);
-        assert!(text.contains("rule=\"disks\",severity=\"critical\",subject=\"node3\"} 2"), "{text}");
+        assert!(
+            text.contains("rule=\"disks\",severity=\"critical\",subject=\"node3\"} 2"),
+            "{text}"
+        );
     }
 
     #[test]
@@ -530,9 +770,16 @@ mod tests {
             interval: 60.0,
         };
         let text = exporter::render_exporter_metrics(&stats);
-        assert!(text.contains("# TYPE mfs_exporter_gathers_total counter\nmfs_exporter_gathers_total{cluster=\"a\\\"b\"} 3\n"), "{text}");
         assert!(
-            text.contains("mfs_exporter_snapshot_age_seconds{cluster=\"a\\\"b\"} 1.5\n") && !text.contains("gather_duration"),
+            text.contains(
+                "# TYPE mfs_exporter_gathers_total counter\n\
+                 mfs_exporter_gathers_total{cluster=\"a\\\"b\"} 3\n"
+            ),
+            "{text}"
+        );
+        assert!(
+            text.contains("mfs_exporter_snapshot_age_seconds{cluster=\"a\\\"b\"} 1.5\n")
+                && !text.contains("gather_duration"),
             "{text}"
         );
     }
@@ -544,7 +791,9 @@ mod tests {
     }
 
     fn is_metric_name(word: &str) -> bool {
-        word.strip_prefix("mfs_").is_some_and(|rest| rest.chars().all(|c| c.is_ascii_lowercase() || c == '_' || c.is_ascii_digit()))
+        word.strip_prefix("mfs_").is_some_and(|rest| {
+            rest.chars().all(|c| c.is_ascii_lowercase() || c == '_' || c.is_ascii_digit())
+        })
     }
 
     /// Returns the metric names that a PromQL expression uses.
@@ -556,45 +805,88 @@ mod tests {
     #[test]
     fn shipped_dashboard_and_rules_use_only_existing_metrics() {
         let declared = declared_metric_names();
-        let emitted: BTreeSet<String> =
-            parse_series(&render_valid_metrics(&healthy_report())).iter().map(|s| s.split('{').next().unwrap().to_owned()).collect();
-        assert!(emitted.len() > 40 && emitted.is_subset(&declared), "{:?}", emitted.difference(&declared).collect::<Vec<_>>());
+        let emitted: BTreeSet<String> = parse_series(&render_valid_metrics(&healthy_report()))
+            .iter()
+            .map(|s| s.split('{').next().unwrap().to_owned())
+            .collect();
+        assert!(
+            emitted.len() > 40 && emitted.is_subset(&declared),
+            "{:?}",
+            emitted.difference(&declared).collect::<Vec<_>>()
+        );
 
-        let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../monitoring/grafana/mfsctl.json")).unwrap();
+        let dashboard: serde_json::Value =
+            serde_json::from_str(include_str!("../../monitoring/grafana/mfsctl.json")).unwrap();
         let panels = dashboard["panels"].as_array().unwrap();
-        // With a range query these panels would show the last value, however long ago the exporter stopped.
-        for panel in panels.iter().filter(|p| matches!(p["type"].as_str(), Some("stat" | "bargauge" | "table"))) {
-            assert!(panel["targets"].as_array().unwrap().iter().all(|t| t["instant"] == true), "{}", panel["title"]);
+        // With a range query these panels would show the last value, however long ago the exporter
+        // stopped.
+        for panel in panels
+            .iter()
+            .filter(|p| matches!(p["type"].as_str(), Some("stat" | "bargauge" | "table")))
+        {
+            assert!(
+                panel["targets"].as_array().unwrap().iter().all(|t| t["instant"] == true),
+                "{}",
+                panel["title"]
+            );
         }
         let targets = panels.iter().flat_map(|p| p["targets"].as_array().into_iter().flatten());
-        let mut expressions: Vec<String> = targets.map(|t| t["expr"].as_str().unwrap().to_owned()).collect();
-        expressions
-            .extend(dashboard["templating"]["list"].as_array().unwrap().iter().filter_map(|v| Some(v["definition"].as_str()?.to_owned())));
+        let mut expressions: Vec<String> =
+            targets.map(|t| t["expr"].as_str().unwrap().to_owned()).collect();
+        expressions.extend(
+            dashboard["templating"]["list"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter_map(|v| Some(v["definition"].as_str()?.to_owned())),
+        );
         let ids: BTreeSet<u64> = panels.iter().map(|p| p["id"].as_u64().unwrap()).collect();
         assert_eq!(ids.len(), panels.len(), "ids of panels are unique");
         let shown: BTreeSet<String> = expressions.iter().flat_map(|e| metric_names_in(e)).collect();
-        assert!(expressions.iter().all(|e| !metric_names_in(e).is_empty()) && shown.len() > 30, "{shown:?}");
+        assert!(
+            expressions.iter().all(|e| !metric_names_in(e).is_empty()) && shown.len() > 30,
+            "{shown:?}"
+        );
 
-        let rules: serde_yaml::Value = serde_yaml::from_str(include_str!("../../monitoring/prometheus/mfsctl.rules.yml")).unwrap();
+        let rules: serde_yaml::Value =
+            serde_yaml::from_str(include_str!("../../monitoring/prometheus/mfsctl.rules.yml"))
+                .unwrap();
         let rules = rules["groups"][0]["rules"].as_sequence().unwrap();
         let mut names = BTreeSet::new();
         let mut alerted = BTreeSet::new();
         for rule in rules {
             let name = rule["alert"].as_str().unwrap();
             assert!(names.insert(name), "{name} stands twice");
-            assert!(matches!(rule["labels"]["severity"].as_str(), Some("critical" | "warning")), "{name}");
-            assert!(rule["annotations"]["summary"].as_str().is_some_and(|s| !s.is_empty()), "{name}");
+            assert!(
+                matches!(rule["labels"]["severity"].as_str(), Some("critical" | "warning")),
+                "{name}"
+            );
+            assert!(
+                rule["annotations"]["summary"].as_str().is_some_and(|s| !s.is_empty()),
+                "{name}"
+            );
             let expression = rule["expr"].as_str().unwrap();
             let used = metric_names_in(expression);
             // Two exporters, or one exporter and a textfile, collect at different times.
-            assert!(!expression.contains("sum by (cluster)"), "{name}: nodes are summed within one exporter");
-            // `MfsctlFileOld` uses a metric of the node exporter, to detect that the textfile is no longer written.
+            assert!(
+                !expression.contains("sum by (cluster)"),
+                "{name}: nodes are summed within one exporter"
+            );
+            // `MfsctlFileOld` uses a metric of the node exporter, to detect that the textfile is no
+            // longer written.
             assert!(!used.is_empty() || name == "MfsctlFileOld", "{name}");
             if used.iter().any(|metric| metric == "mfs_master_up" || metric == "mfs_vip_present") {
-                assert_eq!(rule["for"].as_str(), Some("2m"), "{name}: a gathering in a takeover is shown for a minute and longer");
+                assert_eq!(
+                    rule["for"].as_str(),
+                    Some("2m"),
+                    "{name}: a gathering in a takeover is shown for a minute and longer"
+                );
             }
             if name == "MooseFSMetadataWentBack" {
-                assert!(expression.contains("[1h]"), "an outage before it is longer than a few minutes");
+                assert!(
+                    expression.contains("[1h]"),
+                    "an outage before it is longer than a few minutes"
+                );
             }
             alerted.extend(used);
         }
@@ -606,21 +898,45 @@ mod tests {
     #[test]
     fn the_metrics_reference_is_current() {
         let mut report = healthy_report();
-        report.set_jobs("{backup: {nodes: [node3]}, snapshots: [{path: /a, schedule: hourly, keep: {hourly: 1}}]}");
+        report.set_jobs(
+            "{backup: {nodes: [node3]}, snapshots: [{path: /a, schedule: hourly, keep: {hourly: \
+             1}}]}",
+        );
         report.master_report_mut().chunkservers.pop();
         let known = Some(0.0);
-        let stats = exporter::ExporterStats { snapshot_age: known, snapshot_time: known, collection_duration: known, ..Default::default() };
-        let text = render_metrics_with(&report, &evaluate_health(&report), known) + &exporter::render_exporter_metrics(&stats);
+        let stats = exporter::ExporterStats {
+            snapshot_age: known,
+            snapshot_time: known,
+            collection_duration: known,
+            ..Default::default()
+        };
+        let text = render_metrics_with(&report, &evaluate_health(&report), known)
+            + &exporter::render_exporter_metrics(&stats);
         let label = regex::Regex::new(r#",(\w+)=""#).unwrap();
         let describe = |family: &str| {
             let (name, help) = family.lines().next().unwrap().split_once(' ').unwrap();
-            let labels: BTreeSet<String> = label.captures_iter(family).map(|found| format!("`{}`", &found[1])).collect();
-            let labels = if labels.is_empty() { String::new() } else { format!(" Labels: {}.", Vec::from_iter(labels).join(", ")) };
-            format!("- `{name}`{}: {help}{labels}\n", if family.contains(" counter\n") { " (counter)" } else { "" })
+            let labels: BTreeSet<String> =
+                label.captures_iter(family).map(|found| format!("`{}`", &found[1])).collect();
+            let labels = if labels.is_empty() {
+                String::new()
+            } else {
+                format!(" Labels: {}.", Vec::from_iter(labels).join(", "))
+            };
+            format!(
+                "- `{name}`{}: {help}{labels}\n",
+                if family.contains(" counter\n") { " (counter)" } else { "" }
+            )
         };
-        let list = String::from_iter(text.split("# HELP ").skip(1).map(describe).collect::<BTreeSet<_>>());
-        for declared in regex::Regex::new(r#""(mfs_\w+)""#).unwrap().captures_iter(include_str!("metrics.rs")) {
-            assert!(list.contains(&format!("- `{}`", &declared[1])), "the sample report has no {}", &declared[1]);
+        let list =
+            String::from_iter(text.split("# HELP ").skip(1).map(describe).collect::<BTreeSet<_>>());
+        for declared in
+            regex::Regex::new(r#""(mfs_\w+)""#).unwrap().captures_iter(include_str!("metrics.rs"))
+        {
+            assert!(
+                list.contains(&format!("- `{}`", &declared[1])),
+                "the sample report has no {}",
+                &declared[1]
+            );
         }
         let path = "docs/metrics-reference.md";
         let marker = "<!-- metrics -->\n";
@@ -629,6 +945,9 @@ mod tests {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &expected).unwrap();
         }
-        assert!(std::fs::read_to_string(path).unwrap() == expected, "{path} is not current: run this test with UPDATE_DOCS=1");
+        assert!(
+            std::fs::read_to_string(path).unwrap() == expected,
+            "{path} is not current: run this test with UPDATE_DOCS=1"
+        );
     }
 }

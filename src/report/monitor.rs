@@ -1,4 +1,5 @@
-//! Shows the engine's events as progress bars on a terminal, and as plain lines elsewhere. The entry point is [`ProgressMonitor`].
+//! Shows the engine's events as progress bars on a terminal, and as plain lines elsewhere. The
+//! entry point is [`ProgressMonitor`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -15,7 +16,8 @@ use crate::step::ActionProgress;
 
 /// Shortest interval between two plain progress lines about a long action.
 const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// Longest interval between two plain progress lines. The log of a nightly job that takes hours shows progress and remains readable.
+/// Longest interval between two plain progress lines. The log of a nightly job that takes hours
+/// shows progress and remains readable.
 const MAX_LINE_INTERVAL: Duration = Duration::from_secs(300);
 /// Shown in place of a node's name when the whole command is waiting.
 const CLUSTER_LABEL: &str = "cluster";
@@ -27,11 +29,13 @@ static ACTIVE_DISPLAY: Mutex<Weak<Mutex<ProgressDisplay>>> = Mutex::new(Weak::ne
 
 /// Removes the progress bars from the terminal; the next event draws them again.
 ///
-/// All printing does this implicitly, so only code that continues silently after a wait needs to call it.
+/// All printing does this implicitly, so only code that continues silently after a wait needs to
+/// call it.
 pub fn clear_progress_bars() {
     let display = ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
     if let Some(display) = display
-        && let ProgressDisplay::Bars { multi, bars } = &mut *display.lock().unwrap_or_else(PoisonError::into_inner)
+        && let ProgressDisplay::Bars { multi, bars } =
+            &mut *display.lock().unwrap_or_else(PoisonError::into_inner)
     {
         // A finished bar that is merely dropped would leave its last line on the terminal.
         bars.values().for_each(ProgressBar::finish_and_clear);
@@ -40,16 +44,21 @@ pub fn clear_progress_bars() {
     }
 }
 
-/// Hides the progress bars while `write` writes to standard error, and then draws them again below its text.
+/// Hides the progress bars while `write` writes to standard error, and then draws them again below
+/// its text.
 pub(super) fn suspend_bars(write: impl FnOnce()) {
-    let Some(display) = ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return write() };
+    let Some(display) = ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner).upgrade()
+    else {
+        return write();
+    };
     match &*display.lock().unwrap_or_else(PoisonError::into_inner) {
         ProgressDisplay::Bars { multi, .. } => multi.suspend(write),
         ProgressDisplay::Lines { .. } => write(),
     }
 }
 
-/// Shows the progress of a command on each node, with secrets masked, and collects hints about unreachable hosts.
+/// Shows the progress of a command on each node, with secrets masked, and collects hints about
+/// unreachable hosts.
 pub struct ProgressMonitor {
     started: Instant,
     verbose: u8,
@@ -74,15 +83,21 @@ struct LastProgressLine {
     last_printed: Instant,
 }
 
-/// Returns the interval between two plain progress lines about an action that has run for `elapsed`: a tenth of that time, within fixed
-/// bounds.
+/// Returns the interval between two plain progress lines about an action that has run for
+/// `elapsed`: a tenth of that time, within fixed bounds.
 fn progress_line_interval(elapsed: Duration) -> Duration {
     (elapsed / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL)
 }
 
 impl ProgressMonitor {
-    /// Creates a monitor that shows bars if `interactive`, and plain lines otherwise. Node names are padded to the longest of `nodes`.
-    pub fn new<'a>(interactive: bool, verbose: u8, masker: SecretMasker, nodes: impl Iterator<Item = &'a str>) -> Self {
+    /// Creates a monitor that shows bars if `interactive`, and plain lines otherwise. Node names
+    /// are padded to the longest of `nodes`.
+    pub fn new<'a>(
+        interactive: bool,
+        verbose: u8,
+        masker: SecretMasker,
+        nodes: impl Iterator<Item = &'a str>,
+    ) -> Self {
         let width = nodes.map(str::len).max().unwrap_or(0);
         let display = if interactive {
             ProgressDisplay::Bars { multi: MultiProgress::new(), bars: BTreeMap::new() }
@@ -91,15 +106,27 @@ impl ProgressMonitor {
         };
         let display = Arc::new(Mutex::new(display));
         if interactive {
-            *ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&display);
+            *ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner) =
+                Arc::downgrade(&display);
         }
-        Self { started: Instant::now(), verbose, masker, name_width: width, display, hints: Mutex::default() }
+        Self {
+            started: Instant::now(),
+            verbose,
+            masker,
+            name_width: width,
+            display,
+            hints: Mutex::default(),
+        }
     }
 
-    /// Shows one event. An event that carries a hint is only stored, for [`ProgressMonitor::hints_for`].
+    /// Shows one event. An event that carries a hint is only stored, for
+    /// [`ProgressMonitor::hints_for`].
     pub fn show_event(&self, event: &EngineEvent) {
         if let EngineEventKind::Hint(hint) = &event.kind {
-            self.hints.lock().unwrap_or_else(PoisonError::into_inner).insert(event.node.clone(), hint.clone());
+            self.hints
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .insert(event.node.clone(), hint.clone());
             return;
         }
         let mut display = self.display.lock().unwrap_or_else(PoisonError::into_inner);
@@ -112,10 +139,14 @@ impl ProgressMonitor {
     /// Shows that `node` has completed `fraction` (0 to 1) of the task `title`.
     pub fn show_progress(&self, node: &str, title: &str, fraction: f64, note: String) {
         let progress = ActionProgress { fraction: Some(fraction), note };
-        self.show_event(&EngineEvent { node: node.to_owned(), kind: EngineEventKind::Progress { title: title.to_owned(), progress } });
+        self.show_event(&EngineEvent {
+            node: node.to_owned(),
+            kind: EngineEventKind::Progress { title: title.to_owned(), progress },
+        });
     }
 
-    /// Shows that the whole command is waiting for `condition`, with the first line of `current_state`.
+    /// Shows that the whole command is waiting for `condition`, with the first line of
+    /// `current_state`.
     pub fn show_waiting(&self, condition: &str, current_state: &str) {
         let current_state = current_state.lines().next().unwrap_or_default().to_owned();
         self.show_event(&EngineEvent {
@@ -124,17 +155,21 @@ impl ProgressMonitor {
         });
     }
 
-    /// Returns the stored hints for those of `nodes` that could not be reached, without duplicates and at most `MAX_HINTS`.
+    /// Returns the stored hints for those of `nodes` that could not be reached, without duplicates
+    /// and at most `MAX_HINTS`.
     pub fn hints_for<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Vec<String> {
         let by_node = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
         let hints: IndexSet<&String> = nodes.filter_map(|node| by_node.get(node)).collect();
         hints.into_iter().take(MAX_HINTS).cloned().collect()
     }
 
-    /// Prints a message of the command itself on standard error, above the bars and with secrets masked.
+    /// Prints a message of the command itself on standard error, above the bars and with secrets
+    /// masked.
     pub fn print_note(&self, text: &str) {
         match &*self.display.lock().unwrap_or_else(PoisonError::into_inner) {
-            ProgressDisplay::Bars { multi, .. } => drop(multi.println(self.mask_and_sanitize(text))),
+            ProgressDisplay::Bars { multi, .. } => {
+                drop(multi.println(self.mask_and_sanitize(text)))
+            }
             ProgressDisplay::Lines { .. } => print_message(&self.mask_and_sanitize(text)),
         }
     }
@@ -151,34 +186,58 @@ impl ProgressMonitor {
         sanitize_lines(&self.masker.mask(text))
     }
 
-    /// Prefixes `text` with the elapsed time and the event's node, and masks and sanitizes the result.
+    /// Prefixes `text` with the elapsed time and the event's node, and masks and sanitizes the
+    /// result.
     fn format_event_line(&self, event: &EngineEvent, text: &str) -> String {
         let seconds = self.started.elapsed().as_secs_f64();
-        self.mask_and_sanitize(&format!("{seconds:6.1}s {:width$}  {text}", event.node, width = self.name_width))
+        self.mask_and_sanitize(&format!(
+            "{seconds:6.1}s {:width$}  {text}",
+            event.node,
+            width = self.name_width
+        ))
     }
 
-    /// Returns the line that an event leaves in the output permanently, or `None` if the event is only transient progress.
+    /// Returns the line that an event leaves in the output permanently, or `None` if the event is
+    /// only transient progress.
     fn permanent_line(&self, event: &EngineEvent) -> Option<String> {
         let text = match &event.kind {
             EngineEventKind::Unknown(reason) => format!("UNREACHABLE: {reason}"),
             EngineEventKind::SurveyFailed(reason) => format!("STATE NOT KNOWN: {reason}"),
-            EngineEventKind::Failed { stage, title, reason } => format!("FAILED {stage}: {title}\n    {reason}"),
+            EngineEventKind::Failed { stage, title, reason } => {
+                format!("FAILED {stage}: {title}\n    {reason}")
+            }
             EngineEventKind::Blocked { stage, by } => format!("not done: {stage}, because of {by}"),
-            EngineEventKind::Done { stage, title, skipped: None, elapsed } => format!("{stage}: {title} ({:.1} s)", elapsed.as_secs_f64()),
-            EngineEventKind::Done { stage, title, skipped: Some(condition), .. } if self.verbose > 0 => {
+            EngineEventKind::Done { stage, title, skipped: None, elapsed } => {
+                format!("{stage}: {title} ({:.1} s)", elapsed.as_secs_f64())
+            }
+            EngineEventKind::Done { stage, title, skipped: Some(condition), .. }
+                if self.verbose > 0 =>
+            {
                 format!("{stage}: not needed: {title} (only if {condition})")
             }
-            EngineEventKind::Progress { title, progress: ActionProgress { fraction: None, note } } => format!("{title}: {note}"),
-            EngineEventKind::Connected(elapsed) if self.verbose > 0 => format!("connected ({:.2} s)", elapsed.as_secs_f64()),
-            EngineEventKind::Observed(elapsed) if self.verbose > 0 => format!("observed ({:.2} s)", elapsed.as_secs_f64()),
+            EngineEventKind::Progress {
+                title,
+                progress: ActionProgress { fraction: None, note },
+            } => format!("{title}: {note}"),
+            EngineEventKind::Connected(elapsed) if self.verbose > 0 => {
+                format!("connected ({:.2} s)", elapsed.as_secs_f64())
+            }
+            EngineEventKind::Observed(elapsed) if self.verbose > 0 => {
+                format!("observed ({:.2} s)", elapsed.as_secs_f64())
+            }
             _ => return None,
         };
         Some(self.format_event_line(event, &text))
     }
 
-    /// Updates the bar of the event's node, creating it if necessary. Failures, notes and, in verbose mode, all permanent lines are also
-    /// printed above the bars.
-    fn update_bar(&self, multi: &MultiProgress, bars: &mut BTreeMap<String, ProgressBar>, event: &EngineEvent) {
+    /// Updates the bar of the event's node, creating it if necessary. Failures, notes and, in
+    /// verbose mode, all permanent lines are also printed above the bars.
+    fn update_bar(
+        &self,
+        multi: &MultiProgress,
+        bars: &mut BTreeMap<String, ProgressBar>,
+        event: &EngineEvent,
+    ) {
         let important = match &event.kind {
             EngineEventKind::Unknown(_)
             | EngineEventKind::SurveyFailed(_)
@@ -203,24 +262,45 @@ impl ProgressMonitor {
             EngineEventKind::Connecting => bar.set_message("connecting"),
             EngineEventKind::Connected(_) => bar.set_message("reading facts"),
             EngineEventKind::Observed(_) => bar.set_message("facts collected"),
-            EngineEventKind::Waiting { stage, dependency: for_ } => bar.set_message(format!("{stage}: waiting for {for_}")),
-            EngineEventKind::Started { stage, title } => bar.set_message(self.mask_and_sanitize(&format!("{stage}: {title}"))),
-            EngineEventKind::Progress { title, progress: ActionProgress { fraction: Some(fraction), note } } => {
-                let filled = (f64::clamp(*fraction, 0.0, 1.0) * 20.0) as usize;
-                bar.set_message(format!("[{}{}] {title}: {}", "█".repeat(filled), "░".repeat(20 - filled), self.mask_and_sanitize(note)));
+            EngineEventKind::Waiting { stage, dependency: for_ } => {
+                bar.set_message(format!("{stage}: waiting for {for_}"))
             }
-            EngineEventKind::Progress { progress, .. } => bar.set_message(self.mask_and_sanitize(&progress.note)),
-            EngineEventKind::Awaiting { until, now } => bar.set_message(self.mask_and_sanitize(&format!("waiting until {until}: {now}"))),
+            EngineEventKind::Started { stage, title } => {
+                bar.set_message(self.mask_and_sanitize(&format!("{stage}: {title}")))
+            }
+            EngineEventKind::Progress {
+                title,
+                progress: ActionProgress { fraction: Some(fraction), note },
+            } => {
+                let filled = (f64::clamp(*fraction, 0.0, 1.0) * 20.0) as usize;
+                bar.set_message(format!(
+                    "[{}{}] {title}: {}",
+                    "█".repeat(filled),
+                    "░".repeat(20 - filled),
+                    self.mask_and_sanitize(note)
+                ));
+            }
+            EngineEventKind::Progress { progress, .. } => {
+                bar.set_message(self.mask_and_sanitize(&progress.note))
+            }
+            EngineEventKind::Awaiting { until, now } => {
+                bar.set_message(self.mask_and_sanitize(&format!("waiting until {until}: {now}")))
+            }
             EngineEventKind::Done { .. } | EngineEventKind::Hint(_) => {}
             EngineEventKind::Unknown(_) => bar.abandon_with_message("unreachable"),
             EngineEventKind::SurveyFailed(_) => bar.abandon_with_message("state not known"),
-            EngineEventKind::Failed { stage, .. } => bar.abandon_with_message(format!("failed at {stage}")),
-            EngineEventKind::Blocked { stage, .. } => bar.abandon_with_message(format!("stopped before {stage}")),
+            EngineEventKind::Failed { stage, .. } => {
+                bar.abandon_with_message(format!("failed at {stage}"))
+            }
+            EngineEventKind::Blocked { stage, .. } => {
+                bar.abandon_with_message(format!("stopped before {stage}"))
+            }
             EngineEventKind::Finished => bar.finish(),
         }
     }
 
-    /// Prints an event as a plain line. Progress and waiting are rate-limited for each node by [`progress_line_interval`].
+    /// Prints an event as a plain line. Progress and waiting are rate-limited for each node by
+    /// [`progress_line_interval`].
     fn print_plain_line(&self, last: &mut BTreeMap<String, LastProgressLine>, event: &EngineEvent) {
         if let Some(line) = self.permanent_line(event) {
             return print_message(&line);
@@ -231,10 +311,17 @@ impl ProgressMonitor {
             _ => return,
         };
         let before = last.get(&event.node);
-        let begun = before.filter(|line| line.title == title).map_or_else(Instant::now, |line| line.first_printed);
-        if before.is_none_or(|line| line.last_printed.elapsed() >= progress_line_interval(begun.elapsed())) {
+        let begun = before
+            .filter(|line| line.title == title)
+            .map_or_else(Instant::now, |line| line.first_printed);
+        if before.is_none_or(|line| {
+            line.last_printed.elapsed() >= progress_line_interval(begun.elapsed())
+        }) {
             print_message(&self.format_event_line(event, &format!("{title}: {note}")));
-            last.insert(event.node.clone(), LastProgressLine { title, first_printed: begun, last_printed: Instant::now() });
+            last.insert(
+                event.node.clone(),
+                LastProgressLine { title, first_printed: begun, last_printed: Instant::now() },
+            );
         }
     }
 }
@@ -251,8 +338,12 @@ mod tests {
 
     #[test]
     fn progress_without_a_fraction_leaves_a_permanent_line() {
-        let monitor =
-            ProgressMonitor::new(false, 0, SecretMasker::new(&crate::step::testing::reference_cluster()), std::iter::once("node1"));
+        let monitor = ProgressMonitor::new(
+            false,
+            0,
+            SecretMasker::new(&crate::step::testing::reference_cluster()),
+            std::iter::once("node1"),
+        );
         let line = |fraction| {
             let progress = ActionProgress { fraction, note: "node2 loads the metadata".to_owned() };
             monitor.permanent_line(&EngineEvent {
@@ -260,16 +351,33 @@ mod tests {
                 kind: EngineEventKind::Progress { title: "wait".to_owned(), progress },
             })
         };
-        assert!(line(None).is_some_and(|line| line.ends_with("s node1  wait: node2 loads the metadata")));
+        assert!(
+            line(None)
+                .is_some_and(|line| line.ends_with("s node1  wait: node2 loads the metadata"))
+        );
         assert_eq!(line(Some(0.5)), None);
     }
 
     #[test]
     fn a_node_whose_answer_cannot_be_read_is_not_called_unreachable() {
         let cluster = crate::step::testing::reference_cluster();
-        let monitor = ProgressMonitor::new(false, 0, SecretMasker::new(&cluster), std::iter::once("node1"));
-        let sink = |event: EngineEvent| assert!(monitor.permanent_line(&event).unwrap().ends_with("node1  STATE NOT KNOWN: no JSON"));
-        crate::engine::fleet::report_facts(&cluster.nodes[0], &mut Default::default(), Instant::now(), &sink, &Err("no JSON".to_owned()));
+        let monitor =
+            ProgressMonitor::new(false, 0, SecretMasker::new(&cluster), std::iter::once("node1"));
+        let sink = |event: EngineEvent| {
+            assert!(
+                monitor
+                    .permanent_line(&event)
+                    .unwrap()
+                    .ends_with("node1  STATE NOT KNOWN: no JSON")
+            )
+        };
+        crate::engine::fleet::report_facts(
+            &cluster.nodes[0],
+            &mut Default::default(),
+            Instant::now(),
+            &sink,
+            &Err("no JSON".to_owned()),
+        );
     }
 
     #[test]
@@ -285,13 +393,22 @@ mod tests {
             }
             count
         };
-        assert!((30..80).contains(&lines(1)) && (100..250).contains(&lines(12)), "{} {}", lines(1), lines(12));
+        assert!(
+            (30..80).contains(&lines(1)) && (100..250).contains(&lines(12)),
+            "{} {}",
+            lines(1),
+            lines(12)
+        );
     }
 
     #[test]
     fn cluster_wide_wait_is_printed() {
-        let monitor =
-            ProgressMonitor::new(false, 0, SecretMasker::new(&crate::step::testing::reference_cluster()), std::iter::once("node1"));
+        let monitor = ProgressMonitor::new(
+            false,
+            0,
+            SecretMasker::new(&crate::step::testing::reference_cluster()),
+            std::iter::once("node1"),
+        );
         monitor.show_waiting("every chunk has its copies again", "9 under goal");
         assert!(monitor.has_line("waiting until every chunk has its copies again"));
     }

@@ -1,4 +1,5 @@
-//! Renders the results of testing the alert channels. See [`render_alert_tests`] and [`alert_tests_json`].
+//! Renders the results of testing the alert channels. See [`render_alert_tests`] and
+//! [`alert_tests_json`].
 
 use indexmap::IndexSet;
 use serde::Serialize;
@@ -27,15 +28,18 @@ struct AlertTestJsonRow<'a> {
 
 /// Builds the JSON document of an alert test, which is described in docs/reference.md.
 pub fn alert_tests_json(results: &[NodeAlertTests]) -> Value {
-    let rows: Vec<AlertTestJsonRow> =
-        flatten_tests(results).map(|(node, test)| AlertTestJsonRow { node, test, hint: test.hint() }).collect();
-    let reason = |r: &NodeAlertTests| Some(json!({ "node": r.node, "reason": r.tests.as_ref().err()? }));
+    let rows: Vec<AlertTestJsonRow> = flatten_tests(results)
+        .map(|(node, test)| AlertTestJsonRow { node, test, hint: test.hint() })
+        .collect();
+    let reason =
+        |r: &NodeAlertTests| Some(json!({ "node": r.node, "reason": r.tests.as_ref().err()? }));
     let unknown: Vec<Value> = results.iter().filter_map(reason).collect();
     let works = unknown.is_empty() && rows.iter().all(|r| r.test.ok);
     json!({ "format": 1, "works": works, "results": rows, "unknown": unknown })
 }
 
-/// Iterates over all delivery attempts with their node. Nodes that could not run the test are skipped.
+/// Iterates over all delivery attempts with their node. Nodes that could not run the test are
+/// skipped.
 fn flatten_tests(results: &[NodeAlertTests]) -> impl Iterator<Item = (&str, &AlertTestResult)> {
     results.iter().flat_map(|r| r.tests.iter().flatten().map(|t| (r.node.as_str(), t)))
 }
@@ -47,24 +51,44 @@ pub fn render_alert_tests(results: &[NodeAlertTests], color: bool, width: Option
         match &result.tests {
             Ok(test) => cells.extend(test.iter().map(|t| alert_test_cells(&result.node, t))),
             Err(reason) => {
-                let mut row = vec![plain_cell(&result.node), plain_cell("-"), plain_cell("-"), plain_cell("-")];
+                let mut row = vec![
+                    plain_cell(&result.node),
+                    plain_cell("-"),
+                    plain_cell("-"),
+                    plain_cell("-"),
+                ];
                 row.extend([(format!("not known: {reason}"), CellTone::Warn), plain_cell("-")]);
                 cells.push(row);
             }
         }
     }
-    let mut out = render_table_within("Alerts", &["node", "way", "account", "to", "result", "s"], &cells, color, width);
-    let hint = |(_, test): (&str, &AlertTestResult)| Some(format!("{} {}: {}", test.channel, sanitize_line(&test.account), test.hint()?));
-    let hints: IndexSet<String> =
-        flatten_tests(results).filter_map(hint).map(|hint| wrap_paragraph("hint: ", &hint, usize::from(width.unwrap_or(100)))).collect();
+    let mut out = render_table_within(
+        "Alerts",
+        &["node", "way", "account", "to", "result", "s"],
+        &cells,
+        color,
+        width,
+    );
+    let hint = |(_, test): (&str, &AlertTestResult)| {
+        Some(format!("{} {}: {}", test.channel, sanitize_line(&test.account), test.hint()?))
+    };
+    let hints: IndexSet<String> = flatten_tests(results)
+        .filter_map(hint)
+        .map(|hint| wrap_paragraph("hint: ", &hint, usize::from(width.unwrap_or(100))))
+        .collect();
     out.extend(hints);
     out
 }
 
 /// Returns the table cells of one delivery attempt.
 fn alert_test_cells(node: &str, test: &AlertTestResult) -> Vec<TableCell> {
-    let (status, tone) = if test.ok { ("works", CellTone::Good) } else { ("FAILED", CellTone::Bad) };
-    let result = if test.response.is_empty() { status.to_owned() } else { format!("{status}: {}", test.response) };
+    let (status, tone) =
+        if test.ok { ("works", CellTone::Good) } else { ("FAILED", CellTone::Bad) };
+    let result = if test.response.is_empty() {
+        status.to_owned()
+    } else {
+        format!("{status}: {}", test.response)
+    };
     let to = if test.to.is_empty() { "-" } else { &test.to };
     vec![
         plain_cell(node),
@@ -83,7 +107,11 @@ mod tests {
     fn sample_results() -> Vec<NodeAlertTests> {
         let test = |way: &str, to: &str, ok, curl, words: &str| AlertTestResult {
             channel: way.into(),
-            account: if way == "mail" { "smtp://mail.example.com:587, starttls, as mfs".into() } else { String::new() },
+            account: if way == "mail" {
+                "smtp://mail.example.com:587, starttls, as mfs".into()
+            } else {
+                String::new()
+            },
             to: to.into(),
             ok,
             curl_status: curl,
@@ -95,7 +123,13 @@ mod tests {
                 node: "node1".into(),
                 tests: Ok(vec![
                     test("mail", "ops@example.com", true, 0, "250 2.0.0 queued"),
-                    test("mail", "night@example.com", false, 67, "535 5.7.8 authentication \u{1b}[2Jfailed"),
+                    test(
+                        "mail",
+                        "night@example.com",
+                        false,
+                        67,
+                        "535 5.7.8 authentication \u{1b}[2Jfailed",
+                    ),
                 ]),
             },
             NodeAlertTests { node: "node2".into(), tests: Err("unreachable: no route".into()) },
@@ -110,8 +144,14 @@ mod tests {
     #[test]
     fn json_lists_results_and_unknown_nodes() {
         let json = alert_tests_json(&sample_results());
-        assert_eq!((json["works"].as_bool(), json["unknown"][0]["node"].as_str()), (Some(false), Some("node2")));
-        assert_eq!((json["results"][1]["node"].as_str(), json["results"][1]["ok"].as_bool()), (Some("node1"), Some(false)));
+        assert_eq!(
+            (json["works"].as_bool(), json["unknown"][0]["node"].as_str()),
+            (Some(false), Some("node2"))
+        );
+        assert_eq!(
+            (json["results"][1]["node"].as_str(), json["results"][1]["ok"].as_bool()),
+            (Some("node1"), Some(false))
+        );
         assert!(json["results"][1]["hint"].as_str().unwrap().contains("password"));
     }
 }

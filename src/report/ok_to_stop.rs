@@ -2,10 +2,16 @@
 
 use crate::health::ok_to_stop::{CountBounds, StopAssessment, StopSafety};
 
-/// Renders the reasons for and against stopping the nodes, the remedies, the expected impact and the conclusion.
+/// Renders the reasons for and against stopping the nodes, the remedies, the expected impact and
+/// the conclusion.
 pub fn render_stop_assessment(assessment: &StopAssessment, color: bool) -> String {
     let nodes = assessment.nodes.join(", ");
-    let reasons = super::preflight::render_results_table(&format!("Checks for stopping {nodes}"), "reason", &assessment.checks, color);
+    let reasons = super::preflight::render_results_table(
+        &format!("Checks for stopping {nodes}"),
+        "reason",
+        &assessment.checks,
+        color,
+    );
     format!("{reasons}{}{}\n", render_stop_impact(assessment), stop_assessment_headline(assessment))
 }
 
@@ -19,11 +25,14 @@ pub fn stop_assessment_headline(assessment: &StopAssessment) -> String {
     }
 }
 
-/// Renders the impact of the stop: affected chunks, when replication would begin, and which mounts would disappear.
+/// Renders the impact of the stop: affected chunks, when replication would begin, and which mounts
+/// would disappear.
 fn render_stop_impact(assessment: &StopAssessment) -> String {
     let impact = &assessment.impact;
     let mut lines = Vec::new();
-    let format_range = |b: CountBounds| if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) };
+    let format_range = |b: CountBounds| {
+        if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) }
+    };
     if let Some(chunks) = impact.chunks {
         lines.push(format!(
             "chunks while stopped: {} missing, up to {} endangered, up to {} under goal",
@@ -32,17 +41,26 @@ fn render_stop_impact(assessment: &StopAssessment) -> String {
             chunks.max_undergoal
         ));
         lines.push(match impact.replication_held_seconds {
-            _ if impact.in_maintenance => "new replicas: none until the maintenance ends".to_owned(),
-            Some(seconds) => {
-                format!("new replicas: replication starts {seconds} s after a clean stop, but immediately after a crash or power loss")
+            _ if impact.in_maintenance => {
+                "new replicas: none until the maintenance ends".to_owned()
             }
-            None => "new replicas: replication starts immediately (MooseFS before 3.0.75, or another chunkserver is offline \
-             without maintenance mode)"
+            Some(seconds) => {
+                format!(
+                    "new replicas: replication starts {seconds} s after a clean stop, but \
+                     immediately after a crash or power loss"
+                )
+            }
+            None => "new replicas: replication starts immediately (MooseFS before 3.0.75, or \
+                     another chunkserver is offline without maintenance mode)"
                 .to_owned(),
         });
     }
     if !impact.mounts.is_empty() {
-        lines.push(format!("mounts that become unavailable: {} ({} files open)", impact.mounts.join(", "), impact.open_files));
+        lines.push(format!(
+            "mounts that become unavailable: {} ({} files open)",
+            impact.mounts.join(", "),
+            impact.open_files
+        ));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
@@ -63,13 +81,26 @@ mod tests {
         let cluster = crate::step::testing::reference_cluster();
         let mut report = crate::health::testing::healthy_report();
         let nodes = BTreeSet::from(["node3".to_owned()]);
-        let output = |report: &ClusterReport| render_stop_assessment(&assess_stop(&cluster, report, &StopRequest::machines(&nodes)), false);
-        assert!(output(&report).contains("new replicas: replication starts 1800 s after a clean stop"));
+        let output = |report: &ClusterReport| {
+            render_stop_assessment(
+                &assess_stop(&cluster, report, &StopRequest::machines(&nodes)),
+                false,
+            )
+        };
+        assert!(
+            output(&report).contains("new replicas: replication starts 1800 s after a clean stop")
+        );
         report.master_report_mut().chunkservers[0].maintenance = MaintenanceMode::On;
         assert!(output(&report).contains("new replicas: none until the maintenance ends"));
         report.master_report_mut().version = ReleaseVersion::new(3, 0, 72);
-        assert!(output(&report).contains("new replicas: none until the maintenance ends"), "only a clean stop does not hold them there");
+        assert!(
+            output(&report).contains("new replicas: none until the maintenance ends"),
+            "only a clean stop does not hold them there"
+        );
         report.master_report_mut().chunkservers[1].connected = false;
-        assert!(output(&report).contains("new replicas: replication starts immediately"), "another one is away without maintenance");
+        assert!(
+            output(&report).contains("new replicas: replication starts immediately"),
+            "another one is away without maintenance"
+        );
     }
 }

@@ -3,15 +3,18 @@
 use std::io::{IsTerminal, Write};
 use std::process::{Command, Stdio};
 
-/// Shows `text` in `$PAGER` (by default `less`) if standard output is a terminal that is too short for it. Returns `false` if the caller
-/// has to print it instead.
+/// Shows `text` in `$PAGER` (by default `less`) if standard output is a terminal that is too short
+/// for it. Returns `false` if the caller has to print it instead.
 pub fn show_in_pager(text: &str) -> bool {
     let stdout = std::io::stdout();
     let rows = rustix::termios::tcgetwinsize(&stdout).map_or(0, |size| usize::from(size.ws_row));
     if !stdout.is_terminal() || rows == 0 || text.lines().count() < rows {
         return false;
     }
-    let pager = std::env::var("PAGER").ok().filter(|pager| !pager.trim().is_empty()).unwrap_or_else(|| "less".to_owned());
+    let pager = std::env::var("PAGER")
+        .ok()
+        .filter(|pager| !pager.trim().is_empty())
+        .unwrap_or_else(|| "less".to_owned());
     if pager.trim() == "cat" {
         return false;
     }

@@ -1,4 +1,5 @@
-//! Renders a plan and the results of running it, as text and as JSON. The entry points are [`render_plan`] and [`render_run_summary`].
+//! Renders a plan and the results of running it, as text and as JSON. The entry points are
+//! [`render_plan`] and [`render_run_summary`].
 
 mod summary;
 
@@ -14,15 +15,25 @@ use crate::playbook::plan::{ClusterPlan, HostPlan};
 use crate::step::config::file::ManagedFile;
 use crate::step::{ActionKind, GuardFailurePolicy, HostAction, StepOutcome, StepRefusal};
 
-/// Renders the actions of a plan by host and stage, with secrets masked. `diff` adds the changes to files; `verbose` adds commands, and
-/// steps that have nothing to do.
+/// Renders the actions of a plan by host and stage, with secrets masked. `diff` adds the changes to
+/// files; `verbose` adds commands, and steps that have nothing to do.
 pub fn render_plan(plan: &ClusterPlan, diff: bool, verbose: bool, masker: &SecretMasker) -> String {
-    finish_plan_text(plan, plan.hosts.iter().map(|host| render_host_plan(host, diff, verbose)).collect(), masker)
+    finish_plan_text(
+        plan,
+        plan.hosts.iter().map(|host| render_host_plan(host, diff, verbose)).collect(),
+        masker,
+    )
 }
 
-/// Renders a plan as a summary by stage, and sets apart the actions that erase, format or interrupt. It lists every action, like
-/// [`render_plan`], with `diff` or `verbose`, and if the plan is short.
-pub fn render_plan_summary(plan: &ClusterPlan, diff: bool, verbose: bool, masker: &SecretMasker) -> String {
+/// Renders a plan as a summary by stage, and sets apart the actions that erase, format or
+/// interrupt. It lists every action, like [`render_plan`], with `diff` or `verbose`, and if the
+/// plan is short.
+pub fn render_plan_summary(
+    plan: &ClusterPlan,
+    diff: bool,
+    verbose: bool,
+    masker: &SecretMasker,
+) -> String {
     /// A summary of so few actions would be no easier to read than their list.
     const MAX_LISTED_ACTIONS: usize = 20;
     let actions = if diff || verbose || plan.len() <= MAX_LISTED_ACTIONS {
@@ -39,8 +50,12 @@ fn finish_plan_text(plan: &ClusterPlan, mut out: String, masker: &SecretMasker) 
     let hosts = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
     let unknown = plan.hosts.iter().filter(|h| h.unknown.is_some()).count();
     out.push_str(&match plan.len() {
-        0 if unknown > 0 && unknown == plan.hosts.len() => "no host could be reached: it is not known what there is to do\n".to_owned(),
-        0 if unknown > 0 => format!("nothing to do on the hosts that could be reached; {unknown} could not\n"),
+        0 if unknown > 0 && unknown == plan.hosts.len() => {
+            "no host could be reached: it is not known what there is to do\n".to_owned()
+        }
+        0 if unknown > 0 => {
+            format!("nothing to do on the hosts that could be reached; {unknown} could not\n")
+        }
         0 => "nothing to do\n".to_owned(),
         n => format!("{} on {}\n", format_count(n, "action"), format_count(hosts, "host")),
     });
@@ -64,7 +79,9 @@ fn render_host_plan(host: &HostPlan, diff: bool, verbose: bool) -> String {
                 }
                 StepOutcome::Unchanged(_) => {}
                 StepOutcome::Refused(r) => out.push_str(&render_refusal(&stage.id, r)),
-                StepOutcome::Actions(actions) => out.extend(actions.iter().map(|action| render_action(&stage.id, action, diff, verbose))),
+                StepOutcome::Actions(actions) => out.extend(
+                    actions.iter().map(|action| render_action(&stage.id, action, diff, verbose)),
+                ),
             }
         }
     }
@@ -77,40 +94,55 @@ fn render_refusal(stage: &str, refusal: &StepRefusal) -> String {
 
 /// Returns the title of an action, with the conditions without which it is skipped.
 fn describe_action(action: &HostAction) -> String {
-    let condition = describe_guards(action, GuardFailurePolicy::Skip).map(|conditions| format!(" (only if {conditions})"));
+    let condition = describe_guards(action, GuardFailurePolicy::Skip)
+        .map(|conditions| format!(" (only if {conditions})"));
     format!("{}{}", action.title, condition.unwrap_or_default())
 }
 
 /// Describes the guards of an action whose failure has this consequence; `None` if it has none.
 fn describe_guards(action: &HostAction, otherwise: GuardFailurePolicy) -> Option<String> {
-    let conditions: Vec<&str> =
-        action.guards.iter().filter(|guard| guard.on_failure == otherwise).map(|guard| guard.description.as_str()).collect();
+    let conditions: Vec<&str> = action
+        .guards
+        .iter()
+        .filter(|guard| guard.on_failure == otherwise)
+        .map(|guard| guard.description.as_str())
+        .collect();
     (!conditions.is_empty()).then(|| conditions.join(", and "))
 }
 
-/// Renders one action with its condition, and with its command (if `verbose`) or its file diff (if `diff`).
+/// Renders one action with its condition, and with its command (if `verbose`) or its file diff (if
+/// `diff`).
 fn render_action(stage: &str, action: &HostAction, diff: bool, verbose: bool) -> String {
     let mut out = format!("  + {stage}: {}\n", describe_action(action));
     match &action.kind {
-        ActionKind::Run(run) if verbose => out.extend(shell::shell_join(&run.argv).lines().map(|line| format!("      $ {line}\n"))),
+        ActionKind::Run(run) if verbose => {
+            out.extend(shell::shell_join(&run.argv).lines().map(|line| format!("      $ {line}\n")))
+        }
         ActionKind::Write(write) if diff => out.push_str(&render_file_diff(write)),
         _ => {}
     }
     out
 }
 
-/// Renders the change to a file as an indented unified diff with secrets masked. Returns an empty string if the content does not change.
+/// Renders the change to a file as an indented unified diff with secrets masked. Returns an empty
+/// string if the content does not change.
 fn render_file_diff(file: &ManagedFile) -> String {
     let masker = SecretMasker::from_secrets(file.secrets.clone());
     let before = file.previous_content.as_deref().unwrap_or_default();
     if before == file.content {
         return String::new();
     }
-    // If only a secret changes, the masked texts are equal, and that fact is reported instead of a diff. The existing file may hold a
-    // secret that is not in the inventory. Scripts hold no secrets, but contain many of the keys that precede one.
-    let may_hold_secrets = !file.secrets.is_empty() || !(before.is_empty() || before.starts_with("#!"));
+    // If only a secret changes, the masked texts are equal, and that fact is reported instead of a
+    // diff. The existing file may hold a secret that is not in the inventory. Scripts hold no
+    // secrets, but contain many of the keys that precede one.
+    let may_hold_secrets =
+        !file.secrets.is_empty() || !(before.is_empty() || before.starts_with("#!"));
     let show = |text: &str| {
-        crate::fact::to_display_text(&if may_hold_secrets { mask_values_after_keys(&masker.mask(text)) } else { text.to_owned() })
+        crate::fact::to_display_text(&if may_hold_secrets {
+            mask_values_after_keys(&masker.mask(text))
+        } else {
+            text.to_owned()
+        })
     };
     let old = show(before);
     let new = show(&file.content);
@@ -118,7 +150,11 @@ fn render_file_diff(file: &ManagedFile) -> String {
         return "      (only a secret changes)\n".to_owned();
     }
     let from = if file.previous_content.is_some() { file.path.as_str() } else { "/dev/null" };
-    let diff = TextDiff::from_lines(old.as_str(), new.as_str()).unified_diff().context_radius(2).header(from, &file.path).to_string();
+    let diff = TextDiff::from_lines(old.as_str(), new.as_str())
+        .unified_diff()
+        .context_radius(2)
+        .header(from, &file.path)
+        .to_string();
     diff.lines().map(|line| format!("      {line}\n")).collect()
 }
 
@@ -127,7 +163,9 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
     let action = |a: &HostAction| {
         let mut value = json!({ "title": masker.mask(&a.title) });
         match &a.kind {
-            ActionKind::Run(run) => value["run"] = json!(run.argv.iter().map(|w| masker.mask(w)).collect::<Vec<_>>()),
+            ActionKind::Run(run) => {
+                value["run"] = json!(run.argv.iter().map(|w| masker.mask(w)).collect::<Vec<_>>())
+            }
             ActionKind::Write(write) => {
                 value["write"] = json!(write.path);
                 if diff {
@@ -135,7 +173,9 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
                 }
             }
         }
-        for (key, otherwise) in [("only_if", GuardFailurePolicy::Skip), ("requires", GuardFailurePolicy::Stop)] {
+        for (key, otherwise) in
+            [("only_if", GuardFailurePolicy::Skip), ("requires", GuardFailurePolicy::Stop)]
+        {
             if let Some(conditions) = describe_guards(a, otherwise) {
                 value[key] = json!(conditions);
             }
@@ -143,23 +183,59 @@ pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value
         value
     };
     let step = |s: &crate::playbook::plan::PlannedStep| match &s.outcome {
-        StepOutcome::Actions(actions) => json!({ "step": s.name, "actions": actions.iter().map(action).collect::<Vec<_>>() }),
-        StepOutcome::Unchanged(explanation) => json!({ "step": s.name, "unchanged": masker.mask(explanation) }),
-        StepOutcome::Refused(r) => json!({ "step": s.name, "refused": masker.mask(&r.found), "fix": r.fix }),
+        StepOutcome::Actions(actions) => {
+            json!({ "step": s.name, "actions": actions.iter().map(action).collect::<Vec<_>>() })
+        }
+        StepOutcome::Unchanged(explanation) => {
+            json!({ "step": s.name, "unchanged": masker.mask(explanation) })
+        }
+        StepOutcome::Refused(r) => {
+            json!({ "step": s.name, "refused": masker.mask(&r.found), "fix": r.fix })
+        }
     };
     let hosts = plan.hosts.iter().map(|h| {
-        let stages: Vec<Value> =
-            h.stages.iter().map(|s| json!({ "stage": s.id, "steps": s.steps.iter().map(step).collect::<Vec<_>>() })).collect();
-        json!({ "node": h.node, "unknown": h.unknown, "actions": h.actions().count(), "stages": stages })
+        let stages: Vec<Value> = h
+            .stages
+            .iter()
+            .map(|s| {
+                json!({
+                    "stage": s.id,
+                    "steps": s.steps.iter().map(step).collect::<Vec<_>>(),
+                })
+            })
+            .collect();
+        json!({
+            "node": h.node,
+            "unknown": h.unknown,
+            "actions": h.actions().count(),
+            "stages": stages,
+        })
     });
-    json!({ "playbook": plan.playbook, "actions": plan.len(), "hosts": hosts.collect::<Vec<_>>(), "notes": plan.notes })
+    json!({
+        "playbook": plan.playbook,
+        "actions": plan.len(),
+        "hosts": hosts.collect::<Vec<_>>(),
+        "notes": plan.notes,
+    })
 }
 
-/// Builds one JSON object for the result of each host. Each of `rows` is a node's name, its roles and its result.
-pub fn host_results_json(rows: &[(String, String, HostResult)], masker: &SecretMasker) -> Vec<Value> {
+/// Builds one JSON object for the result of each host. Each of `rows` is a node's name, its roles
+/// and its result.
+pub fn host_results_json(
+    rows: &[(String, String, HostResult)],
+    masker: &SecretMasker,
+) -> Vec<Value> {
     let host = |(node, _, r): &(String, String, HostResult)| {
-        let stopped = r.stopped.as_ref().map(|s| json!({ "stage": s.stage, "action": s.action, "reason": masker.mask(&s.reason) }));
-        json!({ "node": node, "result": host_result_label(r).0, "done": r.done, "skipped": r.skipped, "stopped": stopped })
+        let stopped = r.stopped.as_ref().map(
+            |s| json!({ "stage": s.stage, "action": s.action, "reason": masker.mask(&s.reason) }),
+        );
+        json!({
+            "node": node,
+            "result": host_result_label(r).0,
+            "done": r.done,
+            "skipped": r.skipped,
+            "stopped": stopped,
+        })
     };
     rows.iter().map(host).collect()
 }
@@ -178,9 +254,13 @@ fn host_result_label(result: &HostResult) -> (&'static str, CellTone) {
     }
 }
 
-/// Renders the table that ends a run: each host's roles, number of actions and result, and why it stopped. Each of `rows` is a node's name,
-/// its roles and its result.
-pub fn render_run_summary(rows: &[(String, String, HostResult)], color: bool, masker: &SecretMasker) -> String {
+/// Renders the table that ends a run: each host's roles, number of actions and result, and why it
+/// stopped. Each of `rows` is a node's name, its roles and its result.
+pub fn render_run_summary(
+    rows: &[(String, String, HostResult)],
+    color: bool,
+    masker: &SecretMasker,
+) -> String {
     let rows: Vec<Vec<TableCell>> = rows
         .iter()
         .map(|(node, roles, result)| {
@@ -207,9 +287,21 @@ mod tests {
 
     #[test]
     fn text_from_nodes_cannot_inject_escape_sequences() {
-        let host = HostPlan { node: "m1".to_owned(), unknown: Some("no\u{1b}[2J".to_owned()), stages: Vec::new() };
-        let plan = ClusterPlan { playbook: "p".to_owned(), stages: Vec::new(), hosts: vec![host], notes: Vec::new() };
-        assert!(render_plan(&plan, false, false, &SecretMasker::default()).starts_with("m1: not known: no?[2J\n"));
+        let host = HostPlan {
+            node: "m1".to_owned(),
+            unknown: Some("no\u{1b}[2J".to_owned()),
+            stages: Vec::new(),
+        };
+        let plan = ClusterPlan {
+            playbook: "p".to_owned(),
+            stages: Vec::new(),
+            hosts: vec![host],
+            notes: Vec::new(),
+        };
+        assert!(
+            render_plan(&plan, false, false, &SecretMasker::default())
+                .starts_with("m1: not known: no?[2J\n")
+        );
     }
 
     #[test]
@@ -217,7 +309,10 @@ mod tests {
         for (before, content) in [
             ("* / rw,password=old-secret\n", "* / rw\n"),
             ("auth_pass old-secret\nversion 2\n", "version 3\n"),
-            ("mfsmount /a fuse mfspassword=old-secret 0 0\n", "mfsmount /a fuse mfspassword=old-secret 0 0\n# more\n"),
+            (
+                "mfsmount /a fuse mfspassword=old-secret 0 0\n",
+                "mfsmount /a fuse mfspassword=old-secret 0 0\n# more\n",
+            ),
         ] {
             let mut write = ManagedFile::new("/etc/x", content);
             write.previous_content = Some(before.to_owned());
@@ -232,20 +327,49 @@ mod tests {
         use crate::step::ActionImpact::{ErasesData, Formats};
         let action = |title: &str| HostAction::run(title, ["true"]);
         let host = |node: &str, outcome| {
-            let stage = HostStage { id: "storage".to_owned(), steps: vec![PlannedStep { name: "lvm", outcome }], undo: Vec::new() };
+            let stage = HostStage {
+                id: "storage".to_owned(),
+                steps: vec![PlannedStep { name: "lvm", outcome }],
+                undo: Vec::new(),
+            };
             HostPlan { node: node.to_owned(), unknown: None, stages: vec![stage] }
         };
-        let routine = [vec![action("routine"); 10], vec![action("format /dev/sdb").with_impact(Formats)]].concat();
-        let restart = action("restart x").with_unit_operation(crate::step::action::UnitOperation::Restart);
+        let routine =
+            [vec![action("routine"); 10], vec![action("format /dev/sdb").with_impact(Formats)]]
+                .concat();
+        let restart =
+            action("restart x").with_unit_operation(crate::step::action::UnitOperation::Restart);
         let hosts = vec![
-            host("a", StepOutcome::Actions([vec![action("ERASE /dev/sdb").with_impact(ErasesData), restart], routine.clone()].concat())),
+            host(
+                "a",
+                StepOutcome::Actions(
+                    [
+                        vec![action("ERASE /dev/sdb").with_impact(ErasesData), restart],
+                        routine.clone(),
+                    ]
+                    .concat(),
+                ),
+            ),
             host("b", StepOutcome::Actions(routine)),
             host("c", StepOutcome::refused("has data", "erase it")),
-            HostPlan { node: "d".to_owned(), unknown: Some("no route".to_owned()), stages: Vec::new() },
+            HostPlan {
+                node: "d".to_owned(),
+                unknown: Some("no route".to_owned()),
+                stages: Vec::new(),
+            },
         ];
         let stages = crate::playbook::load_embedded_playbook("provision").unwrap().stages;
-        let plan = ClusterPlan { playbook: "provision".to_owned(), stages, hosts, notes: Vec::new() };
-        insta::assert_snapshot!("summary", render_plan_summary(&plan, false, false, &SecretMasker::default()));
-        assert_eq!(render_plan_summary(&plan, false, true, &SecretMasker::default()).matches("routine").count(), 20);
+        let plan =
+            ClusterPlan { playbook: "provision".to_owned(), stages, hosts, notes: Vec::new() };
+        insta::assert_snapshot!(
+            "summary",
+            render_plan_summary(&plan, false, false, &SecretMasker::default())
+        );
+        assert_eq!(
+            render_plan_summary(&plan, false, true, &SecretMasker::default())
+                .matches("routine")
+                .count(),
+            20
+        );
     }
 }

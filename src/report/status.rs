@@ -1,4 +1,5 @@
-//! Output of `mfsctl status`, and table cells that other reports share. The entry points are [`render_status`] and [`status_json`].
+//! Output of `mfsctl status`, and table cells that other reports share. The entry points are
+//! [`render_status`] and [`status_json`].
 
 pub(super) mod members;
 pub mod node;
@@ -23,8 +24,12 @@ const JSON_FORMAT_VERSION: u32 = 1;
 /// Builds the JSON document of `mfsctl status`, which is described in docs/reference.md.
 pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
     json!({
-        "format": JSON_FORMAT_VERSION, "healthy": health::is_healthy(findings), "findings": findings, "report": report,
-        "warm_standby": WarmStandbyView::of_standby(report), "group_commit": group_commit_json(report),
+        "format": JSON_FORMAT_VERSION,
+        "healthy": health::is_healthy(findings),
+        "findings": findings,
+        "report": report,
+        "warm_standby": WarmStandbyView::of_standby(report),
+        "group_commit": group_commit_json(report),
     })
 }
 
@@ -32,8 +37,10 @@ pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
 fn group_commit_json(report: &ClusterReport) -> Value {
     let describe = |status: &agent_status::GroupCommitStatus| {
         json!({
-            "state": status.state.as_str(), "reason": status.reason,
-            "flush_ms": status.recent.latency_ms(), "changes_per_flush": status.recent.changes_per_flush(),
+            "state": status.state.as_str(),
+            "reason": status.reason,
+            "flush_ms": status.recent.latency_ms(),
+            "changes_per_flush": status.recent.changes_per_flush(),
         })
     };
     report.group_commit_statuses().map(|(node, status)| (node, describe(status))).collect()
@@ -46,9 +53,11 @@ pub fn health_headline(findings: &[Finding]) -> String {
     let warnings = count(Severity::Warning);
     let notices = count(Severity::Notice);
     let mut parts = Vec::new();
-    for (number, singular, plural) in
-        [(critical, "critical", "critical"), (warnings, "warning", "warnings"), (notices, "notice", "notices")]
-    {
+    for (number, singular, plural) in [
+        (critical, "critical", "critical"),
+        (warnings, "warning", "warnings"),
+        (notices, "notice", "notices"),
+    ] {
         if number > 0 {
             parts.push(format!("{number} {}", if number == 1 { singular } else { plural }));
         }
@@ -57,7 +66,11 @@ pub fn health_headline(findings: &[Finding]) -> String {
     // If both masters were stopped on purpose, the other findings are consequences of that.
     let stopped = findings.iter().filter(|f| f.id == Some(STOPPED_ON_PURPOSE.id)).count() > 1;
     let explanation = if stopped { ": stopped on purpose, `mfsctl start` starts it" } else { "" };
-    if parts.is_empty() { state.to_owned() } else { format!("{state} ({}){explanation}", parts.join(", ")) }
+    if parts.is_empty() {
+        state.to_owned()
+    } else {
+        format!("{state} ({}){explanation}", parts.join(", "))
+    }
 }
 
 /// Terminal width from which tables have additional columns.
@@ -66,12 +79,19 @@ const WIDE_LAYOUT_MIN_WIDTH: u16 = 120;
 /// The lines of a standard terminal that are left below the command and above the next prompt.
 const SCREEN_LINES: usize = 22;
 
-/// Renders the status of the cluster: a summary, the findings and the verdict. For a healthy cluster, that fits on one screen. For an
-/// unhealthy one, it adds the tables of the nodes. `verbose` adds those tables, all statistics, and the details of past runs.
+/// Renders the status of the cluster: a summary, the findings and the verdict. For a healthy
+/// cluster, that fits on one screen. For an unhealthy one, it adds the tables of the nodes.
+/// `verbose` adds those tables, all statistics, and the details of past runs.
 ///
-/// Tables are at most `width` columns wide (60 at the least), or as wide as they need if it is `None`. From a width of 120 they have
-/// additional columns.
-pub fn render_status(report: &ClusterReport, findings: &[Finding], color: bool, width: Option<u16>, verbose: bool) -> String {
+/// Tables are at most `width` columns wide (60 at the least), or as wide as they need if it is
+/// `None`. From a width of 120 they have additional columns.
+pub fn render_status(
+    report: &ClusterReport,
+    findings: &[Finding],
+    color: bool,
+    width: Option<u16>,
+    verbose: bool,
+) -> String {
     let width = width.map(|w| w.max(60));
     let wrap_width = usize::from(width.unwrap_or(100));
     let mut out = summary::render_summary(report, wrap_width);
@@ -83,7 +103,11 @@ pub fn render_status(report: &ClusterReport, findings: &[Finding], color: bool, 
     out += &render_tables(report, None, color, width, verbose);
     if verbose {
         out += &optional_stats::render_optional_stats(report, color, width);
-        for (title, text) in report.records.iter().flat_map(|records| records::describe_records(records, report.observed_at)) {
+        for (title, text) in report
+            .records
+            .iter()
+            .flat_map(|records| records::describe_records(records, report.observed_at))
+        {
             out += &wrap_paragraph(title, &text, wrap_width);
         }
     }
@@ -94,30 +118,51 @@ fn render_verdict(report: &ClusterReport, findings: &[Finding]) -> String {
     format!("{}: {}\n", sanitize_line(&report.cluster), health_headline(findings))
 }
 
-/// Renders the tables of masters, chunkservers, disks, metaloggers and clients, for all nodes or for `only_node`. Empty tables are omitted.
-fn render_tables(report: &ClusterReport, only_node: Option<&str>, color: bool, width: Option<u16>, all_disks: bool) -> String {
+/// Renders the tables of masters, chunkservers, disks, metaloggers and clients, for all nodes or
+/// for `only_node`. Empty tables are omitted.
+fn render_tables(
+    report: &ClusterReport,
+    only_node: Option<&str>,
+    color: bool,
+    width: Option<u16>,
+    all_disks: bool,
+) -> String {
     let wide = width.is_none_or(|w| w >= WIDE_LAYOUT_MIN_WIDTH);
     let is_shown = |name: &str| only_node.is_none_or(|only| only == name);
-    let masters: Vec<&NodeView> = report.with_role(NodeRole::Master).filter(|node| is_shown(&node.name)).collect();
+    let masters: Vec<&NodeView> =
+        report.with_role(NodeRole::Master).filter(|node| is_shown(&node.name)).collect();
     let mut tables = Vec::new();
     if !masters.is_empty() {
-        let headers: Vec<&str> = ["master"].into_iter().chain(masters.iter().map(|node| node.name.as_str())).collect();
-        tables.push(render_table_within("", &headers, &pair::master_pair_rows(report, &masters), color, width));
+        let headers: Vec<&str> =
+            ["master"].into_iter().chain(masters.iter().map(|node| node.name.as_str())).collect();
+        tables.push(render_table_within(
+            "",
+            &headers,
+            &pair::master_pair_rows(report, &masters),
+            color,
+            width,
+        ));
     }
     for (title, headers, mut rows) in [
-        ("Chunkservers", storage::chunkserver_headers(wide), storage::chunkserver_rows(report, wide)),
+        (
+            "Chunkservers",
+            storage::chunkserver_headers(wide),
+            storage::chunkserver_rows(report, wide),
+        ),
         ("Disks", storage::DISK_HEADERS, storage::disk_rows(report, all_disks, wide)),
         ("Metaloggers", members::METALOGGER_HEADERS, members::metalogger_rows(report, wide)),
         ("Clients", members::client_headers(wide), members::client_rows(report, wide)),
     ] {
         rows.retain(|row| row.first().is_some_and(|(node, _)| is_shown(node)));
-        tables.extend((!rows.is_empty()).then(|| render_table_within(title, headers, &rows, color, width)));
+        tables.extend(
+            (!rows.is_empty()).then(|| render_table_within(title, headers, &rows, color, width)),
+        );
     }
     tables.iter().flat_map(|table| ["\n", table]).collect()
 }
 
-/// Renders the notices of a healthy cluster in at most `max_lines`. If they do not fit with their remedies, it shows as many messages as
-/// fit, and refers to `-v`.
+/// Renders the notices of a healthy cluster in at most `max_lines`. If they do not fit with their
+/// remedies, it shows as many messages as fit, and refers to `-v`.
 fn render_notices(findings: &[Finding], color: bool, width: usize, max_lines: usize) -> String {
     let complete = render_findings(findings, color, width);
     if complete.lines().count() <= max_lines {
@@ -127,15 +172,26 @@ fn render_notices(findings: &[Finding], color: bool, width: usize, max_lines: us
     let mut omitted = 0;
     for notice in findings.iter().filter(|finding| finding.severity > Severity::Ok) {
         let message = render_finding_message(notice, color, width);
-        if out.lines().count() + message.lines().count() < max_lines { out += &message } else { omitted += 1 }
+        if out.lines().count() + message.lines().count() < max_lines {
+            out += &message
+        } else {
+            omitted += 1
+        }
     }
-    let more = if omitted > 0 { format!(" and {}", format_count(omitted, "more notice")) } else { String::new() };
+    let more = if omitted > 0 {
+        format!(" and {}", format_count(omitted, "more notice"))
+    } else {
+        String::new()
+    };
     out + &format!("  `mfsctl status -v` shows the fixes{more}.\n")
 }
 
-/// Formats the time from `then` to `now` (both Unix times) as `3 min 12 s ago`. Returns `None` if `now` is 0, which means unknown.
+/// Formats the time from `then` to `now` (both Unix times) as `3 min 12 s ago`. Returns `None` if
+/// `now` is 0, which means unknown.
 pub(super) fn format_time_ago(now: i64, then: i64) -> Option<String> {
-    (now > 0).then(|| format!("{} ago", format_duration(u64::try_from(now.saturating_sub(then)).unwrap_or(0))))
+    (now > 0).then(|| {
+        format!("{} ago", format_duration(u64::try_from(now.saturating_sub(then)).unwrap_or(0)))
+    })
 }
 
 /// Creates a table cell from untrusted text, whose control characters are replaced.
@@ -163,16 +219,21 @@ pub(super) fn severity_tone(severity: Severity) -> CellTone {
     }
 }
 
-/// Returns a cell with the text `yes` or `no`, or `?` if `value` is `None`. It is marked good or bad by comparison with `expected`, and
-/// plain if that is `None`.
-pub(super) fn boolean_cell(value: Option<bool>, yes: &str, no: &str, expected: Option<bool>) -> TableCell {
+/// Returns a cell with the text `yes` or `no`, or `?` if `value` is `None`. It is marked good or
+/// bad by comparison with `expected`, and plain if that is `None`.
+pub(super) fn boolean_cell(
+    value: Option<bool>,
+    yes: &str,
+    no: &str,
+    expected: Option<bool>,
+) -> TableCell {
     let Some(value) = value else { return unknown_cell() };
     let tone = if expected == Some(value) { CellTone::Good } else { CellTone::Bad };
     text_cell(if value { yes } else { no }, if expected.is_none() { CellTone::Plain } else { tone })
 }
 
-/// Renders the findings that are not ok, in the given order, each with its expected value and remedy. Returns an empty string if there are
-/// none.
+/// Renders the findings that are not ok, in the given order, each with its expected value and
+/// remedy. Returns an empty string if there are none.
 pub(super) fn render_findings(findings: &[Finding], color: bool, width: usize) -> String {
     let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
     if problems.is_empty() {
@@ -190,8 +251,17 @@ pub(super) fn render_findings(findings: &[Finding], color: bool, width: usize) -
 /// Renders the severity, the subject, the message and the id of a finding.
 fn render_finding_message(finding: &Finding, color: bool, width: usize) -> String {
     let label = finding.severity.as_str().to_uppercase();
-    let text = format!("{label} {}: {} [{}]", finding.subject, sanitize_line(&finding.message), finding.id.unwrap_or(finding.rule));
-    wrap_paragraph("  ", &text, width).replacen(&label, &colorize_by_severity(&label, finding.severity, color), 1)
+    let text = format!(
+        "{label} {}: {} [{}]",
+        finding.subject,
+        sanitize_line(&finding.message),
+        finding.id.unwrap_or(finding.rule)
+    );
+    wrap_paragraph("  ", &text, width).replacen(
+        &label,
+        &colorize_by_severity(&label, finding.severity, color),
+        1,
+    )
 }
 
 /// Wraps `label` in the ANSI colour (ECMA-48 SGR) of a severity if `color` is set.
@@ -209,7 +279,8 @@ mod tests {
     //! Tests of the text and JSON output of `mfsctl status`, mostly against snapshots.
 
     use moosefs::protocol::{
-        ChunkLoop, DirectoryQuota, FileCheckLoop, MaintenanceMode, MissingChunk, MissingChunks, QuotaState, QuotaUsage,
+        ChunkLoop, DirectoryQuota, FileCheckLoop, MaintenanceMode, MissingChunk, MissingChunks,
+        QuotaState, QuotaUsage,
     };
 
     use super::*;
@@ -227,7 +298,11 @@ mod tests {
     fn render_within_width(report: &ClusterReport, width: u16, verbose: bool) -> String {
         let text = render_status(report, &evaluate_health(report), false, Some(width), verbose);
         for line in text.lines() {
-            assert!(line.chars().count() <= usize::from(width), "{} columns: {line}", line.chars().count());
+            assert!(
+                line.chars().count() <= usize::from(width),
+                "{} columns: {line}",
+                line.chars().count()
+            );
         }
         text
     }
@@ -236,11 +311,15 @@ mod tests {
     fn unhealthy_report() -> ClusterReport {
         let mut report = healthy_report();
         report.make_unreachable("node5");
-        report.node_mut("node1").drbd = Some(drbd_resource("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
-        report.node_mut("node2").drbd = Some(drbd_resource("cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----"));
+        report.node_mut("node1").drbd =
+            Some(drbd_resource("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
+        report.node_mut("node2").drbd = Some(drbd_resource(
+            "cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----",
+        ));
         report.node_mut("node2").master_enabled = Some(true);
         report.node_mut("node2").agent.as_mut().unwrap().healthy = false;
-        report.node_mut("node2").agent.as_mut().unwrap().note = "fault: disk is Outdated".to_owned();
+        report.node_mut("node2").agent.as_mut().unwrap().note =
+            "fault: disk is Outdated".to_owned();
         report.node_mut("node4").disks.as_mut().unwrap()[0].damaged = true;
         report.node_mut("node7").mounts[0].mounted = Some(false);
         let master = report.master_report_mut();
@@ -256,7 +335,8 @@ mod tests {
         report
     }
 
-    /// Returns an unhealthy report that also has all optional statistics and records of past operations.
+    /// Returns an unhealthy report that also has all optional statistics and records of past
+    /// operations.
     fn detailed_report() -> ClusterReport {
         let mut report = unhealthy_report();
         report.observed_at = 1_795_346_900;
@@ -316,7 +396,13 @@ mod tests {
             exceeded: true,
             since: Some(1_795_340_000),
             blocked_in: Some(587_800),
-            state: QuotaState { grace: Some(604_800), inodes: bound, length: none, size, real_size: none },
+            state: QuotaState {
+                grace: Some(604_800),
+                inodes: bound,
+                length: none,
+                size,
+                real_size: none,
+            },
         }]);
         let words = vec!["currently unavailable chunk 000000000000004D".to_owned()];
         master.optional_stats.check_loop = Some(FileCheckLoop {
@@ -330,19 +416,31 @@ mod tests {
             missing_chunks: 3,
             messages: words,
         });
-        master.optional_stats.chunk_loop =
-            Some(ChunkLoop { started: None, ended: Some(1_795_346_000), copied: 12, moved: 1, deleted: 0, left_undone: Some(5) });
+        master.optional_stats.chunk_loop = Some(ChunkLoop {
+            started: None,
+            ended: Some(1_795_346_000),
+            copied: 12,
+            moved: 1,
+            deleted: 0,
+            left_undone: Some(5),
+        });
         let chunk = |chunk| MissingChunk { chunk, inode: 12, index: 0 };
-        master.optional_stats.missing = Some(MissingChunks { listed: 7, first: (77..84).map(chunk).collect() });
-        master.optional_stats.missing_files = vec!["/business1/db/orders.ibd".to_owned(), "/business1/a b".to_owned()];
-        master.optional_stats.decode_errors = vec!["SCLASS_INFO: cannot read the answer of 2 bytes: more expected".to_owned()];
+        master.optional_stats.missing =
+            Some(MissingChunks { listed: 7, first: (77..84).map(chunk).collect() });
+        master.optional_stats.missing_files =
+            vec!["/business1/db/orders.ibd".to_owned(), "/business1/a b".to_owned()];
+        master.optional_stats.decode_errors =
+            vec!["SCLASS_INFO: cannot read the answer of 2 bytes: more expected".to_owned()];
         report
     }
 
     #[test]
     fn verbose_status_shows_every_section() {
         for width in [80, 140] {
-            insta::assert_snapshot!(format!("everything_at_{width}_columns"), render_within_width(&detailed_report(), width, true));
+            insta::assert_snapshot!(
+                format!("everything_at_{width}_columns"),
+                render_within_width(&detailed_report(), width, true)
+            );
         }
     }
 
@@ -356,15 +454,24 @@ mod tests {
             ..OperationRecords::default()
         });
         let text = render_within_width(&report, 80, true);
-        assert!(text.contains("Last backup: none known (only backups made on this machine are known: /s"), "{text}");
-        assert!(text.contains("Last switchover: none known in the history of this machine, node1"), "{text}");
+        assert!(
+            text.contains(
+                "Last backup: none known (only backups made on this machine are known: /s"
+            ),
+            "{text}"
+        );
+        assert!(
+            text.contains("Last switchover: none known in the history of this machine, node1"),
+            "{text}"
+        );
     }
 
     #[test]
     fn of_many_disks_only_the_bad_ones_are_shown_unless_asked() {
         let mut report = healthy_report();
         let disks = report.node_mut("node3").disks.as_mut().unwrap();
-        *disks = (0..20).map(|n| crate::health::testing::healthy_disk(&format!("/mnt/d{n}/"))).collect();
+        *disks =
+            (0..20).map(|n| crate::health::testing::healthy_disk(&format!("/mnt/d{n}/"))).collect();
         disks[7].damaged = true;
         assert_eq!(storage::disk_rows(&report, false, true).len(), 1);
         assert_eq!(storage::disk_rows(&report, true, true).len(), 22);
@@ -372,7 +479,8 @@ mod tests {
 
     #[test]
     fn usage_bars_are_clamped_and_show_any_usage() {
-        for (part, whole, bar) in [(0, 10, "░░░░"), (1, 100, "█░░░"), (5, 10, "██░░"), (20, 10, "████"), (1, 0, "░░")]
+        for (part, whole, bar) in
+            [(0, 10, "░░░░"), (1, 100, "█░░░"), (5, 10, "██░░"), (20, 10, "████"), (1, 0, "░░")]
         {
             assert_eq!(storage::render_usage_bar(part, whole, bar.chars().count()), bar);
         }
@@ -387,8 +495,11 @@ mod tests {
     fn silent_master_and_a_sync() {
         let mut report = healthy_report();
         report.master = MasterQueryResult::silent("172.16.0.47:9421: connection refused");
-        let text = include_str!("../../tests/fixtures/drbd/proc/connected-secondary-primary.node2.txt");
-        report.node_mut("node2").drbd = Some(crate::fact::drbd_status::parse_drbd_status(text, "").unwrap().resources.remove(0));
+        let text =
+            include_str!("../../tests/fixtures/drbd/proc/connected-secondary-primary.node2.txt");
+        report.node_mut("node2").drbd = Some(
+            crate::fact::drbd_status::parse_drbd_status(text, "").unwrap().resources.remove(0),
+        );
         insta::assert_snapshot!(render_at_80_columns(&report));
     }
 
@@ -396,7 +507,8 @@ mod tests {
     fn lost_standby() {
         let mut report = healthy_report();
         report.make_unreachable("node2");
-        report.node_mut("node1").drbd = Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+        report.node_mut("node1").drbd =
+            Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
         report.node_mut("node6").mounts[0].responds = Some(false);
         insta::assert_snapshot!(render_at_80_columns(&report));
     }
@@ -407,7 +519,8 @@ mod tests {
         let findings = evaluate_health(&report);
         let plain = render_status(&report, &findings, false, Some(80), true);
         let colored = render_status(&report, &findings, true, Some(80), true);
-        let stripped = regex::Regex::new("\u{1b}[^m]*m").unwrap().replace_all(&colored, "").into_owned();
+        let stripped =
+            regex::Regex::new("\u{1b}[^m]*m").unwrap().replace_all(&colored, "").into_owned();
         assert_ne!(plain, colored);
         assert_eq!(plain, stripped);
     }
@@ -433,16 +546,30 @@ mod tests {
         // Cover what a healthy cluster lacks: a finding with an id, and a temporary maintenance.
         let mut ill = unhealthy_report();
         ill.nodes.truncate(1);
-        let wrong: Vec<Finding> = evaluate_health(&ill).into_iter().filter(|finding| finding.severity > Severity::Ok).collect();
-        insta::assert_snapshot!("json_ill", serde_json::to_string_pretty(&(wrong, &ill.master_report_mut().chunkservers[2])).unwrap());
+        let wrong: Vec<Finding> = evaluate_health(&ill)
+            .into_iter()
+            .filter(|finding| finding.severity > Severity::Ok)
+            .collect();
+        insta::assert_snapshot!(
+            "json_ill",
+            serde_json::to_string_pretty(&(wrong, &ill.master_report_mut().chunkservers[2]))
+                .unwrap()
+        );
     }
 
-    /// Collects the names of fields whose number exceeds the precision of a 64-bit float, which is how many programs read JSON numbers.
+    /// Collects the names of fields whose number exceeds the precision of a 64-bit float, which is
+    /// how many programs read JSON numbers.
     fn collect_large_number_fields<'v>(name: &'v str, value: &'v Value, found: &mut Vec<&'v str>) {
         match value {
-            Value::Object(fields) => fields.iter().for_each(|(name, value)| collect_large_number_fields(name, value, found)),
-            Value::Array(items) => items.iter().for_each(|value| collect_large_number_fields(name, value, found)),
-            Value::Number(number) if number.as_u64().is_some_and(|n| n > 1 << 53) => found.push(name),
+            Value::Object(fields) => fields
+                .iter()
+                .for_each(|(name, value)| collect_large_number_fields(name, value, found)),
+            Value::Array(items) => {
+                items.iter().for_each(|value| collect_large_number_fields(name, value, found))
+            }
+            Value::Number(number) if number.as_u64().is_some_and(|n| n > 1 << 53) => {
+                found.push(name)
+            }
             _ => {}
         }
     }
@@ -464,7 +591,10 @@ mod tests {
     #[test]
     fn headline_counts_findings_and_explains_a_deliberate_stop() {
         assert_eq!(health_headline(&evaluate_health(&healthy_report())), "healthy");
-        assert_eq!(health_headline(&evaluate_health(&unhealthy_report())), "NOT HEALTHY (4 critical, 9 warnings, 1 notice)");
+        assert_eq!(
+            health_headline(&evaluate_health(&unhealthy_report())),
+            "NOT HEALTHY (4 critical, 9 warnings, 1 notice)"
+        );
         let mut stopped = healthy_report();
         for node in ["node1", "node2"] {
             let agent = stopped.node_mut(node).agent.as_mut().unwrap();
@@ -473,7 +603,8 @@ mod tests {
             agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
         }
         assert!(
-            health_headline(&evaluate_health(&stopped)).ends_with(": stopped on purpose, `mfsctl start` starts it"),
+            health_headline(&evaluate_health(&stopped))
+                .ends_with(": stopped on purpose, `mfsctl start` starts it"),
             "{}",
             health_headline(&evaluate_health(&stopped))
         );
@@ -485,32 +616,65 @@ mod tests {
         let mut report = healthy_report();
         let line_count_before = render_at_80_columns(&report).lines().count();
         for (state, load_ms, line) in [
-            (LacksResources, 13_000, "Failover:       node2 is cold (the reason); expected downtime 19 s\n"),
-            (NotNeeded, 900, "Failover:       node2 is cold (loading is fast enough); expected downtime 7 s\n"),
+            (
+                LacksResources,
+                13_000,
+                "Failover:       node2 is cold (the reason); expected downtime 19 s\n",
+            ),
+            (
+                NotNeeded,
+                900,
+                "Failover:       node2 is cold (loading is fast enough); expected downtime 7 s\n",
+            ),
             (Warm, 13_000, "Failover:       node2 is warm; expected downtime 6 s\n"),
         ] {
             report.set_warm_status("node2", state, Some(load_ms));
             let text = render_at_80_columns(&report);
             assert!(text.contains(line), "{text}");
-            assert!(state == LacksResources || text.lines().count() == line_count_before + 1, "{text}");
+            assert!(
+                state == LacksResources || text.lines().count() == line_count_before + 1,
+                "{text}"
+            );
         }
         let expected = json!({
-            "node": "node2", "warm": true, "state": "warm", "reason": "the reason", "load_ms": 13_000, "expected_downtime_ms": 6_000,
+            "node": "node2",
+            "warm": true,
+            "state": "warm",
+            "reason": "the reason",
+            "load_ms": 13_000,
+            "expected_downtime_ms": 6_000,
         });
         assert_eq!(status_json(&report, &[])["warm_standby"], expected);
         report.agent_mut("node2").healthy = false;
-        assert!(!render_at_80_columns(&report).contains("expected downtime"), "it would not take over");
+        assert!(
+            !render_at_80_columns(&report).contains("expected downtime"),
+            "it would not take over"
+        );
     }
 
     #[test]
     fn the_flush_latency_and_the_changes_per_flush_are_shown() {
         let report = healthy_report();
 
-        let rows = pair::master_pair_rows(&report, &report.with_role(NodeRole::Master).collect::<Vec<_>>());
-        let rows: Vec<String> = rows.iter().map(|row| row.iter().map(|cell| cell.0.as_str()).collect::<Vec<_>>().join("|")).collect();
-        assert_eq!(rows[rows.len() - 3..], ["group commit|active|ready", "flush latency|1.5 ms|-", "changes per flush|12.0|-"]);
+        let rows = pair::master_pair_rows(
+            &report,
+            &report.with_role(NodeRole::Master).collect::<Vec<_>>(),
+        );
+        let rows: Vec<String> = rows
+            .iter()
+            .map(|row| row.iter().map(|cell| cell.0.as_str()).collect::<Vec<_>>().join("|"))
+            .collect();
+        assert_eq!(
+            rows[rows.len() - 3..],
+            ["group commit|active|ready", "flush latency|1.5 ms|-", "changes per flush|12.0|-"]
+        );
 
-        let expected = json!({ "state": "active", "reason": "the reason", "flush_ms": 1.5, "changes_per_flush": 12.0 });
+        let expected = json!({
+            "state": "active",
+            "reason": "the reason",
+            "flush_ms": 1.5,
+            "changes_per_flush": 12.0,
+        });
         assert_eq!(status_json(&report, &[])["group_commit"]["node1"], expected);
     }
 
@@ -518,14 +682,26 @@ mod tests {
     fn a_healthy_status_fits_the_screen_with_any_number_of_notices() {
         let mut report = healthy_report();
         report.records = detailed_report().records;
-        let notice = evaluate_health(&unhealthy_report()).into_iter().find(|finding| finding.severity == Severity::Notice).unwrap();
+        let notice = evaluate_health(&unhealthy_report())
+            .into_iter()
+            .find(|finding| finding.severity == Severity::Notice)
+            .unwrap();
         for count in [0, 1, 2, 3, 50] {
             let text = render_status(&report, &vec![notice.clone(); count], false, Some(80), false);
-            assert!(text.lines().count() <= 22 && text.lines().all(|line| line.chars().count() <= 80), "{text}");
-            assert!(text.contains("Active master:  node1") && text.contains("Standby master: node2"), "{text}");
+            assert!(
+                text.lines().count() <= 22 && text.lines().all(|line| line.chars().count() <= 80),
+                "{text}"
+            );
+            assert!(
+                text.contains("Active master:  node1") && text.contains("Standby master: node2"),
+                "{text}"
+            );
             assert!(text.lines().last().unwrap().starts_with("reference: healthy"), "{text}");
             let shown = text.matches("NOTICE").count();
-            assert!(shown == count || text.contains(&format!("and {} more notice", count - shown)), "{text}");
+            assert!(
+                shown == count || text.contains(&format!("and {} more notice", count - shown)),
+                "{text}"
+            );
         }
     }
 
@@ -533,9 +709,15 @@ mod tests {
     fn nodes_are_listed_and_shown_one_by_one() {
         let report = unhealthy_report();
         let findings = evaluate_health(&report);
-        let list = node::render_node_list(&crate::step::testing::reference_cluster(), &report, &findings, false);
-        let nodes =
-            ["node2", "node4", "node6"].map(|name| node::render_node_status(&report, report.node(name).unwrap(), &findings, false, 80));
+        let list = node::render_node_list(
+            &crate::step::testing::reference_cluster(),
+            &report,
+            &findings,
+            false,
+        );
+        let nodes = ["node2", "node4", "node6"].map(|name| {
+            node::render_node_status(&report, report.node(name).unwrap(), &findings, false, 80)
+        });
         insta::assert_snapshot!("nodes", list + &nodes.join("\n"));
     }
 }

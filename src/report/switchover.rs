@@ -4,7 +4,8 @@ use super::format::format_ms_as_seconds;
 use super::table::{self, TableCell, plain_cell};
 use crate::fact::journal::SwitchoverTimings;
 
-/// Renders a table of the steps of a switchover with their times, followed by the total duration and the measured service gap.
+/// Renders a table of the steps of a switchover with their times, followed by the total duration
+/// and the measured service gap.
 pub fn render_switchover_timings(timings: &SwitchoverTimings, color: bool) -> String {
     let mut before = 0;
     let rows: Vec<Vec<TableCell>> = timings

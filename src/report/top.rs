@@ -1,5 +1,5 @@
-//! Output of `mfsctl top`: one line for each client, disk and node, within 80 columns. [`render_top`] prints it once, and [`TopScreen`] is
-//! the live view.
+//! Output of `mfsctl top`: one line for each client, disk and node, within 80 columns.
+//! [`render_top`] prints it once, and [`TopScreen`] is the live view.
 
 mod screen;
 
@@ -49,7 +49,9 @@ const DISK_COLUMNS: [TopColumn<DiskUsage>; 8] = [
     ("read", |d| optional_field(d.read_milliseconds, latency_field)),
     ("write", |d| optional_field(d.write_milliseconds, latency_field)),
     ("fsync", |d| optional_field(d.fsync_milliseconds, latency_field)),
-    ("longest", |d| optional_field(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0), latency_field)),
+    ("longest", |d| {
+        optional_field(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0), latency_field)
+    }),
     ("bytes/s", |d| throughput_field(d.bytes_per_second)),
     ("slower", |d| numeric_field(slowdown_cell(d), d.slower.as_ref().map_or(0.0, |s| s.factor))),
 ];
@@ -63,7 +65,9 @@ const NODE_COLUMNS: [TopColumn<NodeUsage>; 8] = [
     ("sent/s", |n| throughput_field(n.sent_bytes_per_second)),
     ("received/s", |n| throughput_field(n.received_bytes_per_second)),
     ("process", |n| match &n.process {
-        Some((name, percent)) => numeric_field(plain_cell(format!("{} {percent:.0} %", sanitize_line(name))), *percent),
+        Some((name, percent)) => {
+            numeric_field(plain_cell(format!("{} {percent:.0} %", sanitize_line(name))), *percent)
+        }
         None => numeric_field(plain_cell(""), 0.0),
     }),
 ];
@@ -101,18 +105,26 @@ fn percent_field(percent: f64) -> SortableField {
 
 /// Creates a field that shows milliseconds, with one decimal below 10.
 fn latency_field(ms: f64) -> SortableField {
-    numeric_field(plain_cell(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }), ms)
+    numeric_field(
+        plain_cell(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }),
+        ms,
+    )
 }
 
-/// Returns the cell that names the operation in which a disk is much slower than the others, or an empty cell.
+/// Returns the cell that names the operation in which a disk is much slower than the others, or an
+/// empty cell.
 fn slowdown_cell(disk: &DiskUsage) -> TableCell {
     let shown = disk.slower.as_ref().filter(|slower| slower.factor >= MIN_SLOWDOWN_SHOWN);
-    shown.map_or_else(|| plain_cell(""), |slower| (format!("{} {:.0}× longer", slower.operation, slower.factor), CellTone::Warn))
+    shown.map_or_else(
+        || plain_cell(""),
+        |slower| (format!("{} {:.0}× longer", slower.operation, slower.factor), CellTone::Warn),
+    )
 }
 
 /// Formats a client program as `PROCESS (USER)`.
 fn program_label(program: &ProgramUsage) -> String {
-    let process = if program.process.is_empty() { "short-lived processes" } else { &program.process };
+    let process =
+        if program.process.is_empty() { "short-lived processes" } else { &program.process };
     sanitize_line(&format!("{process} ({})", program.user))
 }
 
@@ -121,18 +133,28 @@ fn program_directory(program: &ProgramUsage) -> String {
     sanitize_line(program.directory.as_deref().unwrap_or_default())
 }
 
-/// Returns the rows sorted by the column named `sort_column`, or in their original order if there is no such column.
-fn sort_rows<'a, T>(columns: &[TopColumn<T>], rows: &'a [T], sort_column: Option<&str>) -> Vec<&'a T> {
+/// Returns the rows sorted by the column named `sort_column`, or in their original order if there
+/// is no such column.
+fn sort_rows<'a, T>(
+    columns: &[TopColumn<T>],
+    rows: &'a [T],
+    sort_column: Option<&str>,
+) -> Vec<&'a T> {
     let mut rows: Vec<&T> = rows.iter().collect();
     if let Some((_, field)) = columns.iter().find(|(name, _)| Some(*name) == sort_column) {
-        rows.sort_by(|a, b| field(a).1.partial_cmp(&field(b).1).unwrap_or(std::cmp::Ordering::Equal));
+        rows.sort_by(|a, b| {
+            field(a).1.partial_cmp(&field(b).1).unwrap_or(std::cmp::Ordering::Equal)
+        });
     }
     rows
 }
 
 /// Builds a table of `rows` with these columns, sorted by the column named `sort_column`.
 fn build_grid<T>(columns: &[TopColumn<T>], rows: &[T], sort_column: Option<&str>) -> TextGrid {
-    let row = |row: &T| GridRow { cells: columns.iter().map(|(_, field)| field(row).0).collect(), ..GridRow::default() };
+    let row = |row: &T| GridRow {
+        cells: columns.iter().map(|(_, field)| field(row).0).collect(),
+        ..GridRow::default()
+    };
     TextGrid {
         headers: columns.iter().map(|(name, _)| *name).collect(),
         rows: sort_rows(columns, rows, sort_column).into_iter().map(row).collect(),
@@ -142,23 +164,34 @@ fn build_grid<T>(columns: &[TopColumn<T>], rows: &[T], sort_column: Option<&str>
 /// Returns the column names that `--sort` accepts, without duplicates.
 pub fn sortable_column_names() -> impl Iterator<Item = &'static str> {
     let mut seen = std::collections::BTreeSet::new();
-    let all = CLIENT_COLUMNS.iter().map(|c| c.0).chain(DISK_COLUMNS.iter().map(|c| c.0)).chain(NODE_COLUMNS.iter().map(|c| c.0));
+    let all = CLIENT_COLUMNS
+        .iter()
+        .map(|c| c.0)
+        .chain(DISK_COLUMNS.iter().map(|c| c.0))
+        .chain(NODE_COLUMNS.iter().map(|c| c.0));
     all.filter(move |name| seen.insert(*name))
 }
 
-/// Merges the clients of each tenant into one row, sorted by their load on the master. Clients without a tenant form one more row.
+/// Merges the clients of each tenant into one row, sorted by their load on the master. Clients
+/// without a tenant form one more row.
 pub fn aggregate_by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
     let mut tenants: BTreeMap<Option<&String>, ClientUsage> = BTreeMap::new();
     for client in clients {
         let name = client.tenant.as_deref().unwrap_or("no tenant");
-        let sum =
-            tenants.entry(client.tenant.as_ref()).or_insert_with(|| ClientUsage { client: name.to_owned(), ..ClientUsage::default() });
+        let sum = tenants
+            .entry(client.tenant.as_ref())
+            .or_insert_with(|| ClientUsage { client: name.to_owned(), ..ClientUsage::default() });
         sum.tenant.clone_from(&client.tenant);
         sum.operations_per_second += client.operations_per_second;
         sum.master_work_percent += client.master_work_percent;
-        sum.bytes_per_second = sum.bytes_per_second.into_iter().chain(client.bytes_per_second).reduce(|a, b| a + b);
-        sum.ping_milliseconds = sum.ping_milliseconds.into_iter().chain(client.ping_milliseconds).reduce(f64::max);
-        client.operations.iter().for_each(|(kind, rate)| *sum.operations.entry(kind.clone()).or_default() += rate);
+        sum.bytes_per_second =
+            sum.bytes_per_second.into_iter().chain(client.bytes_per_second).reduce(|a, b| a + b);
+        sum.ping_milliseconds =
+            sum.ping_milliseconds.into_iter().chain(client.ping_milliseconds).reduce(f64::max);
+        client
+            .operations
+            .iter()
+            .for_each(|(kind, rate)| *sum.operations.entry(kind.clone()).or_default() += rate);
         sum.programs.extend(client.programs.iter().cloned());
     }
     let mut tenants: Vec<ClientUsage> = tenants.into_values().collect();
@@ -166,8 +199,8 @@ pub fn aggregate_by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
     tenants
 }
 
-/// Returns the lines above the tables: the master's load and background work, any resync between the masters, and the nodes that could not
-/// be measured.
+/// Returns the lines above the tables: the master's load and background work, any resync between
+/// the masters, and the nodes that could not be measured.
 pub fn summary_lines(usage: &ClusterUsage) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(master) = &usage.master {
@@ -185,16 +218,21 @@ pub fn summary_lines(usage: &ClusterUsage) -> Vec<String> {
     }
     lines.push(match &usage.resync {
         Some(sync) => format!(
-            "Between the masters: resync from {}, {:.0} % done, {}/s, {:.0} % of its outgoing traffic",
+            "Between the masters: resync from {}, {:.0} % done, {}/s, {:.0} % of its outgoing \
+             traffic",
             sync.from,
             sync.done_percent,
             format_bytes(sync.bytes_per_second.round() as u64),
             sync.network_percent
         ),
-        None if usage.master.as_ref().is_some_and(|master| master.node.is_some()) => "Between the masters: no resync".to_owned(),
+        None if usage.master.as_ref().is_some_and(|master| master.node.is_some()) => {
+            "Between the masters: no resync".to_owned()
+        }
         None => "Between the masters: not known".to_owned(),
     });
-    lines.extend(usage.unknown.iter().map(|(node, reason)| format!("{node}: {}", sanitize_line(reason))));
+    lines.extend(
+        usage.unknown.iter().map(|(node, reason)| format!("{node}: {}", sanitize_line(reason))),
+    );
     lines
 }
 
@@ -219,8 +257,11 @@ fn render_grid(mut grid: TextGrid, width: usize) -> String {
     }
     let more = grid.rows.len().saturating_sub(MAX_ROWS);
     grid.rows.truncate(MAX_ROWS);
-    let out: String =
-        grid.render_lines(width.saturating_sub(2)).iter().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
+    let out: String = grid
+        .render_lines(width.saturating_sub(2))
+        .iter()
+        .map(|line| format!("  {line}").trim_end().to_owned() + "\n")
+        .collect();
     match more {
         0 => out,
         more => out + &format!("  and {more} more (`--format json` has them)\n"),
@@ -241,16 +282,22 @@ mod tests {
             directory: Some("/shop/\u{1b}[2Jcache".to_owned()),
             ..ProgramUsage::default()
         };
-        let client = |name: &str, operations: f64, bytes: Option<f64>, tenant: Option<&str>| ClientUsage {
-            client: name.to_owned(),
-            mount: "/mnt/mfs".to_owned(),
-            operations_per_second: operations,
-            master_work_percent: operations / 50.0,
-            bytes_per_second: bytes,
-            tenant: tenant.map(str::to_owned),
-            ..ClientUsage::default()
-        };
-        let slower = Some(DiskSlowdown { operation: "fsync".to_owned(), factor: 75.0, milliseconds: 900.0, others_milliseconds: 12.0 });
+        let client =
+            |name: &str, operations: f64, bytes: Option<f64>, tenant: Option<&str>| ClientUsage {
+                client: name.to_owned(),
+                mount: "/mnt/mfs".to_owned(),
+                operations_per_second: operations,
+                master_work_percent: operations / 50.0,
+                bytes_per_second: bytes,
+                tenant: tenant.map(str::to_owned),
+                ..ClientUsage::default()
+            };
+        let slower = Some(DiskSlowdown {
+            operation: "fsync".to_owned(),
+            factor: 75.0,
+            milliseconds: 900.0,
+            others_milliseconds: 12.0,
+        });
         ClusterUsage {
             master: Some(MasterUsage {
                 node: Some("node1".to_owned()),
@@ -259,7 +306,10 @@ mod tests {
                 ..MasterUsage::default()
             }),
             clients: vec![
-                ClientUsage { programs: vec![program], ..client("web3", 4000.0, Some(1000.0), Some("shop")) },
+                ClientUsage {
+                    programs: vec![program],
+                    ..client("web3", 4000.0, Some(1000.0), Some("shop"))
+                },
                 client("web2", 1000.0, Some(5e6), Some("shop")),
                 client("10.9.9.9", 0.0, None, None),
             ],
@@ -270,7 +320,11 @@ mod tests {
                 slower,
                 ..DiskUsage::default()
             }],
-            nodes: vec![NodeUsage { node: "node4".to_owned(), process: Some(("mfschunkserver".to_owned(), 12.3)), ..NodeUsage::default() }],
+            nodes: vec![NodeUsage {
+                node: "node4".to_owned(),
+                process: Some(("mfschunkserver".to_owned(), 12.3)),
+                ..NodeUsage::default()
+            }],
             ..ClusterUsage::default()
         }
     }
@@ -280,7 +334,14 @@ mod tests {
         let text = render_top(&sample_usage(), None, 80);
         assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
         assert_eq!(text.lines().filter(|line| line.contains("web3")).count(), 1, "{text}");
-        for part in ["mfsmaster on node1: 71 % of a CPU", "backup (www)", "/shop/?[2Jcache", "fsync 75× longer", "900 ms", "no resync"] {
+        for part in [
+            "mfsmaster on node1: 71 % of a CPU",
+            "backup (www)",
+            "/shop/?[2Jcache",
+            "fsync 75× longer",
+            "900 ms",
+            "no resync",
+        ] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
     }
@@ -294,13 +355,19 @@ mod tests {
         assert_eq!(order(None), ["web3", "web2", "10.9.9.9"]);
         assert_eq!(order(Some("bytes/s")), ["web2", "web3", "10.9.9.9"]);
         assert_eq!(order(Some("client")), ["10.9.9.9", "web2", "web3"]);
-        assert!(sortable_column_names().any(|name| name == "fsync") && sortable_column_names().filter(|name| *name == "node").count() == 1);
+        assert!(
+            sortable_column_names().any(|name| name == "fsync")
+                && sortable_column_names().filter(|name| *name == "node").count() == 1
+        );
     }
 
     #[test]
     fn clients_of_a_tenant_are_one_row() {
         let tenants = aggregate_by_tenant(&sample_usage().clients);
-        let shown: Vec<_> = tenants.iter().map(|t| (t.client.as_str(), t.operations_per_second, t.bytes_per_second)).collect();
+        let shown: Vec<_> = tenants
+            .iter()
+            .map(|t| (t.client.as_str(), t.operations_per_second, t.bytes_per_second))
+            .collect();
         assert_eq!(shown, [("shop", 5000.0, Some(5_001_000.0)), ("no tenant", 0.0, None)]);
     }
 
@@ -316,12 +383,19 @@ mod tests {
             terminal.backend().to_string()
         };
         let first = drawn(&screen);
-        assert!(first.contains("prod: [Clients]") && first.contains("web3") && !first.contains("node4"), "{first}");
+        assert!(
+            first.contains("prod: [Clients]") && first.contains("web3") && !first.contains("node4"),
+            "{first}"
+        );
         assert_eq!(screen.handle_key(KeyAction::Open), DashboardEffect::None);
         assert!(drawn(&screen).contains("master operations: nothing"), "{}", drawn(&screen));
         // Sorted by name, the other machine comes first and is therefore selected.
         screen.handle_key(KeyAction::Sort);
-        assert!(drawn(&screen).contains("by client") && drawn(&screen).contains("10.9.9.9 "), "{}", drawn(&screen));
+        assert!(
+            drawn(&screen).contains("by client") && drawn(&screen).contains("10.9.9.9 "),
+            "{}",
+            drawn(&screen)
+        );
         screen.handle_key(KeyAction::Next);
         let disks = drawn(&screen);
         assert!(disks.contains("[Disks]") && disks.contains("fsync 75× longer"), "{disks}");
@@ -330,7 +404,11 @@ mod tests {
         screen.handle_key(KeyAction::RowDown);
         assert!(drawn(&screen).contains("[Clients]"));
         assert_eq!(
-            [screen.handle_key(KeyAction::Pause), screen.handle_key(KeyAction::Refresh), screen.handle_key(KeyAction::Quit)],
+            [
+                screen.handle_key(KeyAction::Pause),
+                screen.handle_key(KeyAction::Refresh),
+                screen.handle_key(KeyAction::Quit)
+            ],
             [DashboardEffect::Pause(true), DashboardEffect::Refresh, DashboardEffect::Quit]
         );
         assert!(drawn(&screen).contains("PAUSED"));

@@ -1,8 +1,9 @@
-//! The live dashboard of `mfsctl status --watch`, in three independent parts. Start with [`update_dashboard`].
+//! The live dashboard of `mfsctl status --watch`, in three independent parts. Start with
+//! [`update_dashboard`].
 //!
 //! - `model`: plain values for what is known about each node, and for the operator's selection.
-//! - `update`: applies a message (a key, a node's observation, the clock) to the model and returns the effect for the caller. It does no
-//!   I/O.
+//! - `update`: applies a message (a key, a node's observation, the clock) to the model and returns
+//!   the effect for the caller. It does no I/O.
 //! - `view`: draws the model into a frame, and changes nothing else.
 //!
 //! Threads, the terminal and signals belong to the command (`command/status/watch.rs`).
@@ -41,18 +42,32 @@ mod tests {
     const NOW: f64 = 1_795_346_900.0;
 
     fn new_model() -> DashboardModel {
-        DashboardModel::new(Arc::new(reference_cluster_with_jobs("{external_backups: true}")), 3, NOW)
+        DashboardModel::new(
+            Arc::new(reference_cluster_with_jobs("{external_backups: true}")),
+            3,
+            NOW,
+        )
     }
 
     /// Splits a report into one observation for each node.
     fn observations_from(report: &ClusterReport, at: f64) -> Vec<NodePollResult> {
         let observe = |view: &crate::health::NodeView| {
             let master_reply = match &report.master {
-                MasterQueryResult::Answered { through, address, report } if *through == view.name => Some(Ok((*address, report.clone()))),
-                MasterQueryResult::Silent { reason } if view.vip_present == Some(true) => Some(Err(reason.clone())),
+                MasterQueryResult::Answered { through, address, report }
+                    if *through == view.name =>
+                {
+                    Some(Ok((*address, report.clone())))
+                }
+                MasterQueryResult::Silent { reason } if view.vip_present == Some(true) => {
+                    Some(Err(reason.clone()))
+                }
                 _ => None,
             };
-            let result = if view.reachable { Ok(view.clone()) } else { Err(view.unreachable_reason.clone().unwrap()) };
+            let result = if view.reachable {
+                Ok(view.clone())
+            } else {
+                Err(view.unreachable_reason.clone().unwrap())
+            };
             NodePollResult { node: view.name.clone(), at, view: result, master_reply }
         };
         report.nodes.iter().map(observe).collect()
@@ -61,8 +76,14 @@ mod tests {
     /// Feeds the model one round of polls that yields `report` at the time `at`.
     fn feed_report(model: &mut DashboardModel, report: &ClusterReport, at: f64) {
         for observation in observations_from(report, at) {
-            update_dashboard(model, DashboardMessage::PollStarted(observation.node.clone(), at - 0.2));
-            assert_eq!(update_dashboard(model, DashboardMessage::PollFinished(Box::new(observation))), DashboardEffect::None);
+            update_dashboard(
+                model,
+                DashboardMessage::PollStarted(observation.node.clone(), at - 0.2),
+            );
+            assert_eq!(
+                update_dashboard(model, DashboardMessage::PollFinished(Box::new(observation))),
+                DashboardEffect::None
+            );
         }
         update_dashboard(model, DashboardMessage::Clock(at));
     }
@@ -82,7 +103,12 @@ mod tests {
         model
     }
 
-    fn draw_to_backend(model: &DashboardModel, width: u16, height: u16, color: bool) -> TestBackend {
+    fn draw_to_backend(
+        model: &DashboardModel,
+        width: u16,
+        height: u16,
+        color: bool,
+    ) -> TestBackend {
         let mut model = model.clone();
         update_dashboard(&mut model, DashboardMessage::Resized(width, height));
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
@@ -94,15 +120,16 @@ mod tests {
         draw_to_backend(model, width, height, false).to_string()
     }
 
-    /// Renders the screen as SVG. Each run of equally styled cells has an explicit position and length, so that the layout does not depend on
-    /// the font.
+    /// Renders the screen as SVG. Each run of equally styled cells has an explicit position and
+    /// length, so that the layout does not depend on the font.
     fn screen_svg(model: &DashboardModel, width: u16, height: u16) -> String {
         let cell = 8.4;
         let line = 18;
         let wide = cell * f64::from(width) + 20.0;
         let high = line * height + 20;
         let mut svg = format!(
-            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {wide:.0} {high}\" font-family=\"monospace\" font-size=\"14\">\n\
+            "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {wide:.0} {high}\" \
+             font-family=\"monospace\" font-size=\"14\">\n\
              <rect width=\"100%\" height=\"100%\" rx=\"6\" fill=\"#1e1e1e\"/>\n"
         );
         let screen = draw_to_backend(model, width, height, true);
@@ -122,7 +149,10 @@ mod tests {
                     _ => "#dcdcdc",
                 };
                 if modifier.contains(Modifier::REVERSED) {
-                    svg += &format!("<rect x=\"{x:.1}\" y=\"{top}\" width=\"{length:.1}\" height=\"{line}\" fill=\"{fill}\"/>\n");
+                    svg += &format!(
+                        "<rect x=\"{x:.1}\" y=\"{top}\" width=\"{length:.1}\" height=\"{line}\" \
+                         fill=\"{fill}\"/>\n"
+                    );
                     fill = "#1e1e1e";
                 }
                 let text: String = run.iter().map(ratatui::buffer::Cell::symbol).collect();
@@ -130,10 +160,12 @@ mod tests {
                     continue;
                 }
                 let text = text.replace('&', "&amp;").replace('<', "&lt;");
-                let bold = if modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
+                let bold =
+                    if modifier.contains(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
                 let dim = if modifier.contains(Modifier::DIM) { " opacity=\"0.6\"" } else { "" };
                 svg += &format!(
-                    "<text x=\"{x:.1}\" y=\"{}\" textLength=\"{length:.1}\" fill=\"{fill}\"{bold}{dim} xml:space=\"preserve\">{text}</text>\n",
+                    "<text x=\"{x:.1}\" y=\"{}\" textLength=\"{length:.1}\" \
+                     fill=\"{fill}\"{bold}{dim} xml:space=\"preserve\">{text}</text>\n",
                     top + 14
                 );
             }
@@ -148,13 +180,18 @@ mod tests {
 
     fn captured_drbd_resource(name: &str) -> DrbdResource {
         let path = format!("{}/tests/fixtures/drbd/proc/{name}.txt", env!("CARGO_MANIFEST_DIR"));
-        drbd_status::parse_drbd_status(&std::fs::read_to_string(path).unwrap(), "").unwrap().resources.remove(0)
+        drbd_status::parse_drbd_status(&std::fs::read_to_string(path).unwrap(), "")
+            .unwrap()
+            .resources
+            .remove(0)
     }
 
     fn resyncing_report() -> ClusterReport {
         let mut report = healthy_report();
-        report.node_mut("node1").drbd = Some(captured_drbd_resource("connected-primary-secondary.node1"));
-        report.node_mut("node1").drbd.as_mut().unwrap().connection = drbd_status::DrbdConnectionState::SyncSource;
+        report.node_mut("node1").drbd =
+            Some(captured_drbd_resource("connected-primary-secondary.node1"));
+        report.node_mut("node1").drbd.as_mut().unwrap().connection =
+            drbd_status::DrbdConnectionState::SyncSource;
         report.node_mut("node2").drbd = Some(captured_drbd_resource("initial-sync.node2"));
         report
     }
@@ -164,7 +201,8 @@ mod tests {
         let mut report = healthy_report();
         report.make_unreachable("node5");
         report.make_unreachable("node2");
-        report.node_mut("node1").drbd = Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+        report.node_mut("node1").drbd =
+            Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
         let server = &mut report.master_report_mut().chunkservers[2];
         server.connected = false;
         server.version = None;
@@ -208,11 +246,21 @@ mod tests {
     #[test]
     fn a_dead_node_keeps_its_last_view_with_its_age() {
         let model = model_with_nodes_down();
-        assert_eq!((model.stale_view_age("node5"), model.stale_view_age("node1")), (Some(33), None));
+        assert_eq!(
+            (model.stale_view_age("node5"), model.stale_view_age("node1")),
+            (Some(33), None)
+        );
         let of = |rule: &str, subject: &str| {
-            model.findings.iter().any(|f| f.rule == rule && f.subject == subject && f.severity > Severity::Notice)
+            model
+                .findings
+                .iter()
+                .any(|f| f.rule == rule && f.subject == subject && f.severity > Severity::Notice)
         };
-        assert!(of("node-reachable", "node5") && of("node-reachable", "node2") && of("chunkserver-connected", "node5"));
+        assert!(
+            of("node-reachable", "node5")
+                && of("node-reachable", "node2")
+                && of("chunkserver-connected", "node5")
+        );
         // The health checks use the current state, whereas the display keeps the last known one.
         assert!(model.report.nodes[4].disks.is_none() && model.displayed.nodes[4].disks.is_some());
         insta::assert_snapshot!("node_down_80x24", screen_text(&model, 80, 24));
@@ -225,9 +273,15 @@ mod tests {
         report.master_report_mut().chunks.all.missing = 3;
         let text = |report: &ClusterReport| screen_text(&model_after_rounds(report, 2), 80, 24);
         assert!(text(&report).contains("mfsctl file check / finds the files"), "{}", text(&report));
-        report.master_report_mut().optional_stats.missing = Some(moosefs::protocol::MissingChunks { listed: 1, first: Vec::new() });
-        assert!(text(&report).contains("mfsctl file check names the files"), "they are in the trash: {}", text(&report));
-        report.master_report_mut().optional_stats.missing_files = vec![format!("/business1/{}", "long/".repeat(40))];
+        report.master_report_mut().optional_stats.missing =
+            Some(moosefs::protocol::MissingChunks { listed: 1, first: Vec::new() });
+        assert!(
+            text(&report).contains("mfsctl file check names the files"),
+            "they are in the trash: {}",
+            text(&report)
+        );
+        report.master_report_mut().optional_stats.missing_files =
+            vec![format!("/business1/{}", "long/".repeat(40))];
         assert!(text(&report).contains("mfsctl file check: /business1/lo"), "{}", text(&report));
     }
 
@@ -246,7 +300,10 @@ mod tests {
         update_dashboard(&mut model, DashboardMessage::Clock(last + 9.0));
         assert_eq!(model.unresponsive_reason("node3"), None);
         update_dashboard(&mut model, DashboardMessage::Clock(last + 11.0));
-        assert_eq!((model.unresponsive_reason("node3").as_deref(), model.stale_view_age("node3")), (Some("no answer for 11 s"), Some(11)));
+        assert_eq!(
+            (model.unresponsive_reason("node3").as_deref(), model.stale_view_age("node3")),
+            (Some("no answer for 11 s"), Some(11))
+        );
         assert!(model.findings.iter().any(|f| f.rule == "node-reachable" && f.subject == "node3"));
         // The node responds again, and the finding disappears.
         feed_report(&mut model, &healthy_report(), last + 12.0);
@@ -284,7 +341,10 @@ mod tests {
         report.master_report_mut().sessions[0].operations.0 += 90;
         report.master_report_mut().sessions[2].operations.0 += 30;
         feed_report(&mut model, &report, NOW + 6.0);
-        assert_eq!((model.total_operation_rate(), model.operation_samples.back()), (40, Some(&Some(40))));
+        assert_eq!(
+            (model.total_operation_rate(), model.operation_samples.back()),
+            (40, Some(&Some(40)))
+        );
         assert_eq!(model.session_rates[&1], 30.0);
     }
 
@@ -322,17 +382,26 @@ mod tests {
         report.master_report_mut().chunkservers[2].used = 600_000_000;
         let mut model = model_after_rounds(&report, 2);
         model.focus = DashboardPane::Chunkservers;
-        press_keys(&mut model, &[KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown]);
+        press_keys(
+            &mut model,
+            &[KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown, KeyAction::RowDown],
+        );
         assert_eq!(model.cursor[DashboardPane::Chunkservers.index()], 2);
         press_keys(&mut model, &[KeyAction::Top, KeyAction::Sort]);
-        assert_eq!(panes::pane_row_nodes(&model, DashboardPane::Chunkservers), ["node5", "node3", "node4"]);
+        assert_eq!(
+            panes::pane_row_nodes(&model, DashboardPane::Chunkservers),
+            ["node5", "node3", "node4"]
+        );
         assert!(screen_text(&model, 80, 24).contains("Chunkservers, by used"));
         press_keys(&mut model, &[KeyAction::Open]);
         assert_eq!(model.detail.as_ref().map(|o| o.node.as_str()), Some("node5"));
         insta::assert_snapshot!("open_node5_80x24", screen_text(&model, 80, 24));
         press_keys(&mut model, &[KeyAction::Bottom]);
         let scroll = model.detail.as_ref().unwrap().scroll;
-        assert!(scroll > 10 && detail::render_detail_lines(&model, "node5").len() == scroll + 1, "{scroll}");
+        assert!(
+            scroll > 10 && detail::render_detail_lines(&model, "node5").len() == scroll + 1,
+            "{scroll}"
+        );
         press_keys(&mut model, &[KeyAction::Next]);
         assert_eq!(model.detail.as_ref().map(|o| (o.node.as_str(), o.scroll)), Some(("node6", 0)));
         press_keys(&mut model, &[KeyAction::Back]);
@@ -361,7 +430,10 @@ mod tests {
         feed_report(&mut model, &healthy_report(), NOW + 70.0);
         assert_eq!((model.findings.len(), model.cursor[DashboardPane::Findings.index()]), (0, 0));
         assert_eq!(press_keys(&mut model, &[KeyAction::Open]), DashboardEffect::None);
-        assert!(model.detail.is_none() && screen_text(&model, 80, 24).contains("none: everything is fine"));
+        assert!(
+            model.detail.is_none()
+                && screen_text(&model, 80, 24).contains("none: everything is fine")
+        );
     }
 
     #[test]
@@ -416,7 +488,17 @@ mod tests {
             model_with_split_brain(),
         ];
         let fits = |model: &DashboardModel| {
-            for (width, height) in [(1, 1), (20, 5), (59, 24), (60, 20), (80, 24), (81, 25), (100, 60), (140, 40), (250, 70)] {
+            for (width, height) in [
+                (1, 1),
+                (20, 5),
+                (59, 24),
+                (60, 20),
+                (80, 24),
+                (81, 25),
+                (100, 60),
+                (140, 40),
+                (250, 70),
+            ] {
                 assert_eq!(screen_text(model, width, height).lines().count(), usize::from(height));
             }
         };
@@ -424,7 +506,9 @@ mod tests {
             fits(model);
             for pane in DashboardPane::ALL {
                 let mut model = DashboardModel { focus: pane, ..model.clone() };
-                for keys in [[KeyAction::Bottom, KeyAction::Sort], [KeyAction::Open, KeyAction::Bottom]] {
+                for keys in
+                    [[KeyAction::Bottom, KeyAction::Sort], [KeyAction::Open, KeyAction::Bottom]]
+                {
                     press_keys(&mut model, &keys);
                     fits(&model);
                 }
@@ -437,7 +521,14 @@ mod tests {
     fn no_colour_is_used_when_colour_is_disabled() {
         let model = model_with_split_brain();
         for color in [false, true] {
-            assert_eq!(draw_to_backend(&model, 80, 24, color).buffer().content.iter().any(|c| c.fg != Color::Reset), color);
+            assert_eq!(
+                draw_to_backend(&model, 80, 24, color)
+                    .buffer()
+                    .content
+                    .iter()
+                    .any(|c| c.fg != Color::Reset),
+                color
+            );
         }
     }
 
@@ -473,7 +564,10 @@ mod tests {
         ] {
             assert_eq!(plain(code), Some(meaning), "{code:?}");
         }
-        assert_eq!(map_key_event(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)), Some(KeyAction::Quit));
+        assert_eq!(
+            map_key_event(KeyEvent::new(KeyCode::Char('c'), KeyModifiers::CONTROL)),
+            Some(KeyAction::Quit)
+        );
         assert_eq!(map_key_event(KeyEvent::new(KeyCode::Char('q'), KeyModifiers::CONTROL)), None);
         assert_eq!(plain(KeyCode::Char('x')), None);
     }
@@ -485,6 +579,9 @@ mod tests {
         if std::env::var_os("UPDATE_DOCS").is_some() {
             std::fs::write(path, &now).unwrap();
         }
-        assert!(std::fs::read_to_string(path).unwrap() == now, "{path} is not current: run this test with UPDATE_DOCS=1");
+        assert!(
+            std::fs::read_to_string(path).unwrap() == now,
+            "{path} is not current: run this test with UPDATE_DOCS=1"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Helpers for steps that write configuration: whole files ([`file::ensure_file`], read this first), marked blocks in files that belong to
-//! the administrator, `/etc/fstab`, and templates.
+//! Helpers for steps that write configuration: whole files ([`file::ensure_file`], read this
+//! first), marked blocks in files that belong to the administrator, `/etc/fstab`, and templates.
 
 pub mod file;
 pub mod fstab;

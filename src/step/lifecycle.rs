@@ -1,5 +1,6 @@
-//! Steps for everything that happens to a cluster after provisioning: adoption, stop and start, maintenance, upgrades, repairs, restores
-//! and removal. Each module lists its steps in `STEPS`, for example [`start_stop::STEPS`].
+//! Steps for everything that happens to a cluster after provisioning: adoption, stop and start,
+//! maintenance, upgrades, repairs, restores and removal. Each module lists its steps in `STEPS`,
+//! for example [`start_stop::STEPS`].
 
 pub mod adopt;
 pub mod doctor;

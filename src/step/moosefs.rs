@@ -1,5 +1,6 @@
-//! Steps for MooseFS's daemons and their configuration, disks, exports, mounts and tenants. Modules that define steps list them in `STEPS`,
-//! for example [`master::STEPS`]. [`daemon`] has the helpers that they share.
+//! Steps for MooseFS's daemons and their configuration, disks, exports, mounts and tenants. Modules
+//! that define steps list them in `STEPS`, for example [`master::STEPS`]. [`daemon`] has the
+//! helpers that they share.
 
 pub mod auth_code;
 pub mod cgi;

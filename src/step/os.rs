@@ -1,5 +1,5 @@
-//! Steps that set up the operating system: host names, package repositories, packages and the firewall. Each module lists its steps in
-//! `STEPS`; start with [`package::STEPS`].
+//! Steps that set up the operating system: host names, package repositories, packages and the
+//! firewall. Each module lists its steps in `STEPS`; start with [`package::STEPS`].
 
 pub mod firewall;
 pub mod host_names;

@@ -1,26 +1,32 @@
-//! Keeps mfsctl from bringing DRBD up on a master whose disk was rolled back, as to a snapshot. The entry points are
-//! [`refuse_if_rolled_back`], [`unless_rolled_back`] and [`after_disk_comparison`].
+//! Keeps mfsctl from bringing DRBD up on a master whose disk was rolled back, as to a snapshot. The
+//! entry points are [`refuse_if_rolled_back`], [`unless_rolled_back`] and
+//! [`after_disk_comparison`].
 //!
 //! DRBD would take such a disk for current, and copy only the latest changes to it.
 
 use crate::fact::HostFacts;
-use crate::inventory::layout::high_availability::{HA_CHECKPOINT, HA_SCRIPT, ROLLED_BACK_MARKER, VOLATILE_ROLLED_BACK_MARKER};
+use crate::inventory::layout::high_availability::{
+    HA_CHECKPOINT, HA_SCRIPT, ROLLED_BACK_MARKER, VOLATILE_ROLLED_BACK_MARKER,
+};
 use crate::step::{HostAction, StepRefusal};
 
-/// Shell check that fails if the volatile marker `$1`, or without it the persistent marker `$2`, reports a rollback.
-const NOT_ROLLED_BACK_CHECK: &str = r#"if [ -e "$1" ]; then grep -qx no "$1"; else [ ! -e "$2" ]; fi"#;
-/// Shell check that lets the node program `$2` compare the disk with the checkpoint in `$1`, if that has a position. Earlier releases
-/// compare nothing, and answer with a usage error.
+/// Shell check that fails if the volatile marker `$1`, or without it the persistent marker `$2`,
+/// reports a rollback.
+const NOT_ROLLED_BACK_CHECK: &str =
+    r#"if [ -e "$1" ]; then grep -qx no "$1"; else [ ! -e "$2" ]; fi"#;
+/// Shell check that lets the node program `$2` compare the disk with the checkpoint in `$1`, if
+/// that has a position. Earlier releases compare nothing, and answer with a usage error.
 const DISK_COMPARISON_CHECK: &str = r#"grep -Eqs '^[0-9]+ [1-9]' "$1" && [ -x "$2" ] || exit 0
 "$2" before-attach || [ $? -eq 64 ]"#;
 
 /// Returns the remedy for the master `node`, whose DRBD disk was rolled back.
 pub fn rollback_remedy(node: &str) -> String {
     format!(
-        "do not bring DRBD up on that node: the HA agent resyncs {node} in full, starting within about a minute once the other master \
-         serves. If no resync starts, this copy cannot be shown to be older, or both masters were rolled back. To discard this copy, on \
-         {node} run `mfs-ha rollback discard I-ACCEPT-THE-LOSS`; to use it instead, follow `mfsctl docs snapshot image`, which first \
-         saves the later changes from a metalogger"
+        "do not bring DRBD up on that node: the HA agent resyncs {node} in full, starting within \
+         about a minute once the other master serves. If no resync starts, this copy cannot be \
+         shown to be older, or both masters were rolled back. To discard this copy, on {node} run \
+         `mfs-ha rollback discard I-ACCEPT-THE-LOSS`; to use it instead, follow `mfsctl docs \
+         snapshot image`, which first saves the later changes from a metalogger"
     )
 }
 
@@ -29,21 +35,36 @@ pub fn refuse_if_rolled_back(node: &str, facts: &HostFacts) -> Result<(), StepRe
     if !facts.ha_agent.is_disk_rolled_back {
         return Ok(());
     }
-    Err(StepRefusal { found: format!("the DRBD disk of {node} was rolled back to an older state"), fix: rollback_remedy(node) })
+    Err(StepRefusal {
+        found: format!("the DRBD disk of {node} was rolled back to an older state"),
+        fix: rollback_remedy(node),
+    })
 }
 
-/// Adds a guard that stops the run if the HA agent has detected a rollback of the disk since the survey.
+/// Adds a guard that stops the run if the HA agent has detected a rollback of the disk since the
+/// survey.
 pub fn unless_rolled_back(action: HostAction) -> HostAction {
     action.require(
         "its disk was not rolled back",
-        ["sh", "-c", NOT_ROLLED_BACK_CHECK, "mfsctl", VOLATILE_ROLLED_BACK_MARKER, ROLLED_BACK_MARKER],
+        [
+            "sh",
+            "-c",
+            NOT_ROLLED_BACK_CHECK,
+            "mfsctl",
+            VOLATILE_ROLLED_BACK_MARKER,
+            ROLLED_BACK_MARKER,
+        ],
     )
 }
 
-/// Adds a guard that waits until the HA agent has compared the disk with its checkpoint, and stops the run if it is rolled back. A disk
-/// that was missing or inactive at the boot has not been compared yet.
+/// Adds a guard that waits until the HA agent has compared the disk with its checkpoint, and stops
+/// the run if it is rolled back. A disk that was missing or inactive at the boot has not been
+/// compared yet.
 pub fn after_disk_comparison(action: HostAction) -> HostAction {
-    action.require("its disk is not behind its last checkpoint", ["sh", "-c", DISK_COMPARISON_CHECK, "mfsctl", HA_CHECKPOINT, HA_SCRIPT])
+    action.require(
+        "its disk is not behind its last checkpoint",
+        ["sh", "-c", DISK_COMPARISON_CHECK, "mfsctl", HA_CHECKPOINT, HA_SCRIPT],
+    )
 }
 
 #[cfg(test)]
@@ -60,33 +81,64 @@ mod tests {
         for (step, title) in [("drbd-up", "bring up resource"), ("ha-units", "start DRBD")] {
             let mut world = StepFixture::new();
             let outcome = world.plan("node1", step_planner(step));
-            let action = planned_actions(&outcome).iter().find(|action| action.title.starts_with(title)).unwrap();
-            assert!(action.guards.iter().any(|guard| guard.argv.last().unwrap() == ROLLED_BACK_MARKER), "{step}");
+            let action = planned_actions(&outcome)
+                .iter()
+                .find(|action| action.title.starts_with(title))
+                .unwrap();
+            assert!(
+                action.guards.iter().any(|guard| guard.argv.last().unwrap() == ROLLED_BACK_MARKER),
+                "{step}"
+            );
             world.facts_mut("node1").ha_agent.is_disk_rolled_back = true;
-            assert_eq!(expect_refusal(&world.plan("node1", step_planner(step))).fix, rollback_remedy("node1"), "{step}");
+            assert_eq!(
+                expect_refusal(&world.plan("node1", step_planner(step))).fix,
+                rollback_remedy("node1"),
+                "{step}"
+            );
         }
     }
 
-    /// Returns whether `check` succeeds for the paths `first` and `second` in a directory with these executable files.
+    /// Returns whether `check` succeeds for the paths `first` and `second` in a directory with
+    /// these executable files.
     fn passes(check: &str, files: &[(&str, &str)]) -> bool {
         let dir = FakeNodeDir::with_files(files);
         for (name, _) in files {
-            std::fs::set_permissions(dir.path_of(name), std::fs::Permissions::from_mode(0o755)).unwrap();
+            std::fs::set_permissions(dir.path_of(name), std::fs::Permissions::from_mode(0o755))
+                .unwrap();
         }
-        Command::new("sh").args(["-c", check, "mfsctl", &dir.path_of("first"), &dir.path_of("second")]).status().unwrap().success()
+        Command::new("sh")
+            .args(["-c", check, "mfsctl", &dir.path_of("first"), &dir.path_of("second")])
+            .status()
+            .unwrap()
+            .success()
     }
 
     #[test]
     fn the_volatile_marker_overrides_the_persistent_one() {
-        assert!(passes(NOT_ROLLED_BACK_CHECK, &[]) && passes(NOT_ROLLED_BACK_CHECK, &[("first", "no\n"), ("second", "7\n")]));
-        assert!(!passes(NOT_ROLLED_BACK_CHECK, &[("first", "7\n")]) && !passes(NOT_ROLLED_BACK_CHECK, &[("second", "7\n")]));
+        assert!(
+            passes(NOT_ROLLED_BACK_CHECK, &[])
+                && passes(NOT_ROLLED_BACK_CHECK, &[("first", "no\n"), ("second", "7\n")])
+        );
+        assert!(
+            !passes(NOT_ROLLED_BACK_CHECK, &[("first", "7\n")])
+                && !passes(NOT_ROLLED_BACK_CHECK, &[("second", "7\n")])
+        );
     }
 
     #[test]
     fn a_disk_is_compared_only_with_a_checkpoint_that_has_a_position() {
-        for (checkpoint, status, expected) in [("5 7 9 9", 0, true), ("5 7 9 9", 1, false), ("5 7 9 9", 64, true), ("5 0 0 0", 1, true)] {
+        for (checkpoint, status, expected) in [
+            ("5 7 9 9", 0, true),
+            ("5 7 9 9", 1, false),
+            ("5 7 9 9", 64, true),
+            ("5 0 0 0", 1, true),
+        ] {
             let program = format!("#!/bin/sh\nexit {status}\n");
-            assert_eq!(passes(DISK_COMPARISON_CHECK, &[("first", checkpoint), ("second", &program)]), expected, "{checkpoint} {status}");
+            assert_eq!(
+                passes(DISK_COMPARISON_CHECK, &[("first", checkpoint), ("second", &program)]),
+                expected,
+                "{checkpoint} {status}"
+            );
         }
     }
 
@@ -96,6 +148,9 @@ mod tests {
         world.facts_mut("node1").ha_agent.is_disk_rolled_back = true;
         assert!(!planned_actions(&world.plan("node1", step_planner("master-serves"))).is_empty());
         world.facts_mut("node2").ha_agent.is_disk_rolled_back = true;
-        assert_eq!(expect_refusal(&world.plan("node1", step_planner("master-serves"))).fix, rollback_remedy("node1"));
+        assert_eq!(
+            expect_refusal(&world.plan("node1", step_planner("master-serves"))).fix,
+            rollback_remedy("node1")
+        );
     }
 }

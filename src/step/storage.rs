@@ -1,4 +1,5 @@
-//! Steps that set up and grow storage: disks, LVM volumes, DRBD and file systems. Start with [`lvm::STEPS`], the lowest layer.
+//! Steps that set up and grow storage: disks, LVM volumes, DRBD and file systems. Start with
+//! [`lvm::STEPS`], the lowest layer.
 
 pub mod disk;
 pub mod drbd;

@@ -1,4 +1,5 @@
-//! Fixtures for the tests of steps: the reference cluster, and facts to plan it against. The entry point is [`StepFixture`].
+//! Fixtures for the tests of steps: the reference cluster, and facts to plan it against. The entry
+//! point is [`StepFixture`].
 
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
@@ -20,7 +21,10 @@ use crate::inventory::model::{Cluster, Node};
 use crate::inventory::{layout, parse_inventory_text};
 use crate::step::ha_agent::installation::node_program;
 use crate::step::storage::{disk, drbd};
-use crate::step::{ActionKind, ClusterState, GuardFailurePolicy, HostAction, RunOptions, StepOutcome, StepRefusal, StepView};
+use crate::step::{
+    ActionKind, ClusterState, GuardFailurePolicy, HostAction, RunOptions, StepOutcome, StepRefusal,
+    StepView,
+};
 
 /// The inventory of the reference cluster, which has eight nodes and uses Debian's own packages.
 const REFERENCE_INVENTORY: &str = "
@@ -56,17 +60,22 @@ pub fn reference_cluster() -> Cluster {
 
 /// Returns the reference cluster with `jobs` as the YAML value of its `jobs` section.
 pub fn reference_cluster_with_jobs(jobs: &str) -> Cluster {
-    parse_inventory_text("reference.yaml", &format!("{REFERENCE_INVENTORY}\njobs: {jobs}\n")).unwrap().cluster
+    parse_inventory_text("reference.yaml", &format!("{REFERENCE_INVENTORY}\njobs: {jobs}\n"))
+        .unwrap()
+        .cluster
 }
 
-/// Returns the facts of an unprovisioned node: Debian 12, every managed file missing, and an empty disk of 3 GiB.
+/// Returns the facts of an unprovisioned node: Debian 12, every managed file missing, and an empty
+/// disk of 3 GiB.
 pub fn unprovisioned_facts(cluster: &Cluster, node: &Node) -> HostFacts {
     let mut facts = HostFacts::default();
     for path in layout::managed_files(cluster, node) {
         facts.files.insert(path, FileFact::Missing);
     }
     let meta = FileAttributes { mode: 0o644, owner: "root".into(), group: "root".into() };
-    facts.files.insert("/etc/hosts", FileFact::Regular { content: "127.0.0.1 localhost\n".into(), meta });
+    facts
+        .files
+        .insert("/etc/hosts", FileFact::Regular { content: "127.0.0.1 localhost\n".into(), meta });
     facts.system = SystemFacts {
         os: OsRelease {
             id: "debian".into(),
@@ -81,16 +90,24 @@ pub fn unprovisioned_facts(cluster: &Cluster, node: &Node) -> HostFacts {
         memory: 1 << 30,
         ..SystemFacts::default()
     };
-    facts.network.addresses.push(InterfaceAddress { interface: "vec0".into(), address: node.address, prefix: 24 });
+    facts.network.addresses.push(InterfaceAddress {
+        interface: "vec0".into(),
+        address: node.address,
+        prefix: 24,
+    });
     facts.node_program.architecture = std::env::consts::ARCH.into();
     facts.blocks.has_lvm_tools = true;
     facts.blocks.devices.push(disk_device("ubda", 4 << 30, "/"));
     facts.blocks.devices.push(disk_device("ubdb", 3 << 30, ""));
     if layout::storage::surveyed_devices(cluster, node).iter().any(|path| path == "/dev/ubdb") {
-        facts
-            .blocks
-            .scans
-            .insert("/dev/ubdb".into(), DeviceScan { path: "/dev/ubdb".into(), sectors: (3 << 30) / 512, ..DeviceScan::default() });
+        facts.blocks.scans.insert(
+            "/dev/ubdb".into(),
+            DeviceScan {
+                path: "/dev/ubdb".into(),
+                sectors: (3 << 30) / 512,
+                ..DeviceScan::default()
+            },
+        );
     }
     facts
 }
@@ -106,7 +123,8 @@ fn disk_device(name: &str, size: u64, mountpoint: &str) -> BlockDevice {
     }
 }
 
-/// A cluster with the facts of all its nodes. A test changes what it is about and then plans a step.
+/// A cluster with the facts of all its nodes. A test changes what it is about and then plans a
+/// step.
 pub struct StepFixture {
     pub cluster: Cluster,
     /// Facts of all nodes.
@@ -131,7 +149,11 @@ impl StepFixture {
 
     /// Creates a fixture for `cluster` with unprovisioned nodes.
     pub fn for_cluster(cluster: Cluster) -> Self {
-        let state = cluster.nodes.iter().map(|n| (n.name.clone(), Ok(unprovisioned_facts(&cluster, n)))).collect::<BTreeMap<_, _>>();
+        let state = cluster
+            .nodes
+            .iter()
+            .map(|n| (n.name.clone(), Ok(unprovisioned_facts(&cluster, n))))
+            .collect::<BTreeMap<_, _>>();
         Self { cluster, state, options: RunOptions::default(), pending_markers: BTreeSet::new() }
     }
 
@@ -145,7 +167,8 @@ impl StepFixture {
         self.cluster.nodes.iter_mut().find(|n| n.name == name).unwrap()
     }
 
-    /// Records every managed file that the facts do not mention yet as missing. Call it after changing the inventory.
+    /// Records every managed file that the facts do not mention yet as missing. Call it after
+    /// changing the inventory.
     pub fn resurvey(&mut self) {
         for node in &self.cluster.nodes {
             let Some(Ok(facts)) = self.state.get_mut(&node.name) else { continue };
@@ -160,7 +183,9 @@ impl StepFixture {
     /// Puts a regular file owned by root into the facts of `node`.
     pub fn set_file(&mut self, node: &str, path: &str, content: &str, mode: u32) {
         let meta = FileAttributes { mode, owner: "root".into(), group: "root".into() };
-        self.facts_mut(node).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
+        self.facts_mut(node)
+            .files
+            .insert(path, FileFact::Regular { content: content.to_owned(), meta });
     }
 
     /// Puts a directory owned by root into the facts of `node`.
@@ -171,7 +196,11 @@ impl StepFixture {
 
     /// Records that `program` runs on `node`, with pid 77.
     pub fn add_process(&mut self, node: &str, program: &str) {
-        self.facts_mut(node).moosefs.processes.push(DaemonProcess { pid: 77, name: program.to_owned(), age: 9.0 });
+        self.facts_mut(node).moosefs.processes.push(DaemonProcess {
+            pid: 77,
+            name: program.to_owned(),
+            age: 9.0,
+        });
     }
 
     /// Records that `package` is installed on `node` in the given version.
@@ -179,25 +208,38 @@ impl StepFixture {
         self.facts_mut(node).packages.installed.insert(package.to_owned(), version.to_owned());
     }
 
-    /// Sets the state of a systemd unit on `node`, in systemd's terms such as `active` and `enabled`.
+    /// Sets the state of a systemd unit on `node`, in systemd's terms such as `active` and
+    /// `enabled`.
     pub fn set_unit(&mut self, node: &str, name: &str, active: &str, enabled: &str) {
         let load = if enabled == "masked" { "masked" } else { "loaded" };
-        let unit = UnitFacts { load: load.into(), active: active.into(), enabled: enabled.into(), ..UnitFacts::default() };
+        let unit = UnitFacts {
+            load: load.into(),
+            active: active.into(),
+            enabled: enabled.into(),
+            ..UnitFacts::default()
+        };
         self.facts_mut(node).units.0.insert(name.to_owned(), unit);
     }
 
     /// Records that `source` is mounted at `target` on `node`.
     pub fn add_mount(&mut self, node: &str, source: &str, target: &str, fs: &str) {
-        let mounted = MountEntry { source: source.into(), target: target.into(), fs: fs.into(), options: Vec::new() };
+        let mounted = MountEntry {
+            source: source.into(),
+            target: target.into(),
+            fs: fs.into(),
+            options: Vec::new(),
+        };
         self.facts_mut(node).mounts.mounted.push(mounted);
     }
 
     /// Replaces the blkid(8) tags of a disk of `node`, which describe its content.
     pub fn set_blkid_tags(&mut self, node: &str, disk: &str, tags: &[(&str, &str)]) {
-        self.device_probe_mut(node, disk).tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        self.device_probe_mut(node, disk).tags =
+            tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     }
 
-    /// Returns the probe result of a device of `node` for modification, and adds an empty device if there is none.
+    /// Returns the probe result of a device of `node` for modification, and adds an empty device if
+    /// there is none.
     pub fn device_probe_mut(&mut self, node: &str, path: &str) -> &mut DeviceScan {
         self.facts_mut(node)
             .blocks
@@ -218,22 +260,33 @@ impl StepFixture {
 
     /// Sets the DRBD status of `node` from the text of `/proc/drbd`.
     pub fn set_proc_drbd(&mut self, node: &str, proc: &str) {
-        self.facts_mut(node).drbd.status = crate::fact::drbd_status::parse_drbd_status(proc, "").unwrap();
+        self.facts_mut(node).drbd.status =
+            crate::fact::drbd_status::parse_drbd_status(proc, "").unwrap();
     }
 
     /// Adds the virtual IP to the addresses of `node`.
     pub fn add_vip(&mut self, node: &str) {
-        let vip = InterfaceAddress { interface: "vec0".into(), address: self.cluster.vip.address, prefix: 24 };
+        let vip = InterfaceAddress {
+            interface: "vec0".into(),
+            address: self.cluster.vip.address,
+            prefix: 24,
+        };
         self.facts_mut(node).network.addresses.push(vip);
     }
 
     /// Records that a process listens on `port` on all addresses of `node`.
     pub fn add_listener(&mut self, node: &str, port: u16) {
-        let listener = ListeningSocket { address: std::net::Ipv4Addr::UNSPECIFIED.into(), port, process: None, pid: None };
+        let listener = ListeningSocket {
+            address: std::net::Ipv4Addr::UNSPECIFIED.into(),
+            port,
+            process: None,
+            pid: None,
+        };
         self.facts_mut(node).network.listeners.push(listener);
     }
 
-    /// Records that mfsmaster runs on node1 and that exactly these chunkservers are connected to it.
+    /// Records that mfsmaster runs on node1 and that exactly these chunkservers are connected to
+    /// it.
     pub fn connect_chunkservers(&mut self, nodes: &[&str]) {
         self.add_process("node1", "mfsmaster");
         let addresses = nodes.iter().map(|node| self.cluster.node(node).unwrap().address).collect();
@@ -267,38 +320,62 @@ impl StepFixture {
     }
 
     /// Plans `step` on `node` without changing the facts.
-    pub fn plan<R: Into<StepOutcome>>(&self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
+    pub fn plan<R: Into<StepOutcome>>(
+        &self,
+        node: &str,
+        step: impl Fn(&StepView) -> R,
+    ) -> StepOutcome {
         step(&self.view(node)).into()
     }
 
     /// Plans `step` on `node`, and applies the files that it writes to the facts.
-    pub fn plan_and_apply<R: Into<StepOutcome>>(&mut self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
+    pub fn plan_and_apply<R: Into<StepOutcome>>(
+        &mut self,
+        node: &str,
+        step: impl Fn(&StepView) -> R,
+    ) -> StepOutcome {
         let outcome = self.plan(node, step);
         self.apply_writes(node, &outcome);
         outcome
     }
 
-    /// Like [`Self::plan_and_apply`], and asserts that planning the step again yields nothing to do.
+    /// Like [`Self::plan_and_apply`], and asserts that planning the step again yields nothing to
+    /// do.
     #[track_caller]
-    pub fn apply_and_assert_converged<R: Into<StepOutcome>>(&mut self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
+    pub fn apply_and_assert_converged<R: Into<StepOutcome>>(
+        &mut self,
+        node: &str,
+        step: impl Fn(&StepView) -> R,
+    ) -> StepOutcome {
         let outcome = self.plan_and_apply(node, &step);
         let again = self.plan(node, &step);
         assert!(matches!(again, StepOutcome::Unchanged(_)), "{node}: {}", render_outcome(&again));
         outcome
     }
 
-    /// Applies the files that `outcome` writes to the facts of `node`, so that the next plan sees them.
+    /// Applies the files that `outcome` writes to the facts of `node`, so that the next plan sees
+    /// them.
     pub fn apply_writes(&mut self, node: &str, outcome: &StepOutcome) {
         for action in planned_actions(outcome) {
             if action.title.ends_with(HA_PROGRAM) {
                 self.facts_mut(node).node_program.version = Some(node_program::VERSION.to_owned());
             }
-            if action.command().is_some_and(|command| command.argv.last().is_some_and(|word| word == FREE_VOTE)) {
+            if action
+                .command()
+                .is_some_and(|command| command.argv.last().is_some_and(|word| word == FREE_VOTE))
+            {
                 self.facts_mut(node).witness.vote = StoredVote::Free;
             }
             if let Some(write) = action.file() {
-                let meta = FileAttributes { mode: write.mode, owner: write.owner.clone(), group: write.group.clone() };
-                self.facts_mut(node).files.insert(write.path.clone(), FileFact::Regular { content: write.content.clone(), meta });
+                let meta = FileAttributes {
+                    mode: write.mode,
+                    owner: write.owner.clone(),
+                    group: write.group.clone(),
+                };
+                self.facts_mut(node).files.insert(
+                    write.path.clone(),
+                    FileFact::Regular { content: write.content.clone(), meta },
+                );
             }
         }
     }
@@ -321,7 +398,9 @@ pub fn action_titles(outcome: &StepOutcome) -> Vec<&str> {
 
 /// Returns the refusal of `outcome`, and panics if the step was not refused.
 pub fn expect_refusal(outcome: &StepOutcome) -> &StepRefusal {
-    let StepOutcome::Refused(refusal) = outcome else { panic!("not refused: {}", render_outcome(outcome)) };
+    let StepOutcome::Refused(refusal) = outcome else {
+        panic!("not refused: {}", render_outcome(outcome))
+    };
     refusal
 }
 
@@ -330,10 +409,15 @@ pub fn action_argv(action: &HostAction) -> &[String] {
     &action.command().unwrap_or_else(|| panic!("no command: {action:?}")).argv
 }
 
-/// Asserts that each of `fragments` occurs in a title, and that their first occurrences are in this order.
+/// Asserts that each of `fragments` occurs in a title, and that their first occurrences are in this
+/// order.
 pub fn assert_in_order(titles: &[impl AsRef<str> + std::fmt::Debug], fragments: &[&str]) {
-    let place =
-        |fragment: &&str| titles.iter().position(|t| t.as_ref().contains(*fragment)).unwrap_or_else(|| panic!("{fragment}: {titles:#?}"));
+    let place = |fragment: &&str| {
+        titles
+            .iter()
+            .position(|t| t.as_ref().contains(*fragment))
+            .unwrap_or_else(|| panic!("{fragment}: {titles:#?}"))
+    };
     let places: Vec<usize> = fragments.iter().map(place).collect();
     assert!(places.is_sorted_by(|a, b| a < b), "{places:?} of {fragments:?}: {titles:#?}");
 }
@@ -343,11 +427,18 @@ pub fn run_locally(argv: &[String]) -> Output {
     Command::new(&argv[0]).args(&argv[1..]).output().unwrap()
 }
 
-/// Runs a planned command locally with shell stubs in place of system programs. The stubs are pairs of name and body, and are written to
-/// `dir`. The environment holds only `PATH`.
+/// Runs a planned command locally with shell stubs in place of system programs. The stubs are pairs
+/// of name and body, and are written to `dir`. The environment holds only `PATH`.
 pub fn run_with_stubs(dir: &Path, stubs: &[(&str, &str)], argv: &[String]) -> Output {
-    stubs.iter().for_each(|(name, body)| crate::fact::testing::write_shell_program(dir, name, body));
-    Command::new(&argv[0]).args(&argv[1..]).env_clear().env("PATH", format!("{}:/usr/bin:/bin", dir.display())).output().unwrap()
+    stubs
+        .iter()
+        .for_each(|(name, body)| crate::fact::testing::write_shell_program(dir, name, body));
+    Command::new(&argv[0])
+        .args(&argv[1..])
+        .env_clear()
+        .env("PATH", format!("{}:/usr/bin:/bin", dir.display()))
+        .output()
+        .unwrap()
 }
 
 /// Returns the header of a metadata file that a master has saved.
@@ -355,21 +446,35 @@ pub fn saved_metadata_header(version: u64, id: u64) -> MetadataHeader {
     MetadataHeader::Saved { format: "MFSM 2.0".into(), version, id }
 }
 
-/// Renders an outcome as text for snapshots, with its titles, commands, guards, markers and the content of written files.
+/// Renders an outcome as text for snapshots, with its titles, commands, guards, markers and the
+/// content of written files.
 pub fn render_outcome(outcome: &StepOutcome) -> String {
     match outcome {
         StepOutcome::Unchanged(reason) => format!("unchanged: {reason}\n"),
-        StepOutcome::Refused(refusal) => format!("refused: {}\nfix: {}\n", refusal.found, refusal.fix),
+        StepOutcome::Refused(refusal) => {
+            format!("refused: {}\nfix: {}\n", refusal.found, refusal.fix)
+        }
         StepOutcome::Actions(actions) => actions.iter().map(render_action).collect(),
     }
 }
 
-/// Like [`render_outcome`], but abbreviates the shell text that many scripts share. It is meant for longer plans.
+/// Like [`render_outcome`], but abbreviates the shell text that many scripts share. It is meant for
+/// longer plans.
 pub fn render_outcome_briefly(outcome: &StepOutcome) -> String {
-    let guards = [disk::empty_device_guard(""), disk::new_partition_guard(""), disk::no_signature_guard(""), disk::unused_device_guard("")];
-    let scripts = guards.into_iter().chain([drbd::drbd_state_command(&reference_cluster(), "")]).map(|mut argv| argv.swap_remove(2));
+    let guards = [
+        disk::empty_device_guard(""),
+        disk::new_partition_guard(""),
+        disk::no_signature_guard(""),
+        disk::unused_device_guard(""),
+    ];
+    let scripts = guards
+        .into_iter()
+        .chain([drbd::drbd_state_command(&reference_cluster(), "")])
+        .map(|mut argv| argv.swap_remove(2));
     let shared = scripts.chain([crate::fact::block::DEVICE_CHECKS.to_owned()]);
-    shared.fold(render_outcome(outcome), |text, script| text.replace(&script.replace('\'', r"'\''"), "…"))
+    shared.fold(render_outcome(outcome), |text, script| {
+        text.replace(&script.replace('\'', r"'\''"), "…")
+    })
 }
 
 /// Renders one action for [`render_outcome`].
@@ -380,7 +485,11 @@ fn render_action(action: &HostAction) -> String {
             GuardFailurePolicy::Skip => "only if",
             GuardFailurePolicy::Stop => "require",
         };
-        text += &format!("    {keyword} ({}): {}\n", guard.description, remote::shell::shell_join(&guard.argv));
+        text += &format!(
+            "    {keyword} ({}): {}\n",
+            guard.description,
+            remote::shell::shell_join(&guard.argv)
+        );
     }
     match &action.kind {
         ActionKind::Run(run) => {
@@ -397,7 +506,10 @@ fn render_action(action: &HostAction) -> String {
             }
         }
         ActionKind::Write(write) => {
-            text += &format!("    write {:04o} {}:{} marks {:?}\n", write.mode, write.owner, write.group, write.markers);
+            text += &format!(
+                "    write {:04o} {}:{} marks {:?}\n",
+                write.mode, write.owner, write.group, write.markers
+            );
             for line in write.content.lines() {
                 text += &format!("    | {line}\n");
             }

@@ -1,5 +1,5 @@
-//! Inspects a machine that no inventory describes yet: its name, its networks, and its disks with their content. The entry point is
-//! [`discover_machine`].
+//! Inspects a machine that no inventory describes yet: its name, its networks, and its disks with
+//! their content. The entry point is [`discover_machine`].
 
 use std::net::Ipv4Addr;
 
@@ -35,7 +35,8 @@ pub struct InspectedDisk {
     pub usage: Vec<String>,
 }
 
-/// Returns a node that has only a name and SSH settings, for connecting to a machine that is not in an inventory.
+/// Returns a node that has only a name and SSH settings, for connecting to a machine that is not in
+/// an inventory.
 pub fn bare_node(name: &str, ssh: NodeSshConfig) -> Node {
     Node {
         name: name.to_owned(),
@@ -51,35 +52,55 @@ pub fn bare_node(name: &str, ssh: NodeSshConfig) -> Node {
     }
 }
 
-/// Collects the name, addresses and disks of a machine in two round trips, without changing anything.
-pub fn discover_machine(node: &Node, transport: &mut dyn Transport) -> Result<DiscoveredMachine, String> {
+/// Collects the name, addresses and disks of a machine in two round trips, without changing
+/// anything.
+pub fn discover_machine(
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> Result<DiscoveredMachine, String> {
     let with_node_name = |e: FactError| format!("{}: {e}", node.name);
     let outputs = run_probes(
         node,
         transport,
-        &[system::system_probe(&[]), disk::disk_probe(), network::network_probe(), network_location::network_location_probe()],
+        &[
+            system::system_probe(&[]),
+            disk::disk_probe(),
+            network::network_probe(),
+            network_location::network_location_probe(),
+        ],
         SURVEY_TIMEOUT,
     )?;
     let system = system::parse_system(output_text(&outputs, "system")).map_err(with_node_name)?;
     let disks = disk::parse_disks(output_text(&outputs, "disks")).map_err(with_node_name)?;
-    let network = network::parse_network(output_text(&outputs, "network")).map_err(with_node_name)?;
-    let mut place = network_location::parse_network_location(output_text(&outputs, "place")).map_err(with_node_name)?;
+    let network =
+        network::parse_network(output_text(&outputs, "network")).map_err(with_node_name)?;
+    let mut place = network_location::parse_network_location(output_text(&outputs, "place"))
+        .map_err(with_node_name)?;
     // A bridge through which the login arrived is not internal, whatever its ports look like.
-    place.host_only_bridges.retain(|bridge| place.ssh_address.and_then(|address| network.interface_of(address)) != Some(bridge.as_str()));
+    place.host_only_bridges.retain(|bridge| {
+        place.ssh_address.and_then(|address| network.interface_of(address)) != Some(bridge.as_str())
+    });
     let paths: Vec<String> = disks.iter().map(|d| d.path.clone()).collect();
-    let outputs = run_probes(node, transport, &[block::block_device_probe(&paths, true)], SURVEY_TIMEOUT)?;
-    let blocks = block::parse_block_devices(output_text(&outputs, "block")).map_err(with_node_name)?;
+    let outputs =
+        run_probes(node, transport, &[block::block_device_probe(&paths, true)], SURVEY_TIMEOUT)?;
+    let blocks =
+        block::parse_block_devices(output_text(&outputs, "block")).map_err(with_node_name)?;
     Ok(DiscoveredMachine {
         hostname: system.hostname,
         system: system.os.pretty,
-        addresses: network.addresses.into_iter().filter(|a| !a.address.is_loopback() && !a.address.is_link_local()).collect(),
+        addresses: network
+            .addresses
+            .into_iter()
+            .filter(|a| !a.address.is_loopback() && !a.address.is_link_local())
+            .collect(),
         place,
         disks: disks.into_iter().map(|disk| inspect_disk(&blocks, disk)).collect(),
     })
 }
 
-/// Describes the content and the suitability of a disk. An unsuitable disk counts as used, or the metadata and all chunks could end up on
-/// it: the smallest empty disks are often eMMC boot areas and the virtual media of a server's management controller.
+/// Describes the content and the suitability of a disk. An unsuitable disk counts as used, or the
+/// metadata and all chunks could end up on it: the smallest empty disks are often eMMC boot areas
+/// and the virtual media of a server's management controller.
 fn inspect_disk(blocks: &BlockDeviceFacts, disk: DiscoveredDisk) -> InspectedDisk {
     let faults = [
         (disk.origin == DiskOrigin::Virtual, "virtual: it may belong to a guest"),
@@ -92,42 +113,59 @@ fn inspect_disk(blocks: &BlockDeviceFacts, disk: DiscoveredDisk) -> InspectedDis
     InspectedDisk { usage: faults.chain(describe_disk_usage(blocks, &disk.path)).collect(), disk }
 }
 
-/// Lists for the operator what is on a disk, starting with mounts, which are the most informative. The list is empty if the disk is known
-/// to be unused.
+/// Lists for the operator what is on a disk, starting with mounts, which are the most informative.
+/// The list is empty if the disk is known to be unused.
 fn describe_disk_usage(blocks: &BlockDeviceFacts, path: &str) -> Vec<String> {
     let Some(probe) = blocks.scans.get(path) else {
-        let reason = if blocks.timed_out { "not known: a disk of this machine does not answer" } else { "something unknown" };
+        let reason = if blocks.timed_out {
+            "not known: a disk of this machine does not answer"
+        } else {
+            "something unknown"
+        };
         return vec![reason.to_owned()];
     };
     let tree = blocks.device_tree(&probe.path);
-    let mounted: Vec<&str> = tree.iter().map(|d| d.mountpoint.as_str()).filter(|m| !m.is_empty()).collect();
+    let mounted: Vec<&str> =
+        tree.iter().map(|d| d.mountpoint.as_str()).filter(|m| !m.is_empty()).collect();
     let mut usage = Vec::new();
     if !mounted.is_empty() {
         usage.push(format!("in use: {}", mounted.join(", ")));
     }
     usage.extend(probe.users.iter().map(|user| format!("in use: {user}")));
-    let volumes = tree.iter().filter_map(|d| blocks.physical_volume(&format!("/dev/{}", d.kname))).filter(|pv| !pv.vg.is_empty());
+    let volumes = tree
+        .iter()
+        .filter_map(|d| blocks.physical_volume(&format!("/dev/{}", d.kname)))
+        .filter(|pv| !pv.vg.is_empty());
     usage.extend(volumes.map(|pv| format!("volume group {}", pv.vg)));
     usage.extend(describe_signatures(probe));
     if usage.is_empty() {
         // Plain dm-crypt, for example, leaves no signature.
-        usage.extend(tree.iter().skip(1).map(|device| format!("in use: {} ({})", device.name, device.kind)));
+        usage.extend(
+            tree.iter().skip(1).map(|device| format!("in use: {} ({})", device.name, device.kind)),
+        );
     }
     usage
 }
 
-/// Lists the file system, partition table or other data on a probed device, followed by the file systems of its partitions.
+/// Lists the file system, partition table or other data on a probed device, followed by the file
+/// systems of its partitions.
 fn describe_signatures(probe: &DeviceScan) -> Vec<String> {
     if probe.is_empty() {
         return Vec::new();
     }
     let content = match (probe.signature_type(), probe.partition_table(), &probe.unreadable) {
-        (Some(fs), _, _) => probe.label().map_or_else(|| fs.to_owned(), |label| format!("{fs} {label:?}")),
+        (Some(fs), _, _) => {
+            probe.label().map_or_else(|| fs.to_owned(), |label| format!("{fs} {label:?}"))
+        }
         (None, Some(table), _) => format!("{table} table, {} partitions", probe.partitions.len()),
         (None, None, Some(why)) => format!("not readable: {why}"),
-        (None, None, None) => probe.foreign_data.clone().unwrap_or_else(|| format!("signatures: {}", probe.signatures.join(", "))),
+        (None, None, None) => probe
+            .foreign_data
+            .clone()
+            .unwrap_or_else(|| format!("signatures: {}", probe.signatures.join(", "))),
     };
-    let mut parts: Vec<String> = probe.partitions.iter().filter_map(DeviceScan::signature_type).map(str::to_owned).collect();
+    let mut parts: Vec<String> =
+        probe.partitions.iter().filter_map(DeviceScan::signature_type).map(str::to_owned).collect();
     parts.dedup();
     [content].into_iter().chain(parts).collect()
 }
@@ -140,24 +178,47 @@ mod tests {
 
     #[test]
     fn local_machine_can_be_discovered() {
-        let machine = discover_machine(&bare_node("here", NodeSshConfig::default()), &mut LocalTransport::new("here")).unwrap();
+        let machine = discover_machine(
+            &bare_node("here", NodeSshConfig::default()),
+            &mut LocalTransport::new("here"),
+        )
+        .unwrap();
         assert!(!machine.hostname.is_empty() && !machine.system.is_empty());
         assert!(machine.addresses.iter().all(|a| !a.address.is_loopback()));
     }
 
     #[test]
     fn disk_usage_is_described() {
-        let text = "NAME=\"sda\" KNAME=\"sda\" PKNAME=\"\" TYPE=\"disk\" SIZE=\"4096\" RO=\"0\" MOUNTPOINT=\"\"\n\
-                    NAME=\"sda1\" KNAME=\"sda1\" PKNAME=\"sda\" TYPE=\"part\" SIZE=\"2048\" RO=\"0\" MOUNTPOINT=\"/\"\n\
-                    @ /dev/sda\ndisk /dev/sda\nPTTYPE=gpt\nstatus 0\nplace 0 8\npart /dev/sda1\nTYPE=ext4\nstatus 0\nplace 1 4\n\
-                    @ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n";
+        let text = "NAME=\"sda\" KNAME=\"sda\" PKNAME=\"\" TYPE=\"disk\" SIZE=\"4096\" RO=\"0\" \
+                    MOUNTPOINT=\"\"\n\
+                    NAME=\"sda1\" KNAME=\"sda1\" PKNAME=\"sda\" TYPE=\"part\" SIZE=\"2048\" \
+                    RO=\"0\" MOUNTPOINT=\"/\"\n\
+                    @ /dev/sda\n\
+                    disk /dev/sda\n\
+                    PTTYPE=gpt\n\
+                    status 0\n\
+                    place 0 8\n\
+                    part /dev/sda1\n\
+                    TYPE=ext4\n\
+                    status 0\n\
+                    place 1 4\n\
+                    @ /dev/sdb\n\
+                    disk /dev/sdb\n\
+                    status 2\n\
+                    place 0 8\n";
         let blocks = block::parse_block_devices(text).unwrap();
-        assert_eq!(describe_disk_usage(&blocks, "/dev/sda"), ["in use: /", "gpt table, 1 partitions", "ext4"]);
+        assert_eq!(
+            describe_disk_usage(&blocks, "/dev/sda"),
+            ["in use: /", "gpt table, 1 partitions", "ext4"]
+        );
         assert!(describe_disk_usage(&blocks, "/dev/sdb").is_empty());
         assert_eq!(describe_disk_usage(&blocks, "/dev/sdc").len(), 1);
         assert!(
-            describe_disk_usage(&BlockDeviceFacts { timed_out: true, ..BlockDeviceFacts::default() }, "/dev/sdb")[0]
-                .contains("does not answer")
+            describe_disk_usage(
+                &BlockDeviceFacts { timed_out: true, ..BlockDeviceFacts::default() },
+                "/dev/sdb"
+            )[0]
+            .contains("does not answer")
         );
         let empty = |model: &str| {
             let disk = DiscoveredDisk {
@@ -169,19 +230,37 @@ mod tests {
             };
             inspect_disk(&blocks, disk).usage.is_empty()
         };
-        assert!(empty("Amazon Elastic Block Store") && !empty("Amazon EC2 NVMe Instance Storage"), "nobody takes the second by itself");
+        assert!(
+            empty("Amazon Elastic Block Store") && !empty("Amazon EC2 NVMe Instance Storage"),
+            "nobody takes the second by itself"
+        );
     }
 
     #[test]
     fn disk_that_may_belong_to_another_user_is_not_free() {
         let describe = |origin: DiskOrigin, devices: &str, inspection: &str| {
-            let text = format!("KNAME=\"sdb\"\n{devices}@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n@ use\n{inspection}");
-            let disk = DiscoveredDisk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: String::new(), origin };
+            let text = format!(
+                "KNAME=\"sdb\"\n{devices}@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n@ use\n\
+                 {inspection}"
+            );
+            let disk = DiscoveredDisk {
+                path: "/dev/sdb".to_owned(),
+                id: None,
+                size: 1 << 30,
+                model: String::new(),
+                origin,
+            };
             inspect_disk(&block::parse_block_devices(&text).unwrap(), disk).usage.join("; ")
         };
         assert_eq!(describe(DiskOrigin::Local, "", ""), "");
-        assert!(describe(DiskOrigin::Virtual, "", "").contains("guest") && describe(DiskOrigin::Network, "", "").contains("network"));
-        assert_eq!(describe(DiskOrigin::Local, "", "/dev/sdb user kvm (pid 7) has it open\n"), "in use: kvm (pid 7) has it open");
+        assert!(
+            describe(DiskOrigin::Virtual, "", "").contains("guest")
+                && describe(DiskOrigin::Network, "", "").contains("network")
+        );
+        assert_eq!(
+            describe(DiskOrigin::Local, "", "/dev/sdb user kvm (pid 7) has it open\n"),
+            "in use: kvm (pid 7) has it open"
+        );
         assert_eq!(describe(DiskOrigin::Local, "", "/dev/sdb data raw data\n"), "raw data");
         let mapping = "NAME=\"vault\" KNAME=\"dm-0\" PKNAME=\"sdb\" TYPE=\"crypt\"\n";
         assert_eq!(describe(DiskOrigin::Local, mapping, ""), "in use: vault (crypt)");
@@ -190,14 +269,29 @@ mod tests {
     #[test]
     fn read_only_or_small_disk_is_not_free() {
         let usage = |read_only: u8, size: u64| {
-            let text = format!("KNAME=\"sdb\" RO=\"{read_only}\"\n@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n");
+            let text = format!(
+                "KNAME=\"sdb\" RO=\"{read_only}\"\n\
+                 @ /dev/sdb\n\
+                 disk /dev/sdb\n\
+                 status 2\n\
+                 place 0 8\n"
+            );
             inspect_disk(
                 &block::parse_block_devices(&text).unwrap(),
-                DiscoveredDisk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new(), origin: Default::default() },
+                DiscoveredDisk {
+                    path: "/dev/sdb".to_owned(),
+                    id: None,
+                    size,
+                    model: String::new(),
+                    origin: Default::default(),
+                },
             )
             .usage
             .join("; ")
         };
-        assert_eq!([usage(0, 1 << 30), usage(1, 1 << 30), usage(0, 4 << 20)], ["", "read-only", "too small"]);
+        assert_eq!(
+            [usage(0, 1 << 30), usage(1, 1 << 30), usage(0, 4 << 20)],
+            ["", "read-only", "too small"]
+        );
     }
 }

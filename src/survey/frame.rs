@@ -1,5 +1,5 @@
-//! Combines many probes into one script, and separates their outputs by marker lines with a random nonce. The entry points are
-//! [`build_survey_script`] and [`split_outputs`].
+//! Combines many probes into one script, and separates their outputs by marker lines with a random
+//! nonce. The entry points are [`build_survey_script`] and [`split_outputs`].
 
 use remote::shell;
 
@@ -10,38 +10,54 @@ pub fn generate_nonce() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-/// Builds one script that runs all probes and frames each output with marker lines that contain `nonce`.
+/// Builds one script that runs all probes and frames each output with marker lines that contain
+/// `nonce`.
 ///
-/// Each probe is a shell function with empty standard input. It may `return` early and set its own positional parameters, but must not
-/// `exit`; a subshell for each would cost a fork each, a sixth of the total time. `echo` is redefined, because dash's would print
-/// `CORP\nina` as two lines and make the whole output unreadable.
+/// Each probe is a shell function with empty standard input. It may `return` early and set its own
+/// positional parameters, but must not `exit`; a subshell for each would cost a fork each, a sixth
+/// of the total time. `echo` is redefined, because dash's would print `CORP\nina` as two lines and
+/// make the whole output unreadable.
 pub fn build_survey_script(probes: &[ShellProbe], nonce: &str) -> String {
     let mut script = String::from(
-        "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C; export PATH LC_ALL\n\
+        "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C; export PATH \
+         LC_ALL\n\
          echo() { printf '%s\\n' \"$*\"; }\n",
     );
     for probe in probes {
         let name = shell::shell_quote(&probe.name);
         script.push_str(&format!(
-            "echo '@{nonce} begin '{name}\nq() {{\n{}\n}}\nq </dev/null\nprintf '\\n@{nonce} end %s %s\\n' {name} $?\n",
+            "echo '@{nonce} begin '{name}\n\
+             q() {{\n\
+             {}\n\
+             }}\n\
+             q </dev/null\n\
+             printf '\\n@{nonce} end %s %s\\n' {name} $?\n",
             probe.script.trim_end()
         ));
     }
     script
 }
 
-/// Splits the output of a survey script into the text and exit status of each probe. Invalid UTF-8 is replaced, except for the probes in
-/// `binary_probes`, whose text has one character per byte.
-pub fn split_outputs(output: &[u8], nonce: &str, binary_probes: &[&str]) -> Result<ProbeOutputs, String> {
+/// Splits the output of a survey script into the text and exit status of each probe. Invalid UTF-8
+/// is replaced, except for the probes in `binary_probes`, whose text has one character per byte.
+pub fn split_outputs(
+    output: &[u8],
+    nonce: &str,
+    binary_probes: &[&str],
+) -> Result<ProbeOutputs, String> {
     // Latin-1 loses nothing, and the markers are ASCII.
     let output: String = output.iter().map(|byte| char::from(*byte)).collect();
     let mut outputs = ProbeOutputs::new();
     let begin = format!("@{nonce} begin ");
     let mut rest = output.as_str();
     while let Some(start) = rest.find(&begin) {
-        let (name, after) = rest[start + begin.len()..].split_once('\n').ok_or("a marker line is truncated")?;
+        let (name, after) =
+            rest[start + begin.len()..].split_once('\n').ok_or("a marker line is truncated")?;
         let end = format!("\n@{nonce} end {name} ");
-        let Some((text, after)) = after.split_once(end.as_str()).or_else(|| after.strip_prefix(&end[1..]).map(|a| ("", a))) else {
+        let Some((text, after)) = after
+            .split_once(end.as_str())
+            .or_else(|| after.strip_prefix(&end[1..]).map(|a| ("", a)))
+        else {
             return Err(format!("no end marker after {name}"));
         };
         let (status, after) = after.split_once('\n').ok_or("a marker line is truncated")?;
@@ -71,10 +87,16 @@ mod tests {
 
     /// Runs the named shell fragments as probes in a local shell.
     fn run_fragments(fragments: &[(&str, &str)]) -> ProbeOutputs {
-        let probes: Vec<ShellProbe> =
-            fragments.iter().map(|(n, s)| ShellProbe { name: (*n).to_owned(), script: (*s).to_owned() }).collect();
+        let probes: Vec<ShellProbe> = fragments
+            .iter()
+            .map(|(n, s)| ShellProbe { name: (*n).to_owned(), script: (*s).to_owned() })
+            .collect();
         let nonce = generate_nonce();
-        let out = std::process::Command::new("sh").arg("-c").arg(build_survey_script(&probes, &nonce)).output().unwrap();
+        let out = std::process::Command::new("sh")
+            .arg("-c")
+            .arg(build_survey_script(&probes, &nonce))
+            .output()
+            .unwrap();
         split_outputs(&out.stdout, &nonce, &["bytes"]).unwrap()
     }
 

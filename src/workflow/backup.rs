@@ -39,21 +39,33 @@ pub struct BackupRequest {
     pub quiet: bool,
 }
 
-/// Copies the metadata from a master or metalogger into a new local backup, records the run in the journal, and prunes old backups.
+/// Copies the metadata from a master or metalogger into a new local backup, records the run in the
+/// journal, and prunes old backups.
 ///
 /// # Errors
-/// Fails if no backup could be made. A degraded backup is not an error here; see [`CompletedBackup::ensure_sound`].
-pub fn create_backup(context: &CommandContext, cluster: &Cluster, request: &BackupRequest) -> Result<CompletedBackup> {
+/// Fails if no backup could be made. A degraded backup is not an error here; see
+/// [`CompletedBackup::ensure_sound`].
+pub fn create_backup(
+    context: &CommandContext,
+    cluster: &Cluster,
+    request: &BackupRequest,
+) -> Result<CompletedBackup> {
     // Reject an invalid --from before anything is created or any node is contacted.
     let selection = SourceSelection::parse(cluster, request.from.as_deref())?;
     let store = BackupStore::open(&request.to).map_err(convert_archive_error)?;
-    let mounts = std::fs::read_to_string("/proc/mounts").ok().and_then(|table| mount::parse_mounts(&format!("{table}---\n---\n")).ok());
+    let mounts = std::fs::read_to_string("/proc/mounts")
+        .ok()
+        .and_then(|table| mount::parse_mounts(&format!("{table}---\n---\n")).ok());
     let fstab = std::fs::read(FSTAB).unwrap_or_default();
     if let (Some(mounts), Ok(to)) = (&mounts, request.to.canonicalize())
-        && let Some(missing) = find_unmounted_ancestor(&String::from_utf8_lossy(&fstab), mounts, &to)
+        && let Some(missing) =
+            find_unmounted_ancestor(&String::from_utf8_lossy(&fstab), mounts, &to)
     {
         let missing = missing.display();
-        report::print_message(&format!("warning: {missing} is in {FSTAB}, but not mounted: this backup goes to the parent file system"));
+        report::print_message(&format!(
+            "warning: {missing} is in {FSTAB}, but not mounted: this backup goes to the parent \
+             file system"
+        ));
     }
     let mut operation = Operation::new(context, cluster)?;
     operation.journal_start_best_effort()?;
@@ -67,19 +79,26 @@ pub fn create_backup(context: &CommandContext, cluster: &Cluster, request: &Back
     operation.journal_end_as(result, &std::collections::BTreeMap::new());
     let (path, manifest) = outcome?;
     let mut problems = manifest.degraded.clone();
-    let removed = request.keep.map_or(Ok(Vec::new()), |keep| prune_backups(&mut operation, &store, keep, &path)).unwrap_or_else(|error| {
-        problems.push(format!("an older backup could not be removed: {error}"));
-        Vec::new()
-    });
-    if path.canonicalize().is_ok_and(|path| mounts.is_some_and(|mounts| is_on_cluster_file_system(cluster, &mounts, &path))) {
+    let removed = request
+        .keep
+        .map_or(Ok(Vec::new()), |keep| prune_backups(&mut operation, &store, keep, &path))
+        .unwrap_or_else(|error| {
+            problems.push(format!("an older backup could not be removed: {error}"));
+            Vec::new()
+        });
+    if path.canonicalize().is_ok_and(|path| {
+        mounts.is_some_and(|mounts| is_on_cluster_file_system(cluster, &mounts, &path))
+    }) {
         report::print_message(
-            "warning: the backup is on this MooseFS, and cannot be read when its metadata is lost: choose another disk with --to",
+            "warning: the backup is on this MooseFS, and cannot be read when its metadata is lost: \
+             choose another disk with --to",
         );
     }
     Ok(CompletedBackup { path, manifest, seconds: operation.elapsed_seconds(), removed, problems })
 }
 
-/// Removes all but the `keep` newest backups up to `just_created`, unless expiry is paused. Returns the removed ones.
+/// Removes all but the `keep` newest backups up to `just_created`, unless expiry is paused. Returns
+/// the removed ones.
 fn prune_backups(
     operation: &mut Operation,
     store: &BackupStore,
@@ -88,14 +107,22 @@ fn prune_backups(
 ) -> std::result::Result<Vec<PathBuf>, ArchiveError> {
     let jobs = ClusterJobs::read(operation);
     if jobs.merged.pause.is_paused() || (jobs.answered.is_empty() && !jobs.failures.is_empty()) {
-        report::print_message("warning: --keep is ignored, because expiry is paused or its state is unknown: see `mfsctl jobs list`");
+        report::print_message(
+            "warning: --keep is ignored, because expiry is paused or its state is unknown: see \
+             `mfsctl jobs list`",
+        );
         return Ok(Vec::new());
     }
 
     let cluster = &operation.cluster.name;
     let backups = backup::list_backups(backup::parent_directory(just_created), cluster)?;
-    if let future @ 1.. = backups.iter().filter(|backup| backup.path.as_path() > just_created).count() {
-        report::print_message(&format!("warning: {future} backups are dated in the future, and are kept: check this machine's clock"));
+    if let future @ 1.. =
+        backups.iter().filter(|backup| backup.path.as_path() > just_created).count()
+    {
+        report::print_message(&format!(
+            "warning: {future} backups are dated in the future, and are kept: check this machine's \
+             clock"
+        ));
     }
     store.prune_backups(cluster, keep as usize, just_created)
 }
@@ -114,21 +141,34 @@ impl CompletedBackup {
     pub fn summary(&self) -> BackupSummary<'_> {
         let files = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
         let bytes = files.filter_map(|f| f.metadata().ok()).map(|m| m.len()).sum();
-        BackupSummary { backup: self.path.clone(), manifest: &self.manifest, bytes, seconds: self.seconds, removed: self.removed.clone() }
+        BackupSummary {
+            backup: self.path.clone(),
+            manifest: &self.manifest,
+            bytes,
+            seconds: self.seconds,
+            removed: self.removed.clone(),
+        }
     }
 
-    /// Returns an error if the backup is degraded or older backups could not be pruned. The backup is kept in either case.
+    /// Returns an error if the backup is degraded or older backups could not be pruned. The backup
+    /// is kept in either case.
     pub fn ensure_sound(&self) -> Result<()> {
         if self.problems.is_empty() {
             return Ok(());
         }
-        Err(Error::new(ErrorKind::Incomplete, format!("{} is kept, but {}", self.path.display(), self.problems.join("; ")))
-            .hint("see `mfsctl status`; a backup from the other source (--from) may contain later changes"))
+        Err(Error::new(
+            ErrorKind::Incomplete,
+            format!("{} is kept, but {}", self.path.display(), self.problems.join("; ")),
+        )
+        .hint(
+            "see `mfsctl status`; a backup from the other source (--from) may contain later \
+             changes",
+        ))
     }
 }
 
-/// Selects the source, downloads its files, and completes the backup in `store` with a manifest. Records it for `mfsctl status`, and
-/// returns its path and manifest.
+/// Selects the source, downloads its files, and completes the backup in `store` with a manifest.
+/// Records it for `mfsctl status`, and returns its path and manifest.
 fn download_and_store<'a>(
     request: &BackupRequest,
     operation: &mut Operation<'a>,
@@ -137,8 +177,10 @@ fn download_and_store<'a>(
 ) -> Result<(PathBuf, BackupManifest)> {
     let cluster = operation.cluster;
     let connector = operation.fleet.connector();
-    let BackupSource { node, role, spec, moosefs_version: moosefs, warnings } = source::resolve_backup_source(operation, selection)?;
-    let free_bytes = store.available_space().map_err(convert_archive_error)?.saturating_sub(RESERVED_FREE_BYTES);
+    let BackupSource { node, role, spec, moosefs_version: moosefs, warnings } =
+        source::resolve_backup_source(operation, selection)?;
+    let free_bytes =
+        store.available_space().map_err(convert_archive_error)?.saturating_sub(RESERVED_FREE_BYTES);
     let interrupt = operation.interrupt.clone();
     let monitor = &operation.monitor;
     let mut progress = |done: u64, total: u64| {
@@ -146,19 +188,29 @@ fn download_and_store<'a>(
             return Err("stopped by the operator; no backup was kept".to_owned());
         }
         if !request.quiet {
-            let note = format!("{} of {}", report::format::format_bytes(done), report::format::format_bytes(total));
+            let note = format!(
+                "{} of {}",
+                report::format::format_bytes(done),
+                report::format::format_bytes(total)
+            );
             monitor.show_progress(&node.name, "copying", done as f64 / total.max(1) as f64, note);
         }
         Ok(())
     };
     let mut connect = || connector.connect(&ssh_target(node)).map_err(|e| e.to_string());
-    let downloaded = download::download_metadata(&mut connect, &spec, store, free_bytes, &mut progress);
+    let downloaded =
+        download::download_metadata(&mut connect, &spec, store, free_bytes, &mut progress);
     if interrupt.is_requested() {
-        return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator; no backup was kept"));
+        return Err(Error::new(
+            ErrorKind::Interrupted,
+            "stopped by the operator; no backup was kept",
+        ));
     }
     let (partial, mut copy) = downloaded.map_err(|reason| {
-        Error::failed(format!("{}: no backup: {reason}", node.name))
-            .hint("the earlier backups are unchanged; run it again, or copy from another source with --from")
+        Error::failed(format!("{}: no backup: {reason}", node.name)).hint(
+            "the earlier backups are unchanged; run it again, or copy from another source with \
+             --from",
+        )
     })?;
     copy.degraded.splice(0..0, warnings);
     let manifest = BackupManifest::new(&cluster.name, &node.name, role, spec, copy, moosefs);
@@ -166,20 +218,30 @@ fn download_and_store<'a>(
     let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
     let BackupManifest { time, node, version, degraded, .. } = manifest.clone();
     save_status_record("backup", |state| {
-        archive::record_last_backup(state, &cluster.name, &LastBackup { path: absolute, time, node, version, degraded })
+        archive::record_last_backup(
+            state,
+            &cluster.name,
+            &LastBackup { path: absolute, time, node, version, degraded },
+        )
     });
     Ok((path, manifest))
 }
 
-/// Returns the ratio of the active master's memory to the size of its metadata file. [`MAX_MEMORY_PER_METADATA_BYTE`] is both the cap and
-/// the fallback.
+/// Returns the ratio of the active master's memory to the size of its metadata file.
+/// [`MAX_MEMORY_PER_METADATA_BYTE`] is both the cap and the fallback.
 ///
-/// The master's memory alone is a poor estimate for a backup, because many files may have been deleted since.
+/// The master's memory alone is a poor estimate for a backup, because many files may have been
+/// deleted since.
 pub fn memory_per_metadata_byte(state: &ClusterState, master: Option<&MasterReport>) -> f64 {
     let running = state.values().flatten().filter(|facts| facts.moosefs.is_running("mfsmaster"));
-    let file_size = running.filter_map(|facts| facts.moosefs.data.files.get("metadata.mfs.back")).map(|file| file.size).max();
+    let file_size = running
+        .filter_map(|facts| facts.moosefs.data.files.get("metadata.mfs.back"))
+        .map(|file| file.size)
+        .max();
     match (master.map(|master| master.info.memory), file_size) {
-        (Some(memory @ 1..), Some(file_size @ 1..)) => MAX_MEMORY_PER_METADATA_BYTE.min(memory as f64 / file_size as f64),
+        (Some(memory @ 1..), Some(file_size @ 1..)) => {
+            MAX_MEMORY_PER_METADATA_BYTE.min(memory as f64 / file_size as f64)
+        }
         _ => MAX_MEMORY_PER_METADATA_BYTE,
     }
 }
@@ -190,24 +252,41 @@ fn is_on_cluster_file_system(cluster: &Cluster, mounts: &MountFacts, path: &Path
     host.is_some_and(|host| host == cluster.vip.name || host == cluster.vip.address.to_string())
 }
 
-/// Returns the mount point at or above `path` that fstab mounts at boot but that is not mounted now.
+/// Returns the mount point at or above `path` that fstab mounts at boot but that is not mounted
+/// now.
 ///
 /// Backups would fill the disk underneath it, and would be hidden once it is mounted again.
-fn find_unmounted_ancestor<'a>(fstab: &str, mounts: &MountFacts, path: &'a Path) -> Option<&'a Path> {
-    let is_unmounted = |ancestor: &Path| ancestor.parent().is_some() && mounts.mounted_at(&ancestor.to_string_lossy()).is_none();
-    path.ancestors().take_while(|ancestor| is_unmounted(ancestor)).find(|ancestor| is_mounted_at_boot(fstab, &ancestor.to_string_lossy()))
+fn find_unmounted_ancestor<'a>(
+    fstab: &str,
+    mounts: &MountFacts,
+    path: &'a Path,
+) -> Option<&'a Path> {
+    let is_unmounted = |ancestor: &Path| {
+        ancestor.parent().is_some() && mounts.mounted_at(&ancestor.to_string_lossy()).is_none()
+    };
+    path.ancestors()
+        .take_while(|ancestor| is_unmounted(ancestor))
+        .find(|ancestor| is_mounted_at_boot(fstab, &ancestor.to_string_lossy()))
 }
 
-/// Calls `record` with the local state directory to save a record for `mfsctl status`. A failure is only printed as a warning.
-fn save_status_record(kind: &str, record: impl FnOnce(&Path) -> std::result::Result<(), ArchiveError>) {
+/// Calls `record` with the local state directory to save a record for `mfsctl status`. A failure is
+/// only printed as a warning.
+fn save_status_record(
+    kind: &str,
+    record: impl FnOnce(&Path) -> std::result::Result<(), ArchiveError>,
+) {
     if let Err(reason) = state_dir().and_then(|dir| record(&dir).map_err(|e| e.to_string())) {
-        report::print_message(&format!("warning: `mfsctl status` will not show this {kind}: {reason}"));
+        report::print_message(&format!(
+            "warning: `mfsctl status` will not show this {kind}: {reason}"
+        ));
     }
 }
 
 /// Records a restore rehearsal for `mfsctl status`. A failure is only printed as a warning.
 pub fn save_rehearsal_record(cluster: &str, last: &LastRehearsal) {
-    save_status_record("test restore", |state| archive::record_last_rehearsal(state, cluster, last));
+    save_status_record("test restore", |state| {
+        archive::record_last_rehearsal(state, cluster, last)
+    });
 }
 
 /// Converts an archive error to a command error with the matching exit status and hint.
@@ -215,7 +294,9 @@ pub fn convert_archive_error(error: ArchiveError) -> Error {
     let text = error.to_string();
     match error {
         ArchiveError::Busy(_) => Error::new(ErrorKind::Locked, text),
-        ArchiveError::Damaged { .. } => Error::new(ErrorKind::Refused, text).hint("do not restore from it; use an older backup"),
+        ArchiveError::Damaged { .. } => {
+            Error::new(ErrorKind::Refused, text).hint("do not restore from it; use an older backup")
+        }
         _ => Error::failed(text),
     }
 }
@@ -231,16 +312,29 @@ mod tests {
         let mut world = StepFixture::new();
         let mut master = crate::health::testing::healthy_master_report();
         world.add_process("node1", "mfsmaster");
-        // Returns the GiB needed for a backup with 40 GiB of metadata, given the memory and the metadata size of the active master.
+        // Returns the GiB needed for a backup with 40 GiB of metadata, given the memory and the
+        // metadata size of the active master.
         let mut needed = |memory: u64, stored: u64| {
             master.info.memory = memory << 30;
             let file = MetadataFileStat { size: stored << 30, ..MetadataFileStat::default() };
-            world.facts_mut("node1").moosefs.data.files.insert("metadata.mfs.back".to_owned(), file);
-            (estimate_master_memory(40 << 30, memory_per_metadata_byte(&world.state, Some(&master))) - (512 << 20)) >> 30
+            world
+                .facts_mut("node1")
+                .moosefs
+                .data
+                .files
+                .insert("metadata.mfs.back".to_owned(), file);
+            (estimate_master_memory(
+                40 << 30,
+                memory_per_metadata_byte(&world.state, Some(&master)),
+            ) - (512 << 20))
+                >> 30
         };
         assert_eq!((needed(60, 40), needed(0, 40)), (60, 120));
         assert_eq!((needed(2, 1), needed(60, 1)), (80, 120), "most files were deleted since");
-        assert_eq!(estimate_master_memory(1 << 30, memory_per_metadata_byte(&world.state, None)), (3 << 30) + (512 << 20));
+        assert_eq!(
+            estimate_master_memory(1 << 30, memory_per_metadata_byte(&world.state, None)),
+            (3 << 30) + (512 << 20)
+        );
     }
 
     #[test]
@@ -249,12 +343,17 @@ mod tests {
                      /dev/sdb1 /srv xfs nofail 0 0\n/dev/sdc1 /usb ext4 noauto 0 0\n";
         let missing = |mounted: &str, path: &str| {
             let mounts = mount::parse_mounts(&format!("{mounted}---\n---\n")).unwrap();
-            find_unmounted_ancestor(fstab, &mounts, Path::new(path)).map(|missing| missing.display().to_string())
+            find_unmounted_ancestor(fstab, &mounts, Path::new(path))
+                .map(|missing| missing.display().to_string())
         };
         let root = "/dev/sda1 / ext4 rw 0 0\n";
         let all = &format!("{root}nas:/b /backup nfs4 rw 0 0\n/dev/sdd1 /srv/own xfs rw 0 0\n");
         for path in ["/backup", "/backup/mfs"] {
-            assert_eq!((missing(root, path).as_deref(), missing(all, path)), (Some("/backup"), None), "{path}");
+            assert_eq!(
+                (missing(root, path).as_deref(), missing(all, path)),
+                (Some("/backup"), None),
+                "{path}"
+            );
         }
         for path in ["/var/backup/mfs", "/srv/own/mfs", "/usb/mfs"] {
             assert_eq!(missing(all, path), None, "{path}");
@@ -268,12 +367,21 @@ mod tests {
         let name = &cluster.vip.name;
         let address = cluster.vip.address;
         let table = format!(
-            "/dev/sda1 / ext4 rw 0 0\nmfs\\043{name}:9421 /mnt/mfs fuse rw 0 0\n{address}:9421 /mnt/b fuse.mfs rw 0 0\n\
-             mfs\\043other:9421 /mnt/other fuse rw 0 0\nnas:/x /mnt/mfs/nas nfs4 rw 0 0\n---\n---\n"
+            "/dev/sda1 / ext4 rw 0 0\n\
+             mfs\\043{name}:9421 /mnt/mfs fuse rw 0 0\n\
+             {address}:9421 /mnt/b fuse.mfs rw 0 0\n\
+             mfs\\043other:9421 /mnt/other fuse rw 0 0\n\
+             nas:/x /mnt/mfs/nas nfs4 rw 0 0\n\
+             ---\n\
+             ---\n"
         );
         let mounts = mount::parse_mounts(&table).unwrap();
         let inside = |path: &str| is_on_cluster_file_system(&cluster, &mounts, Path::new(path));
         assert!(inside("/mnt/mfs/backup/prod-1") && inside("/mnt/b/prod-1"));
-        assert!(!inside("/backup/prod-1") && !inside("/mnt/other/prod-1") && !inside("/mnt/mfs/nas/prod-1"));
+        assert!(
+            !inside("/backup/prod-1")
+                && !inside("/mnt/other/prod-1")
+                && !inside("/mnt/mfs/nas/prod-1")
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The phase of a change before anything is touched: refusing unsafe plans, showing the plan, and obtaining confirmation. Start with
-//! [`confirm_and_apply`].
+//! The phase of a change before anything is touched: refusing unsafe plans, showing the plan, and
+//! obtaining confirmation. Start with [`confirm_and_apply`].
 
 use serde_json::Value;
 
@@ -8,7 +8,9 @@ use crate::engine::run::HostResults;
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::layout::SIGNATURE;
-use crate::inventory::layout::high_availability::{KEEPALIVED_CONF, WITNESS_CONF, drbd_resource_file};
+use crate::inventory::layout::high_availability::{
+    KEEPALIVED_CONF, WITNESS_CONF, drbd_resource_file,
+};
 use crate::inventory::layout::moosefs::{MASTER_CFG, MOUNTS_DIR};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
@@ -20,8 +22,8 @@ use crate::step::lifecycle::removal;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
-/// Prints the preflight results and the plan of a dry run. In JSON mode it prints the document that `build_document` makes from the plan
-/// instead.
+/// Prints the preflight results and the plan of a dry run. In JSON mode it prints the document that
+/// `build_document` makes from the plan instead.
 pub fn print_preview(
     operation: &Operation,
     checks: &[CheckResult],
@@ -30,7 +32,11 @@ pub fn print_preview(
     build_document: impl FnOnce(Value) -> Value,
 ) {
     if operation.context.is_json() {
-        return report::print_json(&build_document(report::plan::plan_json(plan, diff, &operation.masker)));
+        return report::print_json(&build_document(report::plan::plan_json(
+            plan,
+            diff,
+            &operation.masker,
+        )));
     }
     if !checks.is_empty() {
         report::print_data(&report::preflight::render_preflight_results(
@@ -43,43 +49,71 @@ pub fn print_preview(
     report::print_data(&operation.render_plan(plan, diff));
 }
 
-/// Prints a plan without running it. Returns an error if a host would refuse it or could not be reached.
+/// Prints a plan without running it. Returns an error if a host would refuse it or could not be
+/// reached.
 pub fn report_dry_run(operation: &Operation, plan: &ClusterPlan, diff: bool) -> Result<()> {
     print_preview(operation, &[], plan, diff, |plan| plan);
     ensure_plan_would_run(operation, plan)
 }
 
-/// Returns the error with which a dry run ends if a host would refuse the plan or could not be reached.
+/// Returns the error with which a dry run ends if a host would refuse the plan or could not be
+/// reached.
 pub fn ensure_plan_would_run(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
     let refused = plan.hosts.iter().filter(|h| h.first_refusal().is_some()).count();
-    let unknown: Vec<&str> = plan.hosts.iter().filter(|h| h.unknown.is_some()).map(|h| h.node.as_str()).collect();
+    let unknown: Vec<&str> =
+        plan.hosts.iter().filter(|h| h.unknown.is_some()).map(|h| h.node.as_str()).collect();
     let error = match (refused, unknown.len()) {
         (0, 0) => return Ok(()),
-        (0, n) => Error::new(ErrorKind::Incomplete, format!("{} could not be reached", format_count(n, "host"))),
-        (n, _) => Error::new(ErrorKind::Refused, format!("{} would be refused", format_count(n, "host"))).nothing_changed(),
+        (0, n) => Error::new(
+            ErrorKind::Incomplete,
+            format!("{} could not be reached", format_count(n, "host")),
+        ),
+        (n, _) => {
+            Error::new(ErrorKind::Refused, format!("{} would be refused", format_count(n, "host")))
+                .nothing_changed()
+        }
     };
     Err(operation.monitor.hints_for(unknown.into_iter()).into_iter().fold(error, Error::hint))
 }
 
-/// Shows the plan, prompts for confirmation unless `yes` is set, and writes the start of the run to the journal. Does nothing if the plan
-/// has no actions.
-pub fn confirm_and_begin(operation: &mut Operation, plan: &ClusterPlan, diff: bool, yes: bool, prompt: &str) -> Result<()> {
+/// Shows the plan, prompts for confirmation unless `yes` is set, and writes the start of the run to
+/// the journal. Does nothing if the plan has no actions.
+pub fn confirm_and_begin(
+    operation: &mut Operation,
+    plan: &ClusterPlan,
+    diff: bool,
+    yes: bool,
+    prompt: &str,
+) -> Result<()> {
     if plan.is_empty() {
         return Ok(());
     }
     confirm_plan(operation, plan, diff, yes, prompt)
 }
 
-/// Shows the plan, asks the operator to confirm it, and records the beginning of the run. It asks even if the plan is empty.
-pub fn confirm_plan(operation: &mut Operation, plan: &ClusterPlan, diff: bool, yes: bool, prompt: &str) -> Result<()> {
+/// Shows the plan, asks the operator to confirm it, and records the beginning of the run. It asks
+/// even if the plan is empty.
+pub fn confirm_plan(
+    operation: &mut Operation,
+    plan: &ClusterPlan,
+    diff: bool,
+    yes: bool,
+    prompt: &str,
+) -> Result<()> {
     report::print_message(&operation.render_plan(plan, diff));
     operation.confirm(yes, prompt)?;
     operation.journal_start()
 }
 
-/// Asks the operator to confirm the job's plan, unless it is empty, and applies it until the hosts have converged or can go no further.
-/// Returns the result of each host.
-pub fn confirm_and_apply(operation: &mut Operation, job: PlaybookJob, diff: bool, yes: bool, prompt: &str) -> Result<HostResults> {
+/// Asks the operator to confirm the job's plan, unless it is empty, and applies it until the hosts
+/// have converged or can go no further. Returns the result of each host.
+pub fn confirm_and_apply(
+    operation: &mut Operation,
+    job: PlaybookJob,
+    diff: bool,
+    yes: bool,
+    prompt: &str,
+) -> Result<HostResults> {
     confirm_and_begin(operation, &job.plan, diff, yes, prompt)?;
     operation.converge(job)
 }
@@ -92,11 +126,15 @@ pub fn format_plan_size(plan: &ClusterPlan) -> String {
 
 /// Describes the refusal in a host's plan and its remedy, or returns `None` if no step refuses.
 pub fn describe_refusal(host: &HostPlan) -> Option<String> {
-    host.first_refusal().map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
+    host.first_refusal()
+        .map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
 }
 
 /// Refuses the change if, in any of the plans, a host refuses a step or its state is not known.
-pub fn ensure_no_refused_or_unknown_hosts(operation: &Operation, plans: &[&ClusterPlan]) -> Result<()> {
+pub fn ensure_no_refused_or_unknown_hosts(
+    operation: &Operation,
+    plans: &[&ClusterPlan],
+) -> Result<()> {
     let line = |host: &HostPlan| match &host.unknown {
         Some(reason) => Some(format!("{}: not known: {reason}", host.node)),
         None => describe_refusal(host),
@@ -104,11 +142,14 @@ pub fn ensure_no_refused_or_unknown_hosts(operation: &Operation, plans: &[&Clust
     refuse_for_reasons(operation, plans.iter().flat_map(|p| &p.hosts).filter_map(line).collect())
 }
 
-/// Refuses the change if a master refuses a step, since everything else depends on the masters, or if a host refuses and the plan has no
-/// actions at all. Other refusals let the run proceed.
+/// Refuses the change if a master refuses a step, since everything else depends on the masters, or
+/// if a host refuses and the plan has no actions at all. Other refusals let the run proceed.
 pub fn ensure_no_blocking_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
     let masters = operation.cluster.names_with_role(NodeRole::Master);
-    let on_a_master = plan.hosts.iter().any(|host| host.first_refusal().is_some() && masters.contains(&host.node));
+    let on_a_master = plan
+        .hosts
+        .iter()
+        .any(|host| host.first_refusal().is_some() && masters.contains(&host.node));
     if on_a_master || plan.is_empty() { ensure_no_refusal(operation, plan) } else { Ok(()) }
 }
 
@@ -117,19 +158,36 @@ pub fn ensure_no_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()
     refuse_for_reasons(operation, plan.hosts.iter().filter_map(describe_refusal).collect())
 }
 
-/// Refuses a non-empty change if a newer mfsctl provisioned the cluster. This version would restore older files, with defects that have
-/// been fixed since.
-pub fn ensure_no_downgrade(operation: &Operation, state: &ClusterState, plans: &[&ClusterPlan]) -> Result<()> {
+/// Refuses a non-empty change if a newer mfsctl provisioned the cluster. This version would restore
+/// older files, with defects that have been fixed since.
+pub fn ensure_no_downgrade(
+    operation: &Operation,
+    state: &ClusterState,
+    plans: &[&ClusterPlan],
+) -> Result<()> {
     let names = operation.cluster.nodes.iter().map(|node| node.name.as_str());
-    let newer: Vec<&str> = names.filter(|name| facts_of(state, name).is_some_and(installation::has_newer_scripts)).collect();
+    let newer: Vec<&str> = names
+        .filter(|name| facts_of(state, name).is_some_and(installation::has_newer_scripts))
+        .collect();
     if newer.is_empty() || plans.iter().all(|plan| plan.is_empty()) {
         return Ok(());
     }
-    let journal = operation.cluster.nodes_with_role(NodeRole::Master).find(|master| facts_of(state, &master.name).is_some());
+    let journal = operation
+        .cluster
+        .nodes_with_role(NodeRole::Master)
+        .find(|master| facts_of(state, &master.name).is_some());
     let journal = journal.map_or("NODE", |master| master.name.as_str());
-    Err(Error::refused(format!("this mfsctl is older than the one that provisioned {}", newer.join(", ")))
-        .hint(format!("use that version or a newer one: `mfsctl history --from {journal}` shows who ran it, and on which control node"))
-        .hint("to downgrade the nodes to this version's older files: `mfsctl provision --accept-older`"))
+    Err(Error::refused(format!(
+        "this mfsctl is older than the one that provisioned {}",
+        newer.join(", ")
+    ))
+    .hint(format!(
+        "use that version or a newer one: `mfsctl history --from {journal}` shows who ran it, and \
+         on which control node"
+    ))
+    .hint(
+        "to downgrade the nodes to this version's older files: `mfsctl provision --accept-older`",
+    ))
 }
 
 /// Returns a refusal that lists `reasons` with secrets masked, or `Ok` if there are none.
@@ -140,13 +198,17 @@ fn refuse_for_reasons(operation: &Operation, reasons: Vec<String>) -> Result<()>
     Err(Error::refused(operation.masker.mask(&format!("\n{}", reasons.join("\n")))))
 }
 
-/// Parses the values of `--accept`. Rejects any that does not name a preflight check in `skippable`.
+/// Parses the values of `--accept`. Rejects any that does not name a preflight check in
+/// `skippable`.
 pub fn parse_accepted_checks(values: &[String], skippable: &[CheckName]) -> Result<Vec<CheckName>> {
     let parse = |text: &String| {
         skippable.iter().copied().find(|name| name.as_str() == text).ok_or_else(|| {
             let names: Vec<&str> = skippable.iter().map(|name| name.as_str()).collect();
-            Error::input(format!("--accept {}: this preflight check cannot be skipped", quote_if_needed(text)))
-                .hint(format!("you can skip only {}", names.join(", ")))
+            Error::input(format!(
+                "--accept {}: this preflight check cannot be skipped",
+                quote_if_needed(text)
+            ))
+            .hint(format!("you can skip only {}", names.join(", ")))
         })
     };
     values.iter().map(parse).collect()
@@ -168,8 +230,13 @@ pub fn print_preflight_results(operation: &Operation, checks: &[CheckResult]) {
 }
 
 /// Refuses the change if a preflight check failed that is not in `accepted`.
-pub fn ensure_preflight_passed(operation: &Operation, checks: &[CheckResult], accepted: &[CheckName]) -> Result<()> {
-    let failed: Vec<&CheckResult> = checks.iter().filter(|g| !g.passed && !accepted.contains(&g.name)).collect();
+pub fn ensure_preflight_passed(
+    operation: &Operation,
+    checks: &[CheckResult],
+    accepted: &[CheckName],
+) -> Result<()> {
+    let failed: Vec<&CheckResult> =
+        checks.iter().filter(|g| !g.passed && !accepted.contains(&g.name)).collect();
     if failed.is_empty() {
         return Ok(());
     }
@@ -177,55 +244,85 @@ pub fn ensure_preflight_passed(operation: &Operation, checks: &[CheckResult], ac
     if operation.context.is_json() {
         message.push_str(&report::preflight::format_failed_checks(checks));
     }
-    Err(failed.iter().fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
+    Err(failed
+        .iter()
+        .fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
 }
 
-/// Returns a warning if the plan would replace secrets on nodes, because an inventory from before the last rotation would restore the old
-/// ones.
+/// Returns a warning if the plan would replace secrets on nodes, because an inventory from before
+/// the last rotation would restore the old ones.
 pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Option<String> {
-    // A file without a secret only gets its first one, as on the masters at the end of a change of `moosefs.auth`.
-    const SECRET_PREFIXES: [&str; 5] = ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
+    // A file without a secret only gets its first one, as on the masters at the end of a change of
+    // `moosefs.auth`.
+    const SECRET_PREFIXES: [&str; 5] =
+        ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
     let resource = drbd_resource_file(cluster);
     // Other files also get new secrets when an entry is merely added to them.
-    let is_relevant = |path: &str| [MASTER_CFG, KEEPALIVED_CONF, WITNESS_CONF, &resource].contains(&path) || path.starts_with(MOUNTS_DIR);
-    let replaces = |write: &ManagedFile| {
-        let has_secret = |before: &str| before.contains(SIGNATURE) && SECRET_PREFIXES.iter().any(|marker| before.contains(marker));
-        let before = write.previous_content.as_deref().filter(|before| is_relevant(&write.path) && has_secret(before));
-        before.is_some_and(|before| write.secrets.iter().any(|secret| !before.contains(secret.expose())))
+    let is_relevant = |path: &str| {
+        [MASTER_CFG, KEEPALIVED_CONF, WITNESS_CONF, &resource].contains(&path)
+            || path.starts_with(MOUNTS_DIR)
     };
-    let names: Vec<&str> = plan.hosts.iter().filter(|host| host.files_to_write().any(replaces)).map(|host| host.node.as_str()).collect();
+    let replaces = |write: &ManagedFile| {
+        let has_secret = |before: &str| {
+            before.contains(SIGNATURE)
+                && SECRET_PREFIXES.iter().any(|marker| before.contains(marker))
+        };
+        let before = write
+            .previous_content
+            .as_deref()
+            .filter(|before| is_relevant(&write.path) && has_secret(before));
+        before.is_some_and(|before| {
+            write.secrets.iter().any(|secret| !before.contains(secret.expose()))
+        })
+    };
+    let names: Vec<&str> = plan
+        .hosts
+        .iter()
+        .filter(|host| host.files_to_write().any(replaces))
+        .map(|host| host.node.as_str())
+        .collect();
     (!names.is_empty()).then(|| {
         format!(
-            "the secrets on {} differ from this inventory: if somebody else changed them, stop here and get the inventory with the \
-             new ones",
+            "the secrets on {} differ from this inventory: if somebody else changed them, stop \
+             here and get the inventory with the new ones",
             names.join(", ")
         )
     })
 }
 
-/// Returns a warning if a master was set up for a cluster with another name. A copied inventory may still have the original's addresses.
+/// Returns a warning if a master was set up for a cluster with another name. A copied inventory may
+/// still have the original's addresses.
 pub fn foreign_cluster_warning(cluster: &Cluster, state: &ClusterState) -> Option<String> {
-    let is_master = |name: &str| cluster.node(name).is_some_and(|node| node.has_role(NodeRole::Master));
-    let (master, name) = removal::nodes_of_other_clusters(cluster, state).into_iter().find(|(node, _)| is_master(node))?;
+    let is_master =
+        |name: &str| cluster.node(name).is_some_and(|node| node.has_role(NodeRole::Master));
+    let (master, name) = removal::nodes_of_other_clusters(cluster, state)
+        .into_iter()
+        .find(|(node, _)| is_master(node))?;
     Some(format!(
-        "{master} belongs to the cluster {name}, but this is the inventory of {}: unless somebody renamed the cluster, stop here \
-         and correct the addresses in the inventory",
+        "{master} belongs to the cluster {name}, but this is the inventory of {}: unless somebody \
+         renamed the cluster, stop here and correct the addresses in the inventory",
         cluster.name
     ))
 }
 
-/// Returns a warning if the last run that applied an inventory was by someone other than `operator`, in which case the local inventory may
-/// be outdated.
-pub fn other_operator_warning(cluster: &Cluster, state: &ClusterState, operator: &str) -> Option<String> {
+/// Returns a warning if the last run that applied an inventory was by someone other than
+/// `operator`, in which case the local inventory may be outdated.
+pub fn other_operator_warning(
+    cluster: &Cluster,
+    state: &ClusterState,
+    operator: &str,
+) -> Option<String> {
     let runs = cluster.nodes_with_role(NodeRole::Master).filter_map(|master| {
         let run = facts_of(state, &master.name)?.last_applied.as_ref()?;
         Some((run.time.parse::<jiff::Timestamp>().ok()?, run))
     });
-    let (time, run) = runs.max_by_key(|(time, _)| *time).filter(|(_, run)| run.operator != operator)?;
+    let (time, run) =
+        runs.max_by_key(|(time, _)| *time).filter(|(_, run)| run.operator != operator)?;
     let who = report::format::sanitize_line(&run.operator);
     let command = report::format::sanitize_line(&run.command);
     let time = time.strftime("%Y-%m-%d %H:%M UTC");
     Some(format!(
-        "{who} was the last to change this cluster, on {time} with `{command}`: if this inventory is older, stop here and get theirs"
+        "{who} was the last to change this cluster, on {time} with `{command}`: if this inventory \
+         is older, stop here and get theirs"
     ))
 }

@@ -1,5 +1,5 @@
-//! Detects plans that would leave files with fewer copies, by changing chunkserver labels or a tenant's storage class. The entry point is
-//! [`ensure_no_copy_loss`].
+//! Detects plans that would leave files with fewer copies, by changing chunkserver labels or a
+//! tenant's storage class. The entry point is [`ensure_no_copy_loss`].
 
 use std::collections::BTreeMap;
 
@@ -20,19 +20,32 @@ use crate::step::moosefs::tenant;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
-/// Refuses plans whose label or storage class changes would leave files with fewer copies, unless that check is in `accepted`.
-pub fn ensure_no_copy_loss(operation: &mut Operation, state: &ClusterState, plans: &[&ClusterPlan], accepted: &[CheckName]) -> Result<()> {
+/// Refuses plans whose label or storage class changes would leave files with fewer copies, unless
+/// that check is in `accepted`.
+pub fn ensure_no_copy_loss(
+    operation: &mut Operation,
+    state: &ClusterState,
+    plans: &[&ClusterPlan],
+    accepted: &[CheckName],
+) -> Result<()> {
     let labels = planned_label_changes(plans);
     let classes = planned_tenant_classes(operation.cluster, state, plans);
     if labels.is_empty() && classes.is_empty() {
         return Ok(());
     }
-    // Without a master no copy can be lost: a new cluster has no files, and only a master manages copies.
-    let Ok(master) = master::fetch_master_report(operation.cluster, &mut operation.fleet) else { return Ok(()) };
-    ensure_passed_or_accepted(&check_copy_loss(operation.cluster, &master, &labels, &classes), accepted)
+    // Without a master no copy can be lost: a new cluster has no files, and only a master manages
+    // copies.
+    let Ok(master) = master::fetch_master_report(operation.cluster, &mut operation.fleet) else {
+        return Ok(());
+    };
+    ensure_passed_or_accepted(
+        &check_copy_loss(operation.cluster, &master, &labels, &classes),
+        accepted,
+    )
 }
 
-/// Refuses the change if the preflight check failed. If the check is in `accepted`, prints a warning instead.
+/// Refuses the change if the preflight check failed. If the check is in `accepted`, prints a
+/// warning instead.
 pub fn ensure_passed_or_accepted(result: &CheckResult, accepted: &[CheckName]) -> Result<()> {
     if result.passed {
         return Ok(());
@@ -44,16 +57,28 @@ pub fn ensure_passed_or_accepted(result: &CheckResult, accepted: &[CheckName]) -
     Err(Error::refused(&result.measured).hint(&result.fix))
 }
 
-/// Checks whether files lose copies if chunkservers get `labels` (by node name) and tenants get the storage classes `new_classes`.
-fn check_copy_loss(cluster: &Cluster, master: &MasterReport, labels: &BTreeMap<&str, String>, new_classes: &[&str]) -> CheckResult {
+/// Checks whether files lose copies if chunkservers get `labels` (by node name) and tenants get the
+/// storage classes `new_classes`.
+fn check_copy_loss(
+    cluster: &Cluster,
+    master: &MasterReport,
+    labels: &BTreeMap<&str, String>,
+    new_classes: &[&str],
+) -> CheckResult {
     let mut servers = master.chunkservers.clone();
     for (node, labels) in labels {
-        let endpoint =
-            cluster.node(node).and_then(|node| master::find_chunkserver_of_node(master, node, cluster)).map(|s| (s.address, s.port));
-        servers.iter_mut().filter(|s| Some((s.address, s.port)) == endpoint).for_each(|s| s.labels.clone_from(labels));
+        let endpoint = cluster
+            .node(node)
+            .and_then(|node| master::find_chunkserver_of_node(master, node, cluster))
+            .map(|s| (s.address, s.port));
+        servers
+            .iter_mut()
+            .filter(|s| Some((s.address, s.port)) == endpoint)
+            .for_each(|s| s.labels.clone_from(labels));
     }
     let classes = master.optional_stats.classes.as_deref().unwrap_or_default();
-    let mut losses = copy_loss::losses_from_chunkserver_change(classes, &master.chunkservers, &servers);
+    let mut losses =
+        copy_loss::losses_from_chunkserver_change(classes, &master.chunkservers, &servers);
     let new = classes.iter().filter(|class| new_classes.contains(&class.name.as_str()));
     losses.extend(new.filter_map(|class| copy_loss::loss_from_class_labels(class, &servers)));
     check_no_copy_loss(&losses)
@@ -66,7 +91,9 @@ fn planned_label_changes<'a>(plans: &[&'a ClusterPlan]) -> BTreeMap<&'a str, Str
     for host in plans.iter().flat_map(|plan| &plan.hosts) {
         for write in host.files_to_write() {
             let now = in_file(&write.content);
-            if write.path == CHUNKSERVER_CFG && write.previous_content.as_deref().is_some_and(|before| in_file(before) != now) {
+            if write.path == CHUNKSERVER_CFG
+                && write.previous_content.as_deref().is_some_and(|before| in_file(before) != now)
+            {
                 changes.insert(host.node.as_str(), now);
             }
         }
@@ -75,9 +102,17 @@ fn planned_label_changes<'a>(plans: &[&'a ClusterPlan]) -> BTreeMap<&'a str, Str
 }
 
 /// Returns the names of the storage classes that the plans newly assign to tenants' directories.
-fn planned_tenant_classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans: &[&ClusterPlan]) -> Vec<&'a str> {
-    let changes_tenants = plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.has_work_in_step("tenants"));
-    let client = cluster.nodes_with_role(NodeRole::Client).next().and_then(|first| facts_of(state, &first.name));
+fn planned_tenant_classes<'a>(
+    cluster: &'a Cluster,
+    state: &ClusterState,
+    plans: &[&ClusterPlan],
+) -> Vec<&'a str> {
+    let changes_tenants =
+        plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.has_work_in_step("tenants"));
+    let client = cluster
+        .nodes_with_role(NodeRole::Client)
+        .next()
+        .and_then(|first| facts_of(state, &first.name));
     let Some(facts) = client.filter(|_| changes_tenants) else { return Vec::new() };
     let has = |directory: &String, class: &String| {
         facts
@@ -88,7 +123,9 @@ fn planned_tenant_classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans:
             .is_some_and(|dir| dir.class.as_ref() == Some(class))
     };
     let new = tenant::tenants_needing_update(cluster, facts, state).into_iter();
-    new.filter_map(|tenant| tenant.class.as_ref().filter(|class| !has(&tenant.folder, class))).map(String::as_str).collect()
+    new.filter_map(|tenant| tenant.class.as_ref().filter(|class| !has(&tenant.folder, class)))
+        .map(String::as_str)
+        .collect()
 }
 
 #[cfg(test)]
@@ -103,15 +140,28 @@ mod tests {
     fn plan_chunkservers(world: &StepFixture) -> ClusterPlan {
         let scope = PlanScope { only: vec!["chunkservers".to_owned()], ..PlanScope::default() };
         let playbook = crate::playbook::load_embedded_playbook("provision").unwrap();
-        crate::playbook::plan::build_plan(&playbook, &world.cluster, &world.state, &scope, &world.options).unwrap()
+        crate::playbook::plan::build_plan(
+            &playbook,
+            &world.cluster,
+            &world.state,
+            &scope,
+            &world.options,
+        )
+        .unwrap()
     }
 
     #[test]
     fn removing_a_label_that_a_class_needs_fails_the_check() {
         let mut world = StepFixture::new();
-        assert!(planned_label_changes(&[&plan_chunkservers(&world)]).is_empty(), "a new file takes no label away");
+        assert!(
+            planned_label_changes(&[&plan_chunkservers(&world)]).is_empty(),
+            "a new file takes no label away"
+        );
         world.set_file("node3", CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nLABELS = A, s\n", 0o640);
-        assert_eq!(planned_label_changes(&[&plan_chunkservers(&world)]), [("node3", String::new())].into());
+        assert_eq!(
+            planned_label_changes(&[&plan_chunkservers(&world)]),
+            [("node3", String::new())].into()
+        );
         world.node_mut("node3").chunkserver.insert("LABELS".into(), "S,A".into());
         assert!(planned_label_changes(&[&plan_chunkservers(&world)]).is_empty());
         world.node_mut("node3").chunkserver.insert("LABELS".into(), "A".into());
@@ -119,13 +169,20 @@ mod tests {
         let labels = planned_label_changes(&[&plan]);
         let mut master = healthy_master_report();
         master.chunkservers[0].labels = "AS".to_owned();
-        let class = StorageClass { files: 7, ..StorageClass::new("rooms", ChunkPlacement::parse("A,S").unwrap()) };
+        let class = StorageClass {
+            files: 7,
+            ..StorageClass::new("rooms", ChunkPlacement::parse("A,S").unwrap())
+        };
         master.optional_stats.classes.as_mut().unwrap().push(class);
         let answer = check_copy_loss(&world.cluster, &master, &labels, &[]);
-        let lost = "rooms: 1 instead of 2 replicas on chunkservers with its labels, missing: S (7 files)";
+        let lost = "rooms: 1 instead of 2 replicas on chunkservers with its labels, missing: S (7 \
+                    files)";
         assert_eq!((answer.passed, answer.measured.as_str()), (false, lost));
         assert!(check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed);
         master.chunkservers[0].labels.clear();
-        assert!(!check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed, "a tenant's class needs its labels");
+        assert!(
+            !check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed,
+            "a tenant's class needs its labels"
+        );
     }
 }

@@ -1,9 +1,11 @@
-//! Reads and changes settings of files and directories for the commands `goal`, `trashtime`, `eattr` and `class`. See [`print_settings`]
-//! and [`change_settings`].
+//! Reads and changes settings of files and directories for the commands `goal`, `trashtime`,
+//! `eattr` and `class`. See [`print_settings`] and [`change_settings`].
 
 use std::ffi::OsString;
 
-use moosefs::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount};
+use moosefs::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount,
+};
 use serde_json::{Value, json};
 
 use crate::context::CommandContext;
@@ -25,38 +27,63 @@ pub struct PathTargetArgs {
     pub recursive: bool,
 }
 
-/// Queries one setting for the target paths and prints, as a table or as JSON, how many files and directories have each value.
+/// Queries one setting for the target paths and prints, as a table or as JSON, how many files and
+/// directories have each value.
 ///
-/// `query` gets an inode and whether to recurse. `format_value` returns a value's JSON and text forms.
+/// `query` gets an inode and whether to recurse. `format_value` returns a value's JSON and text
+/// forms.
 pub fn print_settings<T>(
     context: &CommandContext,
     targets: &PathTargetArgs,
     setting_name: &str,
-    query: impl Fn(&mut FileSystemSession, Inode, bool) -> std::result::Result<Vec<SettingCount<T>>, FilesError>,
+    query: impl Fn(
+        &mut FileSystemSession,
+        Inode,
+        bool,
+    ) -> std::result::Result<Vec<SettingCount<T>>, FilesError>,
     format_value: impl Fn(&T) -> (Value, String),
 ) -> Result<()> {
     let paths = files::parse_paths(&targets.paths)?;
     let cluster = context.load_cluster()?;
     let all = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
         let entries = files::lookup_paths(files, &paths)?;
-        let responses = paths
-            .iter()
-            .zip(&entries)
-            .map(|(path, e)| query(files, e.inode, targets.recursive).map_err(|error| error_with_entry(path, e, error)));
+        let responses = paths.iter().zip(&entries).map(|(path, e)| {
+            query(files, e.inode, targets.recursive)
+                .map_err(|error| error_with_entry(path, e, error))
+        });
         responses.collect::<Result<Vec<_>>>()
     })?;
     if context.is_json() {
-        let entry_json =
-            |s: &SettingCount<T>| json!({ setting_name: format_value(&s.value).0, "files": s.files, "folders": s.directories });
-        let settings_json = |settings: &Vec<SettingCount<T>>| json!({ "settings": settings.iter().map(entry_json).collect::<Vec<_>>() });
-        files::print_path_list_json(&cluster.name, "paths", paths.iter().zip(&all).map(|(path, settings)| (path, settings_json(settings))));
+        let entry_json = |s: &SettingCount<T>| {
+            json!({
+                setting_name: format_value(&s.value).0,
+                "files": s.files,
+                "folders": s.directories,
+            })
+        };
+        let settings_json = |settings: &Vec<SettingCount<T>>| {
+            json!({
+                "settings": settings.iter().map(entry_json).collect::<Vec<_>>(),
+            })
+        };
+        files::print_path_list_json(
+            &cluster.name,
+            "paths",
+            paths.iter().zip(&all).map(|(path, settings)| (path, settings_json(settings))),
+        );
         return Ok(());
     }
     let count = |n: u32| format::format_number(u64::from(n));
     let row = |path: &[u8], s: &SettingCount<T>| {
-        [path::display_path(path), format_value(&s.value).1, count(s.files), count(s.directories)].map(table::plain_cell).to_vec()
+        [path::display_path(path), format_value(&s.value).1, count(s.files), count(s.directories)]
+            .map(table::plain_cell)
+            .to_vec()
     };
-    let rows: Vec<_> = paths.iter().zip(&all).flat_map(|(path, settings)| settings.iter().map(|s| row(path, s))).collect();
+    let rows: Vec<_> = paths
+        .iter()
+        .zip(&all)
+        .flat_map(|(path, settings)| settings.iter().map(|s| row(path, s)))
+        .collect();
     report::print_data(&table::render_table(
         &format!("{setting_name} of paths"),
         &["path", setting_name, "files", "folders"],
@@ -66,8 +93,8 @@ pub fn print_settings<T>(
     Ok(())
 }
 
-/// Starts an operation, changes a setting on each target path with `apply`, and prints how many entries changed. `apply` gets an inode and
-/// whether to recurse.
+/// Starts an operation, changes a setting on each target path with `apply`, and prints how many
+/// entries changed. `apply` gets an inode and whether to recurse.
 pub fn change_settings(
     context: &CommandContext,
     targets: &PathTargetArgs,
@@ -77,23 +104,32 @@ pub fn change_settings(
     let paths = files::parse_paths(&targets.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    apply_to_paths(&mut operation, need, &paths, |files, entry| apply(files, entry.inode, targets.recursive))
+    apply_to_paths(&mut operation, need, &paths, |files, entry| {
+        apply(files, entry.inode, targets.recursive)
+    })
 }
 
-/// Calls `apply` for each path in one session of an existing operation, records the run in the journal, and prints how many entries
-/// changed.
+/// Calls `apply` for each path in one session of an existing operation, records the run in the
+/// journal, and prints how many entries changed.
 ///
-/// Nothing is changed if a path does not exist. Entries that the master refused make the result an "incomplete" error.
+/// Nothing is changed if a path does not exist. Entries that the master refused make the result an
+/// "incomplete" error.
 pub fn apply_to_paths(
     operation: &mut Operation,
     need: RequiredAccess,
     paths: &[Vec<u8>],
-    apply: impl Fn(&mut FileSystemSession, &DirectoryEntry) -> std::result::Result<SetOutcome, FilesError>,
+    apply: impl Fn(
+        &mut FileSystemSession,
+        &DirectoryEntry,
+    ) -> std::result::Result<SetOutcome, FilesError>,
 ) -> Result<()> {
     operation.journal_start()?;
     let result = files::with_operation_session(operation, need, |files| {
         let entries = files::lookup_paths(files, paths)?;
-        let changed = paths.iter().zip(&entries).map(|(path, entry)| apply(files, entry).map_err(|e| error_with_entry(path, entry, e)));
+        let changed = paths
+            .iter()
+            .zip(&entries)
+            .map(|(path, entry)| apply(files, entry).map_err(|e| error_with_entry(path, entry, e)));
         changed.collect::<Result<Vec<_>>>()
     });
     let changed = files::finish_file_change(operation, result)?;
@@ -115,6 +151,9 @@ pub fn apply_to_paths(
     }
     match changed.iter().map(|c| u64::from(c.refused)).sum::<u64>() {
         0 => Ok(()),
-        refused => Err(Error::new(ErrorKind::Incomplete, format!("the master refused the change for {refused} files and directories"))),
+        refused => Err(Error::new(
+            ErrorKind::Incomplete,
+            format!("the master refused the change for {refused} files and directories"),
+        )),
     }
 }

@@ -1,10 +1,11 @@
-//! Opens a session with the active master for commands that work on paths, through a node that an export allows. The entry point is
-//! [`with_session`].
+//! Opens a session with the active master for commands that work on paths, through a node that an
+//! export allows. The entry point is [`with_session`].
 //!
-//! Nothing is mounted. The session acts as root, like the tools on a client. It is closed at the end, and the master drops it by itself if
-//! mfsctl, the node or the connection dies. In session lists it has the mount point of the temporary mount for tenants, which `client list`
-//! and `status` know not to be a client's. The operator is prompted only between two sessions, because the master drops a client that is
-//! silent for ten seconds.
+//! Nothing is mounted. The session acts as root, like the tools on a client. It is closed at the
+//! end, and the master drops it by itself if mfsctl, the node or the connection dies. In session
+//! lists it has the mount point of the temporary mount for tenants, which `client list` and
+//! `status` know not to be a client's. The operator is prompted only between two sessions, because
+//! the master drops a client that is silent for ten seconds.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -13,7 +14,9 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
-use moosefs::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind};
+use moosefs::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind,
+};
 use remote::CommandRequest;
 use serde_json::{Map, Value};
 
@@ -30,7 +33,8 @@ use crate::report::monitor::ProgressMonitor;
 use crate::report::{self, format};
 use crate::workflow::operation::Operation;
 
-/// Timeout for each read from the master. During long operations it sends a keep-alive every second.
+/// Timeout for each read from the master. During long operations it sends a keep-alive every
+/// second.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl From<FilesError> for Error {
@@ -39,37 +43,58 @@ impl From<FilesError> for Error {
     }
 }
 
-/// Converts the failure of a request to the master into the command's error. A status that the master returned is attributed to `path`, if
-/// one is given.
+/// Converts the failure of a request to the master into the command's error. A status that the
+/// master returned is attributed to `path`, if one is given.
 fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
     let subject = path.map_or_else(|| "the master".to_owned(), path::display_path);
     match error {
-        FilesError::Protocol(_) => Error::failed(format!("the master: {error}: it is not known whether the change was made"))
-            .hint("check with `mfsctl status` whether the master answers; then run the command again"),
+        FilesError::Protocol(_) => Error::failed(format!(
+            "the master: {error}: it is not known whether the change was made"
+        ))
+        .hint("check with `mfsctl status` whether the master answers; then run the command again"),
         FilesError::Status(MasterStatus::NOTADMIN) => {
             let refusal = missing_export_error(RequiredAccess::Admin);
-            if path.is_some() { Error::new(refusal.kind, subject).with_hints(refusal.hints.clone()).with_cause(refusal) } else { refusal }
+            if path.is_some() {
+                Error::new(refusal.kind, subject)
+                    .with_hints(refusal.hints.clone())
+                    .with_cause(refusal)
+            } else {
+                refusal
+            }
         }
         FilesError::Status(_) => Error::failed(format!("{subject}: {error}")),
         FilesError::DisabledByExport(word) => Error::failed(format!("{subject}: {error}"))
             .hint(format!("remove {word} from the options of the export of / in the inventory"))
-            .hint("then run `mfsctl provision --only master-config,serving`, and this command again"),
+            .hint(
+                "then run `mfsctl provision --only master-config,serving`, and this command again",
+            ),
         FilesError::InvalidName(_) | FilesError::Impossible(_) => Error::input(error.to_string()),
-        FilesError::TooOld(_) => Error::failed(format!("{error}: commands on files need a newer master")),
+        FilesError::TooOld(_) => {
+            Error::failed(format!("{error}: commands on files need a newer master"))
+        }
     }
 }
 
 /// Returns the refusal for an access that no export allows, with the line to add to the inventory.
 fn missing_export_error(need: RequiredAccess) -> Error {
-    // Of two exports with the same permissions the master uses the first, whichever operations they disable.
-    let place = if need == RequiredAccess::Delete { "as the first line under exports" } else { "under exports" };
+    // Of two exports with the same permissions the master uses the first, whichever operations they
+    // disable.
+    let place = if need == RequiredAccess::Delete {
+        "as the first line under exports"
+    } else {
+        "under exports"
+    };
     Error::new(ErrorKind::Refused, format!("no export allows a node to {}", need.description()))
         .nothing_changed()
-        .hint(format!("add this {place} in the inventory, preferably for one node's address only: {}", need.example_export()))
+        .hint(format!(
+            "add this {place} in the inventory, preferably for one node's address only: {}",
+            need.example_export()
+        ))
         .hint("then run `mfsctl provision --only master-config,serving`, and this command again")
 }
 
-/// Runs read-only `work` in a session with the master, on new connections and without a journal entry.
+/// Runs read-only `work` in a session with the master, on new connections and without a journal
+/// entry.
 pub fn read_in_session<T>(
     context: &CommandContext,
     cluster: &Cluster,
@@ -79,7 +104,8 @@ pub fn read_in_session<T>(
     with_session(cluster, &mut context.fleet(cluster), need, work)
 }
 
-/// Runs `work` in a session with the master without prompting, and records the start and the end of the run in the journal.
+/// Runs `work` in a session with the master without prompting, and records the start and the end of
+/// the run in the journal.
 pub fn change_in_session<T>(
     context: &CommandContext,
     cluster: &Cluster,
@@ -101,8 +127,8 @@ pub fn with_operation_session<T>(
     with_session(operation.cluster, &mut operation.fleet, need, work)
 }
 
-/// Opens a session with the active master through the first node that has the access `need` and can connect, runs `work` in it, and closes
-/// it.
+/// Opens a session with the active master through the first node that has the access `need` and can
+/// connect, runs `work` in it, and closes it.
 pub fn with_session<T>(
     cluster: &Cluster,
     fleet: &mut Fleet,
@@ -116,19 +142,29 @@ pub fn with_session<T>(
     let connector = fleet.connector();
     let host = cluster.vip.address.to_string();
     let mut reasons = Vec::new();
-    // Connecting to a node that is down takes ten seconds each time. So connected nodes come first, and if the first node is down, all
-    // others are tried in parallel.
+    // Connecting to a node that is down takes ten seconds each time. So connected nodes come first,
+    // and if the first node is down, all others are tried in parallel.
     routes.sort_by_key(|route| fleet.slot(&route.node.name).transport().is_none());
-    if let Some(error) = routes.first().and_then(|route| fleet.slot(&route.node.name).connect(connector, route.node).err()) {
+    if let Some(error) = routes
+        .first()
+        .and_then(|route| fleet.slot(&route.node.name).connect(connector, route.node).err())
+    {
         reasons.push(error.to_string());
         let others = routes.iter().skip(1).map(|route| route.node.name.clone()).collect();
-        reasons.extend(fleet.query_hosts(&others, |_, _| Ok(())).into_values().filter_map(std::result::Result::err));
+        reasons.extend(
+            fleet
+                .query_hosts(&others, |_, _| Ok(()))
+                .into_values()
+                .filter_map(std::result::Result::err),
+        );
         routes.retain(|route| fleet.slot(&route.node.name).transport().is_some());
     }
     for route in routes {
         let node = route.node;
         let transport = fleet.slot(&node.name).connect(connector, node);
-        let stream = match transport.and_then(|transport| transport.open_tcp(&host, master_client_port(cluster), READ_TIMEOUT)) {
+        let stream = match transport.and_then(|transport| {
+            transport.open_tcp(&host, master_client_port(cluster), READ_TIMEOUT)
+        }) {
             Ok(stream) => stream,
             Err(error) => {
                 reasons.push(error.to_string());
@@ -149,7 +185,8 @@ pub fn with_session<T>(
         .hint("`mfsctl provision` writes the inventory's exports on the masters"))
 }
 
-/// Registers a session on `stream` with the route's password, and verifies that the master grants the access `need`.
+/// Registers a session on `stream` with the route's password, and verifies that the master grants
+/// the access `need`.
 fn open_session<'a>(
     stream: Box<dyn remote::TunnelStream + 'a>,
     need: RequiredAccess,
@@ -157,10 +194,15 @@ fn open_session<'a>(
 ) -> std::result::Result<FileSystemSession<'a>, String> {
     let part = if need == RequiredAccess::Trash { SessionKind::Meta } else { SessionKind::Root };
     let password = route.password.map(|p| p.expose());
-    let files = FileSystemSession::open(stream, part, ADMIN_MOUNT, password).map_err(|error| match error.status() {
-        Some(MasterStatus::EACCES | MasterStatus::ENOENT) => "the master has no such export for this address".to_owned(),
-        _ => error.to_string(),
-    })?;
+    let files =
+        FileSystemSession::open(stream, part, ADMIN_MOUNT, password).map_err(
+            |error| match error.status() {
+                Some(MasterStatus::EACCES | MasterStatus::ENOENT) => {
+                    "the master has no such export for this address".to_owned()
+                }
+                _ => error.to_string(),
+            },
+        )?;
     if !need.is_met_by(files.rights()) {
         files.close();
         return Err("the master's export grants fewer permissions than the inventory's".to_owned());
@@ -168,21 +210,31 @@ fn open_session<'a>(
     Ok(files)
 }
 
-/// Returns the current time by the master's clock, which is the clock of deletion times in the trash.
+/// Returns the current time by the master's clock, which is the clock of deletion times in the
+/// trash.
 ///
-/// Masters before 3.0.117 do not report their time, so the clock of a node through which they are reached is used instead.
+/// Masters before 3.0.117 do not report their time, so the clock of a node through which they are
+/// reached is used instead.
 pub fn query_master_time(operation: &mut Operation) -> Result<Zoned> {
-    let master_clock_us = with_operation_session(operation, RequiredAccess::Trash, |files| Ok(files.query_master_report()?.info.clock_us))?;
+    let master_clock_us = with_operation_session(operation, RequiredAccess::Trash, |files| {
+        Ok(files.query_master_report()?.info.clock_us)
+    })?;
     let Operation { cluster, fleet, .. } = operation;
     let node_clock = || {
         access::find_access_routes(cluster, RequiredAccess::Trash).iter().find_map(|route| {
-            let output = fleet.slot(&route.node.name).transport()?.run(&CommandRequest::new(["date", "+%s"])).ok()?;
+            let output = fleet
+                .slot(&route.node.name)
+                .transport()?
+                .run(&CommandRequest::new(["date", "+%s"]))
+                .ok()?;
             output.stdout_text().trim().parse::<i64>().ok()
         })
     };
-    let seconds = master_clock_us.and_then(|us| i64::try_from(us / 1_000_000).ok()).or_else(node_clock);
+    let seconds =
+        master_clock_us.and_then(|us| i64::try_from(us / 1_000_000).ok()).or_else(node_clock);
     let now = seconds.and_then(|s| Timestamp::from_second(s).ok());
-    now.map(|t| t.to_zoned(TimeZone::system())).ok_or_else(|| Error::failed("neither the master nor a node reports its time"))
+    now.map(|t| t.to_zoned(TimeZone::system()))
+        .ok_or_else(|| Error::failed("neither the master nor a node reports its time"))
 }
 
 /// Parses a command-line argument as a path in the MooseFS file system.
@@ -199,7 +251,10 @@ pub fn parse_paths(arguments: &[OsString]) -> Result<Vec<Vec<u8>>> {
 ///
 /// # Errors
 /// Fails if any path does not exist, and names all such paths.
-pub fn lookup_paths(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<DirectoryEntry>> {
+pub fn lookup_paths(
+    files: &mut FileSystemSession,
+    paths: &[Vec<u8>],
+) -> Result<Vec<DirectoryEntry>> {
     let mut entries = Vec::new();
     let mut missing = Vec::new();
     for path in paths {
@@ -216,16 +271,21 @@ pub fn lookup_paths(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<
     }
     Err(Error::failed(missing.join("\n"))
         .nothing_changed()
-        .hint("use the path in the file system, not the one on a client: /business1/db, even if /business1 is mounted at /mnt")
+        .hint(
+            "use the path in the file system, not the one on a client: /business1/db, even if \
+             /business1 is mounted at /mnt",
+        )
         .hint("`mfsctl trash list PATH` shows whether it was deleted"))
 }
 
-/// Converts a file system error to a command error, and prefixes the message with `path` if the master rejected the request.
+/// Converts a file system error to a command error, and prefixes the message with `path` if the
+/// master rejected the request.
 pub fn error_with_path(path: &[u8], error: FilesError) -> Error {
     files_error(&error, Some(path))
 }
 
-/// Converts an error like [`error_with_path`], but explains `EPERM` on a symbolic link, which has no settings of its own.
+/// Converts an error like [`error_with_path`], but explains `EPERM` on a symbolic link, which has
+/// no settings of its own.
 pub fn error_with_entry(path: &[u8], entry: &DirectoryEntry, error: FilesError) -> Error {
     if entry.attr.kind == InodeKind::Symlink && error.status() == Some(MasterStatus::EPERM) {
         return Error::input(format!(
@@ -236,7 +296,8 @@ pub fn error_with_entry(path: &[u8], entry: &DirectoryEntry, error: FilesError) 
     error_with_path(path, error)
 }
 
-/// Builds a JSON object that has each of `paths` under its key, followed by the fields of `extra_fields`.
+/// Builds a JSON object that has each of `paths` under its key, followed by the fields of
+/// `extra_fields`.
 pub fn json_with_paths(paths: &[(&str, &[u8])], extra_fields: Value) -> Value {
     let mut object = Map::new();
     paths.iter().for_each(|(name, path)| path::insert_json_path(&mut object, name, path));
@@ -247,17 +308,26 @@ pub fn json_with_paths(paths: &[(&str, &[u8])], extra_fields: Value) -> Value {
 }
 
 /// Prints a JSON document whose `key` lists the paths, each with its additional fields.
-pub fn print_path_list_json<'a>(cluster: &str, key: &str, list: impl Iterator<Item = (&'a Vec<u8>, Value)>) {
-    let list: Vec<Value> = list.map(|(path, extra_fields)| json_with_paths(&[("path", path)], extra_fields)).collect();
+pub fn print_path_list_json<'a>(
+    cluster: &str,
+    key: &str,
+    list: impl Iterator<Item = (&'a Vec<u8>, Value)>,
+) {
+    let list: Vec<Value> =
+        list.map(|(path, extra_fields)| json_with_paths(&[("path", path)], extra_fields)).collect();
     report::print_json(&serde_json::json!({ "cluster": cluster, key: list }));
 }
 
-/// Prints one line for each item, in batches, for very long lists. Returns `false` if the reader has closed the output.
+/// Prints one line for each item, in batches, for very long lists. Returns `false` if the reader
+/// has closed the output.
 pub fn stream_lines<T>(items: &[T], format_line: impl Fn(&T) -> String) -> bool {
-    items.chunks(1000).all(|part| report::stream_text(&part.iter().map(|item| format_line(item) + "\n").collect::<String>()))
+    items.chunks(1000).all(|part| {
+        report::stream_text(&part.iter().map(|item| format_line(item) + "\n").collect::<String>())
+    })
 }
 
-/// Shows the progress of a task on files, as a bar or as plain lines. `fraction` is between 0 and 1.
+/// Shows the progress of a task on files, as a bar or as plain lines. `fraction` is between 0
+/// and 1.
 pub fn show_file_progress(monitor: &ProgressMonitor, title: &str, fraction: f64, note: String) {
     monitor.show_progress("files", title, fraction, note);
 }
@@ -281,7 +351,11 @@ pub fn finish_file_change<T>(operation: &mut Operation, result: Result<T>) -> Re
 
 /// Formats a number of files and their total size: `12 files, 3.4 GiB`.
 pub fn format_file_total(count: usize, bytes: u64) -> String {
-    let files = if count == 1 { "1 file".to_owned() } else { format!("{} files", format::format_number(count as u64)) };
+    let files = if count == 1 {
+        "1 file".to_owned()
+    } else {
+        format!("{} files", format::format_number(count as u64))
+    };
     format!("{files}, {}", format::format_bytes(bytes))
 }
 
@@ -300,11 +374,15 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         for node in &cluster.nodes {
-            fake.host(&node.name).serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
+            fake.host(&node.name)
+                .serve_tcp(9421, |requests| respond_to_frames(requests, registration_reply));
         }
         let off = ["node6", "node7"];
         for node in off {
-            fake.host(node).set_down(Some(RemoteError::Unreachable { node: node.to_owned(), reason: "no route to host".to_owned() }));
+            fake.host(node).set_down(Some(RemoteError::Unreachable {
+                node: node.to_owned(),
+                reason: "no route to host".to_owned(),
+            }));
         }
         let mut fleet = Fleet::new(&cluster, &fake, 4);
         for _ in 0..3 {
@@ -322,7 +400,9 @@ mod tests {
             error_with_path(b"/a", FilesError::Status(MasterStatus::NOTADMIN)).to_string(),
             format!("/a: {}", missing_export_error(RequiredAccess::Admin))
         );
-        let closed = FilesError::Protocol(moosefs::protocol::ProtocolError::Closed { message: "FUSE_LOOKUP" });
+        let closed = FilesError::Protocol(moosefs::protocol::ProtocolError::Closed {
+            message: "FUSE_LOOKUP",
+        });
         assert!(error_with_path(b"/a", closed).message().starts_with("the master: "));
     }
 }

@@ -1,5 +1,5 @@
-//! Editing of the inventory file: read it, validate a draft, and replace it atomically. Start with [`read_inventory_for_edit`] and
-//! [`replace_inventory`].
+//! Editing of the inventory file: read it, validate a draft, and replace it atomically. Start with
+//! [`read_inventory_for_edit`] and [`replace_inventory`].
 
 use std::fs;
 use std::io::Write;
@@ -10,43 +10,62 @@ use crate::archive::parent_directory;
 use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
 use crate::inventory::model::Cluster;
-use crate::inventory::{Diagnostic, LoadOptions, LoadedInventory, load_inventory_text, workstation};
+use crate::inventory::{
+    Diagnostic, LoadOptions, LoadedInventory, load_inventory_text, workstation,
+};
 use crate::report;
 
 /// Loads and validates `text` as a draft of the inventory at `path`. An invalid draft is an error.
 pub fn load_draft(context: &CommandContext, path: &Path, text: String) -> Result<LoadedInventory> {
-    load_draft_or_diagnostics(context, path, text)?.map_err(|diagnostics| inventory_error(&diagnostics))
+    load_draft_or_diagnostics(context, path, text)?
+        .map_err(|diagnostics| inventory_error(&diagnostics))
 }
 
-/// Loads a draft like [`load_draft`], but returns the diagnostics of an invalid draft as the inner error.
+/// Loads a draft like [`load_draft`], but returns the diagnostics of an invalid draft as the inner
+/// error.
 pub fn load_draft_or_diagnostics(
     context: &CommandContext,
     path: &Path,
     text: String,
 ) -> Result<std::result::Result<LoadedInventory, Vec<Diagnostic>>> {
     let (_, overlays) = context.resolve_inventory()?;
-    let options = LoadOptions { overlays, age_identities: context.global.age_identity.clone(), draft: true, ..LoadOptions::default() };
+    let options = LoadOptions {
+        overlays,
+        age_identities: context.global.age_identity.clone(),
+        draft: true,
+        ..LoadOptions::default()
+    };
     Ok(load_inventory_text(path, text, &options))
 }
 
-/// Returns the canonical path and the text of the inventory file. Fails if the inventory comes from standard input.
+/// Returns the canonical path and the text of the inventory file. Fails if the inventory comes from
+/// standard input.
 pub fn read_inventory_for_edit(context: &CommandContext) -> Result<(PathBuf, String)> {
     let (path, _) = context.resolve_inventory()?;
     if path == Path::new(workstation::STDIN) {
-        return Err(Error::input("the inventory comes from standard input, so it cannot be changed").hint("name its file with -i FILE"));
+        return Err(Error::input(
+            "the inventory comes from standard input, so it cannot be changed",
+        )
+        .hint("name its file with -i FILE"));
     }
     // Resolve symbolic links, so that the file is replaced and not a link to it.
     let path = fs::canonicalize(&path).unwrap_or(path);
-    let text = workstation::read_inventory_file(&path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
+    let text = workstation::read_inventory_file(&path)
+        .map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
     Ok((path, text))
 }
 
-/// Fails if the file no longer has `original_text`, so that a draft does not overwrite edits that were made while a prompt was open.
+/// Fails if the file no longer has `original_text`, so that a draft does not overwrite edits that
+/// were made while a prompt was open.
 pub fn ensure_not_edited(path: &Path, original_text: &str) -> Result<()> {
     if workstation::read_inventory_file(path).is_ok_and(|current| current == original_text) {
         return Ok(());
     }
-    Err(Error::input(format!("{} was edited in the meantime, and was not overwritten", path.display())).hint("run the same command again"))
+    Err(Error::input(format!(
+        "{} was edited in the meantime, and was not overwritten",
+        path.display()
+    ))
+    .hint("run the same command again"))
 }
 
 /// Returns whether two cluster definitions are equal, ignoring the values of secrets.
@@ -67,28 +86,34 @@ pub fn replace_inventory(path: &Path, text: &str) -> Result<()> {
 /// Replaces the inventory file like [`replace_inventory`], without printing a message.
 pub fn replace_inventory_quietly(path: &Path, text: &str) -> Result<()> {
     let mode = fs::metadata(path).map(|m| m.permissions().mode() & 0o777).unwrap_or(0o600);
-    write_file_atomically(path, text, mode).map_err(|e| Error::input(format!("{}: {e}", path.display())))
+    write_file_atomically(path, text, mode)
+        .map_err(|e| Error::input(format!("{}: {e}", path.display())))
 }
 
 /// Writes a file atomically with the given mode, by syncing a temporary file and renaming it.
 ///
-/// A replaced file keeps its owner and group as far as this user may set them, because the exporter's user also reads the inventory.
+/// A replaced file keeps its owner and group as far as this user may set them, because the
+/// exporter's user also reads the inventory.
 pub fn write_file_atomically(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
-    let mut temp_file = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent_directory(path))?;
+    let mut temp_file =
+        tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent_directory(path))?;
     temp_file.write_all(text.as_bytes())?;
     if let Ok(old) = fs::metadata(path) {
         let change_owner = |owner| fchown(temp_file.as_file(), owner, Some(old.gid()));
         let _ = change_owner(Some(old.uid())).or_else(|_| change_owner(None));
     }
-    temp_file.as_file().set_permissions(fs::Permissions::from_mode(mode)).or_else(ignore_unsupported_chmod)?;
+    temp_file
+        .as_file()
+        .set_permissions(fs::Permissions::from_mode(mode))
+        .or_else(ignore_unsupported_chmod)?;
     temp_file.as_file().sync_all()?;
     temp_file.persist(path).map(drop).map_err(|e| e.error)
 }
 
 /// Treats a permission error from setting the mode of a new file as success.
 ///
-/// Windows drives have no modes: under WSL they ignore them or reject them with `EPERM`. Elsewhere the mode of a newly created file can
-/// always be set.
+/// Windows drives have no modes: under WSL they ignore them or reject them with `EPERM`. Elsewhere
+/// the mode of a newly created file can always be set.
 fn ignore_unsupported_chmod(error: std::io::Error) -> std::io::Result<()> {
     if error.kind() == std::io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) }
 }

@@ -1,4 +1,5 @@
-//! Reads the state of the scheduled jobs from the nodes, without a full survey. The entry point is [`ClusterJobs::read`].
+//! Reads the state of the scheduled jobs from the nodes, without a full survey. The entry point is
+//! [`ClusterJobs::read`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,10 +28,16 @@ impl ClusterJobs {
         let nodes = cluster.nodes.iter().filter(|node| cluster.runs_jobs(node));
         let request = CommandRequest::script(&jobs_probe().script);
 
-        let states = operation.fleet.query_hosts(&nodes.clone().map(|node| node.name.clone()).collect(), |_, transport| {
-            let output = transport.run(&request).map_err(|error| error.to_string())?;
-            parse_jobs_state(&ProbeOutput { text: output.stdout_text(), status: (!output.success()).into() })
-        });
+        let states = operation.fleet.query_hosts(
+            &nodes.clone().map(|node| node.name.clone()).collect(),
+            |_, transport| {
+                let output = transport.run(&request).map_err(|error| error.to_string())?;
+                parse_jobs_state(&ProbeOutput {
+                    text: output.stdout_text(),
+                    status: (!output.success()).into(),
+                })
+            },
+        );
 
         let mut jobs = Self::default();
         for (node, state) in nodes.filter_map(|node| Some((node, states.get(&node.name)?))) {
@@ -39,7 +46,9 @@ impl ClusterJobs {
                     jobs.merged.merge(state.clone());
                     jobs.answered.insert(node.name.clone());
                 }
-                Err(reason) => drop(jobs.failures.insert(node.name.clone(), strip_node_prefix(node, reason))),
+                Err(reason) => {
+                    drop(jobs.failures.insert(node.name.clone(), strip_node_prefix(node, reason)))
+                }
             }
         }
         jobs

@@ -1,4 +1,5 @@
-//! Resolves the node names and selections that the operator gives in arguments and flags. Start with [`select_nodes`].
+//! Resolves the node names and selections that the operator gives in arguments and flags. Start
+//! with [`select_nodes`].
 
 use std::collections::BTreeSet;
 
@@ -33,12 +34,16 @@ pub fn require_node<'a>(cluster: &'a Cluster, name: &str) -> Result<&'a Node> {
 
 /// Returns the master with this name, or an input error that names `flag` and the masters.
 pub fn require_master<'a>(cluster: &'a Cluster, flag: &str, name: &str) -> Result<&'a Node> {
-    let none = || Error::input(format!("{flag} {}: no master of that name", quote_if_needed(name))).hint(masters_hint(cluster));
+    let none = || {
+        Error::input(format!("{flag} {}: no master of that name", quote_if_needed(name)))
+            .hint(masters_hint(cluster))
+    };
     cluster.nodes_with_role(NodeRole::Master).find(|n| n.name == name).ok_or_else(none)
 }
 
 /// Returns the hint `the masters are A and B`.
 pub fn masters_hint(cluster: &Cluster) -> String {
-    let masters: Vec<&str> = cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect();
+    let masters: Vec<&str> =
+        cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect();
     format!("the masters are {}", masters.join(" and "))
 }

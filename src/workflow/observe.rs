@@ -1,5 +1,5 @@
-//! Observes the whole cluster in parallel: each node's facts over its SSH connection, and its MooseFS daemons. The entry point is
-//! [`observe_cluster`].
+//! Observes the whole cluster in parallel: each node's facts over its SSH connection, and its
+//! MooseFS daemons. The entry point is [`observe_cluster`].
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -16,7 +16,9 @@ use crate::engine::fleet::{self, Fleet, strip_node_prefix};
 use crate::engine::lock::OperatorLocks;
 use crate::error::{self, Error};
 use crate::fact::HostFacts;
-use crate::health::{ClusterReport, MasterQueryError, MasterQueryResult, MasterReply, NodeView, clients};
+use crate::health::{
+    ClusterReport, MasterQueryError, MasterQueryResult, MasterReply, NodeView, clients,
+};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::report::print_message;
 use crate::step::ClusterState;
@@ -25,7 +27,8 @@ use crate::workflow::daemons::{query_chunkserver_disks, query_master, without_di
 use crate::workflow::operation::Operation;
 
 /// A function that collects the facts of one node.
-pub type CollectFactsFn<'a> = dyn Fn(&Cluster, &Node, &mut dyn Transport) -> Result<HostFacts, String> + Sync + 'a;
+pub type CollectFactsFn<'a> =
+    dyn Fn(&Cluster, &Node, &mut dyn Transport) -> Result<HostFacts, String> + Sync + 'a;
 
 /// The state of the cluster at one moment: the health report, and the facts on which it is based.
 pub struct ClusterSnapshot {
@@ -36,8 +39,8 @@ pub struct ClusterSnapshot {
 /// Time after which an operator at a terminal is shown which nodes delay a report.
 const SLOW_NODE_NOTICE_DELAY: Duration = Duration::from_secs(5);
 
-/// Collects a report from all nodes in parallel, with only the facts that health checks need. On a terminal it names nodes that are slow to
-/// respond.
+/// Collects a report from all nodes in parallel, with only the facts that health checks need. On a
+/// terminal it names nodes that are slow to respond.
 pub fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> ClusterReport {
     let connector = context.connector();
     let jobs = usize::from(context.global.jobs);
@@ -49,8 +52,8 @@ pub fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> Clu
     })
 }
 
-/// Runs `work` with a wrapper of `observe` that tracks the nodes being probed. If some are still pending after `delay`, `print` is called
-/// once with their names.
+/// Runs `work` with a wrapper of `observe` that tracks the nodes being probed. If some are still
+/// pending after `delay`, `print` is called once with their names.
 fn with_slow_node_notice<T>(
     observe: &CollectFactsFn,
     delay: Duration,
@@ -69,9 +72,17 @@ fn with_slow_node_notice<T>(
         let pending = &pending;
         scope.spawn(move || {
             while ended.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
-                let late: Vec<String> = pending.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
+                let late: Vec<String> = pending
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .iter()
+                    .cloned()
+                    .collect();
                 if !late.is_empty() {
-                    return print(&format!("waiting for {}: the login works, but no answer yet", late.join(", ")));
+                    return print(&format!(
+                        "waiting for {}: the login works, but no answer yet",
+                        late.join(", ")
+                    ));
                 }
             }
         });
@@ -82,12 +93,17 @@ fn with_slow_node_notice<T>(
 }
 
 /// Collects a report from all nodes over new connections, at most `jobs` nodes at a time.
-pub fn collect_cluster_report(cluster: &Cluster, connector: &dyn Connector, jobs: usize, observe: &CollectFactsFn) -> ClusterReport {
+pub fn collect_cluster_report(
+    cluster: &Cluster,
+    connector: &dyn Connector,
+    jobs: usize,
+    observe: &CollectFactsFn,
+) -> ClusterReport {
     observe_cluster(cluster, &mut Fleet::new(cluster, connector, jobs), observe, None, &|_| {}).0
 }
 
-/// Observes all nodes in parallel over the fleet's connections, opening them where necessary. Returns the cluster report and the facts on
-/// which it is based.
+/// Observes all nodes in parallel over the fleet's connections, opening them where necessary.
+/// Returns the cluster report and the facts on which it is based.
 ///
 /// `locks`, if given, are taken on the masters after connecting and before probing.
 pub fn observe_cluster(
@@ -98,8 +114,9 @@ pub fn observe_cluster(
     sink: EventSink,
 ) -> (ClusterReport, ClusterState) {
     let connector = fleet.connector();
-    let unreachable =
-        |node: &Node, reason: &str| (NodeView::unreachable(node, strip_node_prefix(node, reason)), None, Err(reason.to_owned()));
+    let unreachable = |node: &Node, reason: &str| {
+        (NodeView::unreachable(node, strip_node_prefix(node, reason)), None, Err(reason.to_owned()))
+    };
     let mut observations = fleet.for_each_host(&cluster.all_names(), |node, slot, semaphore| {
         let connected = semaphore.with_permit(|| slot.connect(connector, node).map(|_| ()));
         let unreachable_fix = connected.as_ref().err().and_then(RemoteError::hint);
@@ -129,17 +146,19 @@ pub fn observe_cluster(
             nodes.push(view);
         }
     }
-    let master = MasterQueryResult::from_replies(master_replies).unwrap_or_else(|| query_master_from_other_nodes(cluster, &nodes, fleet));
+    let master = MasterQueryResult::from_replies(master_replies)
+        .unwrap_or_else(|| query_master_from_other_nodes(cluster, &nodes, fleet));
     let mut report = ClusterReport::new(cluster, nodes, master);
     report.observed_at = unix_time_now() as i64;
     clients::mark_mounts_of_deleted_directories(&mut report, &mut state);
     (report, state)
 }
 
-/// Collects one node's facts and queries its daemons. Returns the node's view, the master's reply if it was queried from there, and the
-/// facts.
+/// Collects one node's facts and queries its daemons. Returns the node's view, the master's reply
+/// if it was queried from there, and the facts.
 ///
-/// If the facts cannot be collected, the view is that of an unreachable node, and the reason takes the place of the facts.
+/// If the facts cannot be collected, the view is that of an unreachable node, and the reason takes
+/// the place of the facts.
 pub fn observe_node(
     cluster: &Cluster,
     node: &Node,
@@ -151,52 +170,81 @@ pub fn observe_node(
         Ok(facts) => facts,
         Err(reason) => {
             let fix = format!(
-                "the login works: run this again; `mfsctl exec --timeout 10s {} -- true` shows whether commands run there",
+                "the login works: run this again; `mfsctl exec --timeout 10s {} -- true` shows \
+                 whether commands run there",
                 node.name
             );
-            let view = NodeView { unreachable_fix: Some(fix), ..NodeView::unreachable(node, strip_node_prefix(node, &reason)) };
+            let view = NodeView {
+                unreachable_fix: Some(fix),
+                ..NodeView::unreachable(node, strip_node_prefix(node, &reason))
+            };
             return (view, None, Err(reason));
         }
     };
     let mut view = NodeView::from_facts(cluster, node, &facts, sent, unix_time_now());
     let mut master_reply = None;
-    if node.has_role(NodeRole::Master) && (view.vip_present == Some(true) || view.master_running == Some(true)) {
-        // Use only addresses that the node has. Connecting to an unassigned address takes seconds to fail, and breaks the SSH connection
-        // together with any lock that it holds.
+    if node.has_role(NodeRole::Master)
+        && (view.vip_present == Some(true) || view.master_running == Some(true))
+    {
+        // Use only addresses that the node has. Connecting to an unassigned address takes seconds
+        // to fail, and breaks the SSH connection together with any lock that it holds.
         let candidates = [cluster.vip.address, node.address];
-        let addresses = if view.vip_present == Some(true) { &candidates[..] } else { &candidates[1..] };
+        let addresses =
+            if view.vip_present == Some(true) { &candidates[..] } else { &candidates[1..] };
         master_reply = Some(query_master(cluster, addresses, transport));
     }
     if node.has_role(NodeRole::Chunkserver) && view.chunkserver_running != Some(false) {
         match query_chunkserver_disks(node, transport) {
-            Ok(disks) => view.disks = Some(without_dismissed_errors(disks, &facts.moosefs.dismissed_disk_errors)),
+            Ok(disks) => {
+                view.disks =
+                    Some(without_dismissed_errors(disks, &facts.moosefs.dismissed_disk_errors))
+            }
             Err(reason) => view.disks_unknown_reason = Some(reason),
         }
     }
     (view, master_reply, Ok(facts))
 }
 
-/// Number of nodes that query the virtual IP when no master can. One is not enough, because it may have no route there.
+/// Number of nodes that query the virtual IP when no master can. One is not enough, because it may
+/// have no route there.
 const MAX_FALLBACK_NODES: usize = 3;
 
-/// Queries the virtual IP through other nodes when no master node has supplied a reply. This is done only if a master is unreachable, since
-/// that one may hold the address.
-fn query_master_from_other_nodes(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> MasterQueryResult {
-    let (masters, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|n| n.roles.contains(&NodeRole::Master));
+/// Queries the virtual IP through other nodes when no master node has supplied a reply. This is
+/// done only if a master is unreachable, since that one may hold the address.
+fn query_master_from_other_nodes(
+    cluster: &Cluster,
+    nodes: &[NodeView],
+    fleet: &mut Fleet,
+) -> MasterQueryResult {
+    let (masters, others): (Vec<_>, Vec<_>) =
+        nodes.iter().partition(|n| n.roles.contains(&NodeRole::Master));
     if masters.iter().all(|n| n.reachable) {
-        return MasterQueryResult::silent(format!("no master has the address {} or runs mfsmaster", cluster.vip.address));
+        return MasterQueryResult::silent(format!(
+            "no master has the address {} or runs mfsmaster",
+            cluster.vip.address
+        ));
     }
-    // A failed tunnel may break the SSH connection, and a master's connection holds the operator lock. So a master is used only if no other
-    // node is reachable.
-    let reachable = |of: Vec<&NodeView>| of.into_iter().filter(|n| n.reachable).map(|n| n.name.clone()).take(MAX_FALLBACK_NODES).collect();
-    let candidates: BTreeSet<String> =
-        Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
+    // A failed tunnel may break the SSH connection, and a master's connection holds the operator
+    // lock. So a master is used only if no other node is reachable.
+    let reachable = |of: Vec<&NodeView>| {
+        of.into_iter()
+            .filter(|n| n.reachable)
+            .map(|n| n.name.clone())
+            .take(MAX_FALLBACK_NODES)
+            .collect()
+    };
+    let candidates: BTreeSet<String> = Some(reachable(others))
+        .filter(|some: &BTreeSet<_>| !some.is_empty())
+        .unwrap_or_else(|| reachable(masters));
     let mut last_error = MasterQueryError::Failed("no node could be reached".to_owned());
     let connector = fleet.connector();
     let reply = fleet.for_each_host(&candidates, |node, slot, _| {
-        let transport = slot.transport().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
+        let transport = slot
+            .transport()
+            .ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
         let reply = query_master(cluster, &[cluster.vip.address], transport);
-        // The node answered a moment ago. If it now counted as unreachable, a restore would leave out its copy of the metadata.
+        // The node answered a moment ago. If it now counted as unreachable, a restore would leave
+        // out its copy of the metadata.
         if slot.keep_alive().is_err() {
             let _ = slot.connect(connector, node);
         }
@@ -204,19 +252,23 @@ fn query_master_from_other_nodes(cluster: &Cluster, nodes: &[NodeView], fleet: &
     });
     for (through, response) in reply {
         match response {
-            Ok((address, report)) => return MasterQueryResult::Answered { through, address, report },
+            Ok((address, report)) => {
+                return MasterQueryResult::Answered { through, address, report };
+            }
             Err(reason) => last_error = reason,
         }
     }
     MasterQueryResult::Silent { reason: last_error }
 }
 
-/// Returns the master's report, or a refusal if the master did not respond, because nothing may be changed without it.
+/// Returns the master's report, or a refusal if the master did not respond, because nothing may be
+/// changed without it.
 pub fn require_master_report(report: &ClusterReport) -> error::Result<&MasterReport> {
     match &report.master {
         MasterQueryResult::Answered { report, .. } => Ok(report),
         MasterQueryResult::Silent { reason } => {
-            Err(Error::refused(format!("the master does not answer: {reason}")).hint("`mfsctl status` shows what to do about it"))
+            Err(Error::refused(format!("the master does not answer: {reason}"))
+                .hint("`mfsctl status` shows what to do about it"))
         }
     }
 }
@@ -229,19 +281,26 @@ pub fn unix_time_now() -> f64 {
 /// Observes all nodes and shows the progress.
 pub fn take_snapshot(operation: &mut Operation) -> ClusterSnapshot {
     let (report, state) =
-        observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|e| operation.monitor.show_event(&e));
+        observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|e| {
+            operation.monitor.show_event(&e)
+        });
     ClusterSnapshot { report, state }
 }
 
 /// Observes all nodes without showing any progress.
 pub fn take_snapshot_quietly(operation: &mut Operation) -> ClusterSnapshot {
-    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|_| {});
+    let (report, state) =
+        observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|_| {});
     ClusterSnapshot { report, state }
 }
 
-/// Observes the cluster every second until `evaluate` returns `true`, the timeout expires, or the operator interrupts. Returns the value
-/// from the last evaluation.
-pub fn observe_until<T>(operation: &mut Operation, timeout: Duration, evaluate: impl Fn(&ClusterSnapshot) -> (bool, T)) -> T {
+/// Observes the cluster every second until `evaluate` returns `true`, the timeout expires, or the
+/// operator interrupts. Returns the value from the last evaluation.
+pub fn observe_until<T>(
+    operation: &mut Operation,
+    timeout: Duration,
+    evaluate: impl Fn(&ClusterSnapshot) -> (bool, T),
+) -> T {
     let deadline = Instant::now() + timeout;
     loop {
         let (satisfied, result) = evaluate(&take_snapshot(operation));
@@ -264,21 +323,27 @@ pub fn start_operation_with_snapshot<'a>(
     Ok((operation, snapshot))
 }
 
-/// Observes all nodes before a change, and takes the operator lock on the masters unless this is a dry run. `command_name` is shown to
-/// operators who find the lock taken.
-pub fn lock_and_take_snapshot(operation: &mut Operation, command_name: &str, dry_run: bool) -> error::Result<ClusterSnapshot> {
+/// Observes all nodes before a change, and takes the operator lock on the masters unless this is a
+/// dry run. `command_name` is shown to operators who find the lock taken.
+pub fn lock_and_take_snapshot(
+    operation: &mut Operation,
+    command_name: &str,
+    dry_run: bool,
+) -> error::Result<ClusterSnapshot> {
     if dry_run {
         return Ok(take_snapshot(operation));
     }
     let cluster = operation.cluster;
-    let (report, state) = operation
-        .acquire_lock_during(command_name, |fleet, locks, sink| observe_cluster(cluster, fleet, &survey_node, Some(locks), sink))?;
+    let (report, state) = operation.acquire_lock_during(command_name, |fleet, locks, sink| {
+        observe_cluster(cluster, fleet, &survey_node, Some(locks), sink)
+    })?;
     Ok(ClusterSnapshot { report, state })
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests of observing a cluster of fake nodes, above all of the route by which the master is queried.
+    //! Tests of observing a cluster of fake nodes, above all of the route by which the master is
+    //! queried.
 
     use std::net::Ipv4Addr;
 
@@ -294,25 +359,45 @@ mod tests {
 
     /// Responds to requests with the captured replies of a healthy master or chunkserver.
     fn serve_healthy_capture(requests: &[u8]) -> Vec<u8> {
-        testing::respond_to_frames(requests, |command, payload| testing::captured_reply("healthy", command, payload))
+        testing::respond_to_frames(requests, |command, payload| {
+            testing::captured_reply("healthy", command, payload)
+        })
     }
 
     /// Returns a node's facts in the reference cluster, in which node1 is active.
-    fn reference_facts(cluster: &Cluster, node: &Node, _: &mut dyn Transport) -> Result<HostFacts, String> {
+    fn reference_facts(
+        cluster: &Cluster,
+        node: &Node,
+        _: &mut dyn Transport,
+    ) -> Result<HostFacts, String> {
         let mut facts = HostFacts::default();
         facts.system.hostname.clone_from(&node.name);
         facts.system.epoch = unix_time_now();
         if node.name == "node1" {
-            facts.network.addresses.push(InterfaceAddress { interface: "vec0".into(), address: cluster.vip.address, prefix: 32 });
+            facts.network.addresses.push(InterfaceAddress {
+                interface: "vec0".into(),
+                address: cluster.vip.address,
+                prefix: 32,
+            });
         }
         if node.has_role(NodeRole::Chunkserver) {
-            facts.moosefs.processes.push(DaemonProcess { pid: 7, name: "mfschunkserver".into(), age: 60.0 });
+            facts.moosefs.processes.push(DaemonProcess {
+                pid: 7,
+                name: "mfschunkserver".into(),
+                age: 60.0,
+            });
         }
         Ok(facts)
     }
 
     fn tcp_calls(fake: &FakeConnector, node: &str) -> Vec<(String, u16)> {
-        let tcp = |call: &RecordedCall| if let RecordedCall::Tcp(host, port) = call { Some((host.clone(), *port)) } else { None };
+        let tcp = |call: &RecordedCall| {
+            if let RecordedCall::Tcp(host, port) = call {
+                Some((host.clone(), *port))
+            } else {
+                None
+            }
+        };
         fake.host(node).history().iter().filter_map(tcp).collect()
     }
 
@@ -327,14 +412,20 @@ mod tests {
     fn a_node_that_loses_its_connection_while_it_queries_the_vip_is_reconnected() {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
-        fake.host("node1").set_down(Some(RemoteError::Unreachable { node: "node1".to_owned(), reason: "no route".to_owned() }));
+        fake.host("node1").set_down(Some(RemoteError::Unreachable {
+            node: "node1".to_owned(),
+            reason: "no route".to_owned(),
+        }));
         fake.host("node3").on_command("reset", FakeReply::lose_connection());
         let observe_then_reset = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             let _ = transport.run(&CommandRequest::new(["reset"]));
             reference_facts(cluster, node, transport)
         };
         collect_cluster_report(&cluster, &fake, 32, &observe_then_reset);
-        assert_eq!((fake.host("node3").connection_count(), fake.host("node4").connection_count()), (2, 1));
+        assert_eq!(
+            (fake.host("node3").connection_count(), fake.host("node4").connection_count()),
+            (2, 1)
+        );
     }
 
     #[test]
@@ -346,7 +437,9 @@ mod tests {
             fake.host(node).serve_tcp(9422, serve_healthy_capture);
         }
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
-        let MasterQueryResult::Answered { through, address, report: master_report } = &report.master else {
+        let MasterQueryResult::Answered { through, address, report: master_report } =
+            &report.master
+        else {
             unreachable!("{}", master_silence_reason(&report))
         };
         assert_eq!((through.as_str(), *address), ("node1", cluster.vip.address));
@@ -358,7 +451,13 @@ mod tests {
             cluster.nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>()
         );
         assert!(report.nodes.iter().all(|n| n.reachable && n.clock_offset_ms == Some(0)));
-        assert_eq!(report.with_role(NodeRole::Chunkserver).filter(|n| n.disks.as_ref().is_some_and(|d| d.len() == 1)).count(), 3);
+        assert_eq!(
+            report
+                .with_role(NodeRole::Chunkserver)
+                .filter(|n| n.disks.as_ref().is_some_and(|d| d.len() == 1))
+                .count(),
+            3
+        );
     }
 
     #[test]
@@ -366,9 +465,18 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         let mut node = fake.connect(&crate::engine::fleet::ssh_target(&cluster.nodes[0])).unwrap();
-        let reason = query_master(&cluster, &[cluster.vip.address, Ipv4Addr::new(172, 16, 0, 41)], node.as_mut()).unwrap_err().to_string();
+        let reason = query_master(
+            &cluster,
+            &[cluster.vip.address, Ipv4Addr::new(172, 16, 0, 41)],
+            node.as_mut(),
+        )
+        .unwrap_err()
+        .to_string();
         assert_eq!(tcp_calls(&fake, "node1").len(), 2);
-        assert!(reason.contains("172.16.0.47:9421: ") && reason.contains("; 172.16.0.41:9421: "), "{reason}");
+        assert!(
+            reason.contains("172.16.0.47:9421: ") && reason.contains("; 172.16.0.41:9421: "),
+            "{reason}"
+        );
     }
 
     #[test]
@@ -376,10 +484,13 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         let mut node = fake.connect(&crate::engine::fleet::ssh_target(&cluster.nodes[0])).unwrap();
-        let mut query = || query_master(&cluster, &[cluster.vip.address], node.as_mut()).unwrap_err();
+        let mut query =
+            || query_master(&cluster, &[cluster.vip.address], node.as_mut()).unwrap_err();
         assert!(matches!(query(), MasterQueryError::Failed(_)));
         fake.host("node1").forbid_forwarding();
-        assert!(matches!(query(), MasterQueryError::ForwardingForbidden(message) if message.starts_with("172.16.0.47:9421: node1: ")));
+        assert!(
+            matches!(query(), MasterQueryError::ForwardingForbidden(message) if message.starts_with("172.16.0.47:9421: node1: "))
+        );
     }
 
     #[test]
@@ -397,19 +508,25 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         for node in ["node1", "node2"] {
-            let error = RemoteError::Unreachable { node: node.into(), reason: "no route to host".into() };
+            let error =
+                RemoteError::Unreachable { node: node.into(), reason: "no route to host".into() };
             fake.host(node).set_down(Some(error));
         }
         // The first node has no route to the virtual IP, which says nothing about the master.
         fake.host("node4").serve_tcp(9421, serve_healthy_capture);
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
-        let MasterQueryResult::Answered { through, .. } = &report.master else { unreachable!("{}", master_silence_reason(&report)) };
+        let MasterQueryResult::Answered { through, .. } = &report.master else {
+            unreachable!("{}", master_silence_reason(&report))
+        };
         assert_eq!(through, "node4");
         assert_eq!(tcp_calls(&fake, "node3").iter().filter(|(_, port)| *port == 9421).count(), 1);
-        assert_eq!(report.nodes[0].unreachable_reason.as_deref(), Some("unreachable: no route to host"));
-        assert!(
-            evaluate_health(&report).iter().any(|f| f.rule == "node-reachable" && f.severity == Severity::Critical && f.subject == "node1")
+        assert_eq!(
+            report.nodes[0].unreachable_reason.as_deref(),
+            Some("unreachable: no route to host")
         );
+        assert!(evaluate_health(&report).iter().any(|f| f.rule == "node-reachable"
+            && f.severity == Severity::Critical
+            && f.subject == "node1"));
     }
 
     #[test]
@@ -423,15 +540,27 @@ mod tests {
             })
         };
         let report = collect_cluster_report(&cluster, &fake, 32, &nowhere);
-        assert!(master_silence_reason(&report).contains("no master has the address 172.16.0.47"), "{}", master_silence_reason(&report));
+        assert!(
+            master_silence_reason(&report).contains("no master has the address 172.16.0.47"),
+            "{}",
+            master_silence_reason(&report)
+        );
         for node in &cluster.nodes {
-            assert!(!tcp_calls(&fake, &node.name).iter().any(|(_, port)| *port == 9421), "{}", node.name);
+            assert!(
+                !tcp_calls(&fake, &node.name).iter().any(|(_, port)| *port == 9421),
+                "{}",
+                node.name
+            );
         }
         // A master that runs without the virtual IP is queried at its own address.
         let alone = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
             nowhere(cluster, node, transport).map(|mut facts| {
                 if node.name == "node2" {
-                    facts.moosefs.processes.push(DaemonProcess { pid: 8, name: "mfsmaster".into(), age: 60.0 });
+                    facts.moosefs.processes.push(DaemonProcess {
+                        pid: 8,
+                        name: "mfsmaster".into(),
+                        age: 60.0,
+                    });
                 }
                 facts
             })
@@ -446,13 +575,22 @@ mod tests {
         let cluster = reference_cluster();
         let fake = FakeConnector::new();
         for node in &cluster.nodes {
-            fake.host(&node.name).set_down(Some(RemoteError::Unreachable { node: node.name.clone(), reason: "down".into() }));
+            fake.host(&node.name).set_down(Some(RemoteError::Unreachable {
+                node: node.name.clone(),
+                reason: "down".into(),
+            }));
         }
         let report = collect_cluster_report(&cluster, &fake, 2, &reference_facts);
         assert_eq!(master_silence_reason(&report), "no node could be reached");
         assert!(report.nodes.iter().all(|n| !n.reachable));
         // The report can still be rendered.
-        let _ = crate::report::status::render_status(&report, &evaluate_health(&report), false, Some(80), false);
+        let _ = crate::report::status::render_status(
+            &report,
+            &evaluate_health(&report),
+            false,
+            Some(80),
+            false,
+        );
     }
 
     #[test]
@@ -461,7 +599,11 @@ mod tests {
         let fake = FakeConnector::new();
         fake.host("node1").serve_tcp(9421, |_| b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec());
         let report = collect_cluster_report(&cluster, &fake, 32, &reference_facts);
-        assert!(master_silence_reason(&report).contains("is over the limit"), "{}", master_silence_reason(&report));
+        assert!(
+            master_silence_reason(&report).contains("is over the limit"),
+            "{}",
+            master_silence_reason(&report)
+        );
     }
 
     #[test]
@@ -483,15 +625,38 @@ mod tests {
         let fake = FakeConnector::new();
         let address = "172.16.0.45:22".to_owned();
         let known_hosts = "/root/.ssh/known_hosts".to_owned();
-        let changed = RemoteError::HostKeyChanged { node: "node5".into(), address, fingerprint: "SHA256:x".into(), known_hosts };
+        let changed = RemoteError::HostKeyChanged {
+            node: "node5".into(),
+            address,
+            fingerprint: "SHA256:x".into(),
+            known_hosts,
+        };
         fake.host("node5").set_down(Some(changed));
-        let report = collect_cluster_report(&cluster, &fake, 8, &|cluster, node, transport| match node.name.as_str() {
-            "node6" => Err("node6: the output of the survey is malformed".to_owned()),
-            _ => reference_facts(cluster, node, transport),
-        });
-        let fix = |name: &str| evaluate_health(&report).into_iter().find(|f| f.subject == name && f.rule == "node-reachable").unwrap().fix;
-        assert!(fix("node5").contains("`ssh-keygen -f /root/.ssh/known_hosts -R 172.16.0.45`"), "{}", fix("node5"));
-        assert!(fix("node6").contains("`mfsctl exec --timeout 10s node6 -- true`"), "{}", fix("node6"));
+        let report =
+            collect_cluster_report(&cluster, &fake, 8, &|cluster, node, transport| match node
+                .name
+                .as_str()
+            {
+                "node6" => Err("node6: the output of the survey is malformed".to_owned()),
+                _ => reference_facts(cluster, node, transport),
+            });
+        let fix = |name: &str| {
+            evaluate_health(&report)
+                .into_iter()
+                .find(|f| f.subject == name && f.rule == "node-reachable")
+                .unwrap()
+                .fix
+        };
+        assert!(
+            fix("node5").contains("`ssh-keygen -f /root/.ssh/known_hosts -R 172.16.0.45`"),
+            "{}",
+            fix("node5")
+        );
+        assert!(
+            fix("node6").contains("`mfsctl exec --timeout 10s node6 -- true`"),
+            "{}",
+            fix("node6")
+        );
     }
 
     /// In an emergency, `status` is the first command that operators run.
@@ -507,9 +672,15 @@ mod tests {
         };
         let printed = Mutex::new(Vec::new());
         let print = |line: &str| printed.lock().unwrap().push(line.to_owned());
-        let report =
-            with_slow_node_notice(&slow, Duration::from_millis(300), print, |observe| collect_cluster_report(&cluster, &fake, 8, observe));
+        let report = with_slow_node_notice(&slow, Duration::from_millis(300), print, |observe| {
+            collect_cluster_report(&cluster, &fake, 8, observe)
+        });
         let printed = printed.into_inner().unwrap();
-        assert!(report.nodes.iter().all(|n| n.reachable) && printed.len() == 1 && printed[0].contains("node4"), "{printed:?}");
+        assert!(
+            report.nodes.iter().all(|n| n.reachable)
+                && printed.len() == 1
+                && printed[0].contains("node4"),
+            "{printed:?}"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! What every command that changes hosts needs: connections, the operator lock, prompts and, in the submodule `journal`, the journal. Start
-//! with [`Operation`].
+//! What every command that changes hosts needs: connections, the operator lock, prompts and, in the
+//! submodule `journal`, the journal. Start with [`Operation`].
 
 mod journal;
 
@@ -28,8 +28,8 @@ use crate::report::mask::SecretMasker;
 use crate::report::monitor::ProgressMonitor;
 use crate::step::ClusterState;
 
-/// Timeout of a prompt while the operator lock is held. An operator who has left would otherwise block all work by others, including a
-/// failover.
+/// Timeout of a prompt while the operator lock is held. An operator who has left would otherwise
+/// block all work by others, including a failover.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// One run of a command that changes hosts. It releases the operator lock on drop.
@@ -41,8 +41,9 @@ pub struct Operation<'a> {
     pub masker: SecretMasker,
     pub interrupt: InterruptFlag,
     pub run_id: String,
-    /// Whether this run may have changed a node, so that a run that waited for the operator lock must observe again. It is set by
-    /// [`Operation::journal_start`], and by code that changes a node without calling that.
+    /// Whether this run may have changed a node, so that a run that waited for the operator lock
+    /// must observe again. It is set by [`Operation::journal_start`], and by code that changes a
+    /// node without calling that.
     pub changed: bool,
     /// Whether plans are shown as a summary by stage.
     pub summarizes_plans: bool,
@@ -59,8 +60,13 @@ impl<'a> Operation<'a> {
         Self::with_old_secrets(context, cluster, Vec::new())
     }
 
-    /// Prepares a run that replaces secrets. `old_secrets` are masked too, because the nodes still have them and may quote them.
-    pub fn with_old_secrets(context: &'a CommandContext, cluster: &'a Cluster, old_secrets: Vec<Secret>) -> Result<Self> {
+    /// Prepares a run that replaces secrets. `old_secrets` are masked too, because the nodes still
+    /// have them and may quote them.
+    pub fn with_old_secrets(
+        context: &'a CommandContext,
+        cluster: &'a Cluster,
+        old_secrets: Vec<Secret>,
+    ) -> Result<Self> {
         report::require_json_document();
         let secrets = [cluster.secrets(), old_secrets].concat();
         report::debug_log::register_secrets(&secrets);
@@ -70,9 +76,15 @@ impl<'a> Operation<'a> {
             context,
             cluster,
             fleet: context.fleet(cluster),
-            monitor: ProgressMonitor::new(context.interactive && !context.is_json(), context.global.verbose, masker.clone(), names),
+            monitor: ProgressMonitor::new(
+                context.interactive && !context.is_json(),
+                context.global.verbose,
+                masker.clone(),
+                names,
+            ),
             masker,
-            interrupt: InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?,
+            interrupt: InterruptFlag::listen()
+                .map_err(|e| Error::failed(format!("signals: {e}")))?,
             run_id: history::new_run_id(&jiff::Zoned::now()),
             changed: false,
             summarizes_plans: false,
@@ -99,64 +111,91 @@ impl<'a> Operation<'a> {
         self.fleet.observe(hosts, &|event| self.monitor.show_event(&event))
     }
 
-    /// Collects the facts of `hosts` and of the masters before a change, and takes the operator lock on the masters. A dry run observes
-    /// only `hosts` and takes no lock.
-    pub fn lock_and_observe(&mut self, command_name: &str, dry_run: bool, hosts: &BTreeSet<String>) -> Result<ClusterState> {
+    /// Collects the facts of `hosts` and of the masters before a change, and takes the operator
+    /// lock on the masters. A dry run observes only `hosts` and takes no lock.
+    pub fn lock_and_observe(
+        &mut self,
+        command_name: &str,
+        dry_run: bool,
+        hosts: &BTreeSet<String>,
+    ) -> Result<ClusterState> {
         if dry_run {
             return Ok(self.observe_hosts(hosts));
         }
-        let all = hosts.iter().cloned().chain(self.cluster.names_with_role(NodeRole::Master)).collect();
-        self.acquire_lock_during(command_name, |fleet, locks, sink| fleet.observe_and_lock(&all, locks, sink))
+        let all =
+            hosts.iter().cloned().chain(self.cluster.names_with_role(NodeRole::Master)).collect();
+        self.acquire_lock_during(command_name, |fleet, locks, sink| {
+            fleet.observe_and_lock(&all, locks, sink)
+        })
     }
 
-    /// Runs `work`, which must take the operator lock on each master as it visits it, and keeps the lock until the operation is dropped.
-    /// Fails if another run holds it.
+    /// Runs `work`, which must take the operator lock on each master as it visits it, and keeps the
+    /// lock until the operation is dropped. Fails if another run holds it.
     ///
-    /// An unreachable master is skipped with a warning. Even if no master is reachable the run is not refused, because nothing depends on
-    /// the lock then.
+    /// An unreachable master is skipped with a warning. Even if no master is reachable the run is
+    /// not refused, because nothing depends on the lock then.
     pub fn acquire_lock_during<T>(
         &mut self,
         command_name: &str,
         work: impl FnOnce(&mut Fleet, &OperatorLocks, EventSink) -> T,
     ) -> Result<T> {
         let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
-        let holder = format!("{}, {command_name}, since {since}, pid {}", operator_identity(), std::process::id());
-        let locks = OperatorLocks::new(&holder, self.cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect());
+        let holder = format!(
+            "{}, {command_name}, since {since}, pid {}",
+            operator_identity(),
+            std::process::id()
+        );
+        let locks = OperatorLocks::new(
+            &holder,
+            self.cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect(),
+        );
         let result = work(&mut self.fleet, &locks, &|event| self.monitor.show_event(&event));
         let acquisition = locks.into_progress();
         self.locked_masters = acquisition.held;
         for error in &acquisition.unreachable {
-            self.monitor.print_note(&format!("{error}: the operator lock cannot be acquired on that node"));
+            self.monitor
+                .print_note(&format!("{error}: the operator lock cannot be acquired on that node"));
         }
         match acquisition.refused {
             None => Ok(result),
             Some(error @ LockError::Busy { .. }) => {
-                let hint = "wait until that run has ended; `mfsctl history --from NODE` shows it. If it lost its connection, the \
-                    lock expires within 30 seconds";
+                let hint = "wait until that run has ended; `mfsctl history --from NODE` shows it. \
+                            If it lost its connection, the lock expires within 30 seconds";
                 // An upgrade or a first synchronisation may take hours.
-                let interrupt_hint = "if you cannot wait: stop that run with Ctrl-C, or with `kill PID` on its control node; the \
-                    same command can be run again later";
-                let remote_hint = "if that control node is unreachable: `mfsctl exec masters -- pkill -USR1 -f '[m]fsctl-lock'` \
-                    stops the run after its current step";
-                Err(Error::new(ErrorKind::Locked, format!("{error}")).nothing_changed().hint(hint).hint(interrupt_hint).hint(remote_hint))
+                let interrupt_hint = "if you cannot wait: stop that run with Ctrl-C, or with `kill \
+                                      PID` on its control node; the same command can be run again \
+                                      later";
+                let remote_hint = "if that control node is unreachable: `mfsctl exec masters -- \
+                                   pkill -USR1 -f '[m]fsctl-lock'` stops the run after its current \
+                                   step";
+                Err(Error::new(ErrorKind::Locked, format!("{error}"))
+                    .nothing_changed()
+                    .hint(hint)
+                    .hint(interrupt_hint)
+                    .hint(remote_hint))
             }
             Some(error) => Err(Error::failed(error.to_string())),
         }
     }
 
-    /// Releases the operator lock and closes all connections, so that a nested operation can take the lock.
+    /// Releases the operator lock and closes all connections, so that a nested operation can take
+    /// the lock.
     pub fn release_lock(&mut self) {
         self.fleet.release_locks(&std::mem::take(&mut self.locked_masters), self.changed);
         self.fleet = self.context.fleet(self.cluster);
     }
 
-    /// Prompts the operator to confirm `description`, unless `yes` is set. Any reply but "y" or "yes" is a refusal. Connections and locks
-    /// are kept alive meanwhile.
+    /// Prompts the operator to confirm `description`, unless `yes` is set. Any reply but "y" or
+    /// "yes" is a refusal. Connections and locks are kept alive meanwhile.
     pub fn confirm(&mut self, yes: bool, description: &str) -> Result<()> {
         if yes {
             return Ok(());
         }
-        match self.prompt_line(description, "Continue? [y/N]", "add --yes to skip the confirmation")?.to_ascii_lowercase().as_str() {
+        match self
+            .prompt_line(description, "Continue? [y/N]", "add --yes to skip the confirmation")?
+            .to_ascii_lowercase()
+            .as_str()
+        {
             "y" | "yes" => Ok(()),
             _ => Err(Error::aborted(ErrorKind::Refused, "not confirmed")),
         }
@@ -164,15 +203,22 @@ impl<'a> Operation<'a> {
 
     /// Formats a prompt that begins with the cluster's name.
     ///
-    /// The nodes of a test cluster often have the same names as those in production, so only the cluster's name shows which inventory is in
-    /// use. It comes first because programs that answer prompts wait for the text at the end.
+    /// The nodes of a test cluster often have the same names as those in production, so only the
+    /// cluster's name shows which inventory is in use. It comes first because programs that answer
+    /// prompts wait for the text at the end.
     fn format_prompt(&self, description: &str, instruction: &str) -> String {
         format!("In the cluster {}:\n{description}. {instruction}", self.cluster.name)
     }
 
-    /// Requires the operator to type `expected`, for changes that `--yes` does not cover. Scripts pass it as `flag_value`, the value of the
-    /// option `flag`; an empty value counts as absent.
-    pub fn confirm_by_typing(&mut self, expected: &str, flag_value: Option<&str>, flag: &str, description: &str) -> Result<()> {
+    /// Requires the operator to type `expected`, for changes that `--yes` does not cover. Scripts
+    /// pass it as `flag_value`, the value of the option `flag`; an empty value counts as absent.
+    pub fn confirm_by_typing(
+        &mut self,
+        expected: &str,
+        flag_value: Option<&str>,
+        flag: &str,
+        description: &str,
+    ) -> Result<()> {
         let typed = match flag_value.filter(|flag_value| !flag_value.is_empty()) {
             Some(flag_value) => flag_value.to_owned(),
             None => self.prompt_line(
@@ -184,16 +230,27 @@ impl<'a> Operation<'a> {
         if typed == expected {
             Ok(())
         } else {
-            Err(Error::new(ErrorKind::Refused, format!("{typed:?} is not {expected}")).nothing_changed())
+            Err(Error::new(ErrorKind::Refused, format!("{typed:?} is not {expected}"))
+                .nothing_changed())
         }
     }
 
     /// Prints a prompt and reads one trimmed line from the terminal.
     ///
-    /// Refuses with `no_terminal_hint` if there is no terminal. While the operator lock is held, it also refuses after [`PROMPT_TIMEOUT`].
-    fn prompt_line(&mut self, description: &str, instruction: &str, no_terminal_hint: &str) -> Result<String> {
+    /// Refuses with `no_terminal_hint` if there is no terminal. While the operator lock is held, it
+    /// also refuses after [`PROMPT_TIMEOUT`].
+    fn prompt_line(
+        &mut self,
+        description: &str,
+        instruction: &str,
+        no_terminal_hint: &str,
+    ) -> Result<String> {
         if !std::io::stdin().is_terminal() {
-            return Err(Error::aborted(ErrorKind::Refused, format!("{description}: no terminal to ask on")).hint(no_terminal_hint));
+            return Err(Error::aborted(
+                ErrorKind::Refused,
+                format!("{description}: no terminal to ask on"),
+            )
+            .hint(no_terminal_hint));
         }
         report::print_message(&self.format_prompt(description, instruction));
         let timeout = if self.locked_masters.is_empty() { Duration::MAX } else { PROMPT_TIMEOUT };
@@ -206,20 +263,27 @@ impl<'a> Operation<'a> {
         let line = line.map_err(|e| Error::aborted(e.kind, e.message()).with_hints(e.hints))?;
         line.ok_or_else(|| {
             let minutes = timeout.as_secs() / 60;
-            Error::aborted(ErrorKind::Refused, format!("no answer for {minutes} minutes"))
-                .hint("other operators can work on the cluster again; run the command again when you are back")
+            Error::aborted(ErrorKind::Refused, format!("no answer for {minutes} minutes")).hint(
+                "other operators can work on the cluster again; run the command again when you are \
+                 back",
+            )
         })
     }
 
-    /// Runs slow local `work` on another thread, and keeps connections and locks alive until it returns. Fails if the operator interrupts
-    /// or the lock is lost.
-    pub fn run_with_keepalive<T: Send + 'static>(&mut self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    /// Runs slow local `work` on another thread, and keeps connections and locks alive until it
+    /// returns. Fails if the operator interrupts or the lock is lost.
+    pub fn run_with_keepalive<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
         let receiver = spawn_detached(work);
         loop {
             match receiver.recv_timeout(Duration::from_secs(1)) {
                 Ok(result) => return Ok(result),
                 Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::failed("internal error: a background task ended without a result"));
+                    return Err(Error::failed(
+                        "internal error: a background task ended without a result",
+                    ));
                 }
                 Err(RecvTimeoutError::Timeout) if self.interrupt.is_requested() => {
                     return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"));
@@ -229,22 +293,26 @@ impl<'a> Operation<'a> {
         }
     }
 
-    /// Sends a keep-alive on all connections. Fails only if one that holds the operator lock is lost.
+    /// Sends a keep-alive on all connections. Fails only if one that holds the operator lock is
+    /// lost.
     pub fn keep_alive(&mut self) -> Result<()> {
         for node in &self.cluster.nodes {
             if let Err(error) = self.fleet.slot(&node.name).keep_alive()
                 && self.locked_masters.contains(&node.name)
             {
-                return Err(Error::failed(format!("{error}: the operator lock is lost")).hint("run the command again"));
+                return Err(Error::failed(format!("{error}: the operator lock is lost"))
+                    .hint("run the command again"));
             }
         }
         Ok(())
     }
 
-    /// Calls `ready` every second until it returns `Ok`, and shows its error as the current state. Connections and locks are kept alive.
+    /// Calls `ready` every second until it returns `Ok`, and shows its error as the current state.
+    /// Connections and locks are kept alive.
     ///
-    /// Fails with the last state on a timeout or an interrupt, and fails if the operator lock is lost. `ready` can restart the timeout by
-    /// resetting the `Instant` that it gets. `condition` describes what is awaited.
+    /// Fails with the last state on a timeout or an interrupt, and fails if the operator lock is
+    /// lost. `ready` can restart the timeout by resetting the `Instant` that it gets. `condition`
+    /// describes what is awaited.
     pub fn wait_until(
         &mut self,
         condition: &str,
@@ -256,13 +324,19 @@ impl<'a> Operation<'a> {
         let result = loop {
             let Err(reason) = ready(self, &mut since) else { break Ok(()) };
             if self.interrupt.is_requested() {
-                break Err(format!("stopped by the operator while waiting until {condition}: {reason}"));
+                break Err(format!(
+                    "stopped by the operator while waiting until {condition}: {reason}"
+                ));
             }
             if since.elapsed() >= timeout {
                 let seconds = timeout.as_secs();
                 break Err(match since > started {
-                    true => format!("no progress for {seconds} s while waiting until {condition}: {reason}"),
-                    false => format!("timed out after {seconds} s waiting until {condition}: {reason}"),
+                    true => format!(
+                        "no progress for {seconds} s while waiting until {condition}: {reason}"
+                    ),
+                    false => {
+                        format!("timed out after {seconds} s waiting until {condition}: {reason}")
+                    }
                 });
             }
             tracing::debug!(target: "check", until = condition, state = reason, "waiting");
@@ -278,24 +352,35 @@ impl<'a> Operation<'a> {
 
     /// Runs a plan once and shows its progress. Returns the result of each host.
     pub fn run_plan(&mut self, plan: &ClusterPlan) -> HostResults {
-        run::execute_plan(plan, &mut self.fleet, &self.interrupt, &|event| self.monitor.show_event(&event))
+        run::execute_plan(plan, &mut self.fleet, &self.interrupt, &|event| {
+            self.monitor.show_event(&event)
+        })
     }
 
     /// Undoes what a plan has done according to `results`, the last stage first.
     pub fn undo_plan(&mut self, plan: &ClusterPlan, results: &HostResults) -> HostResults {
-        run::roll_back_plan(plan, results, &mut self.fleet, &|event| self.monitor.show_event(&event))
+        run::roll_back_plan(plan, results, &mut self.fleet, &|event| {
+            self.monitor.show_event(&event)
+        })
     }
 
     /// Renders a plan for the operator, with secrets masked. `diff` adds the changes to files.
     pub fn render_plan(&self, plan: &ClusterPlan, diff: bool) -> String {
-        let render = if self.summarizes_plans { report::plan::render_plan_summary } else { report::plan::render_plan };
+        let render = if self.summarizes_plans {
+            report::plan::render_plan_summary
+        } else {
+            report::plan::render_plan
+        };
         render(plan, diff, self.context.global.verbose > 0, &self.masker)
     }
 
-    /// Runs a job, observing and planning again until nothing is left to do or no more progress is possible. Returns the result of each
-    /// host.
+    /// Runs a job, observing and planning again until nothing is left to do or no more progress is
+    /// possible. Returns the result of each host.
     pub fn converge(&mut self, job: PlaybookJob) -> Result<HostResults> {
-        let outcome = converge::converge_cluster(job, &mut self.fleet, &self.interrupt, &|event| self.monitor.show_event(&event))?;
+        let outcome =
+            converge::converge_cluster(job, &mut self.fleet, &self.interrupt, &|event| {
+                self.monitor.show_event(&event)
+            })?;
         outcome.notes.iter().for_each(|note| self.monitor.print_note(&format!("note: {note}")));
         Ok(outcome.hosts)
     }
@@ -307,8 +392,12 @@ impl Drop for Operation<'_> {
     }
 }
 
-/// Runs `work` on another thread and returns its result, or `None` after `timeout`. The thread is not stopped.
-fn run_with_timeout<T: Send + 'static>(timeout: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+/// Runs `work` on another thread and returns its result, or `None` after `timeout`. The thread is
+/// not stopped.
+fn run_with_timeout<T: Send + 'static>(
+    timeout: Duration,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Option<T> {
     spawn_detached(work).recv_timeout(timeout).ok()
 }
 
@@ -321,7 +410,9 @@ fn spawn_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 /// Returns the local operator as `user@host`. Under sudo, that is the invoking user.
 pub fn operator_identity() -> String {
-    let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER")).or_else(|_| std::env::var("LOGNAME"));
+    let user = std::env::var("SUDO_USER")
+        .or_else(|_| std::env::var("USER"))
+        .or_else(|_| std::env::var("LOGNAME"));
     let uname = rustix::system::uname();
     format!("{}@{}", user.unwrap_or_else(|_| "root".to_owned()), uname.nodename().to_string_lossy())
 }
@@ -336,7 +427,9 @@ mod tests {
 
     /// Takes the operator lock on one of the masters.
     fn take_lock(operation: &mut Operation) -> Result<std::result::Result<(), String>> {
-        operation.acquire_lock_during("test", |fleet, locks, _| locks.acquire_in_order("node1", fleet.slot("node1")))
+        operation.acquire_lock_during("test", |fleet, locks, _| {
+            locks.acquire_in_order("node1", fleet.slot("node1"))
+        })
     }
 
     #[test]
@@ -360,28 +453,48 @@ mod tests {
             operation.run_id = result.as_str().to_owned();
             operation.journal_start().unwrap();
             let receipt = SwitchoverTimings { total_ms, ..SwitchoverTimings::default() };
-            operation.record_end(&RunRecord { receipt: Some(&receipt), ..RunRecord::new(result, &HostResults::new()) });
-            assert_eq!(operation.past_switchover_timings().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result:?}");
+            operation.record_end(&RunRecord {
+                receipt: Some(&receipt),
+                ..RunRecord::new(result, &HostResults::new())
+            });
+            assert_eq!(
+                operation
+                    .past_switchover_timings()
+                    .iter()
+                    .map(|receipt| receipt.total_ms)
+                    .collect::<Vec<_>>(),
+                [1],
+                "{result:?}"
+            );
         }
     }
 
     #[test]
     fn busy_lock_error_explains_how_to_end_the_other_run() {
         let fake = FakeConnector::new();
-        fake.host("node1").set_hold_result(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
+        fake.host("node1")
+            .set_hold_result(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
         let error = take_lock(&mut connected_fake_operation(&fake)).unwrap_err();
-        assert!(error.message().contains("anna@desk, provision") && error.hints[1].contains("`kill PID`"), "{error}");
+        assert!(
+            error.message().contains("anna@desk, provision")
+                && error.hints[1].contains("`kill PID`"),
+            "{error}"
+        );
         assert!(error.hints[2].contains("`mfsctl exec masters -- pkill -USR1"), "{error}");
     }
 
     #[test]
     fn prompt_names_the_cluster() {
-        let prompt = fake_operation(&FakeConnector::new()).format_prompt("node2 takes over from node1", "Continue? [y/N]");
-        assert_eq!(prompt, "In the cluster reference:\nnode2 takes over from node1. Continue? [y/N]");
+        let prompt = fake_operation(&FakeConnector::new())
+            .format_prompt("node2 takes over from node1", "Continue? [y/N]");
+        assert_eq!(
+            prompt,
+            "In the cluster reference:\nnode2 takes over from node1. Continue? [y/N]"
+        );
     }
 
-    /// The state is also shown in plain logs. A wait that made progress for hours must not be reported as having exceeded its initial
-    /// timeout.
+    /// The state is also shown in plain logs. A wait that made progress for hours must not be
+    /// reported as having exceeded its initial timeout.
     #[test]
     fn wait_shows_its_state_and_reports_why_it_ended() {
         let mut operation = fake_operation(&FakeConnector::new());
@@ -397,15 +510,24 @@ mod tests {
             })
         };
         assert_eq!(ended(3), Ok(()));
-        assert_eq!(ended(0).unwrap_err(), "timed out after 0 s waiting until all are copied: 9 under goal");
-        assert_eq!(ended(1).unwrap_err(), "no progress for 0 s while waiting until all are copied: 9 under goal");
+        assert_eq!(
+            ended(0).unwrap_err(),
+            "timed out after 0 s waiting until all are copied: 9 under goal"
+        );
+        assert_eq!(
+            ended(1).unwrap_err(),
+            "no progress for 0 s while waiting until all are copied: 9 under goal"
+        );
         assert!(operation.monitor.has_line("waiting until all are copied"));
     }
 
     #[test]
     fn unanswered_prompt_times_out() {
         let (open, answer) = std::sync::mpsc::channel::<()>();
-        assert_eq!(run_with_timeout(Duration::from_millis(10), move || answer.recv().is_ok()), None);
+        assert_eq!(
+            run_with_timeout(Duration::from_millis(10), move || answer.recv().is_ok()),
+            None
+        );
         drop(open);
         assert_eq!(run_with_timeout(Duration::MAX, || "y"), Some("y"));
     }

@@ -1,7 +1,8 @@
 //! The end of a run that changes nodes: its record in the history, its output, and its exit status.
 //!
-//! The entry point is [`finish_run`]. A command passes it a [`RunRecord`] and a function that verifies the result and returns a
-//! [`RunReport`]. [`finish_convergence`] does that for commands that only apply a plan.
+//! The entry point is [`finish_run`]. A command passes it a [`RunRecord`] and a function that
+//! verifies the result and returns a [`RunReport`]. [`finish_convergence`] does that for commands
+//! that only apply a plan.
 
 use serde_json::{Value, json};
 
@@ -14,12 +15,14 @@ use crate::report::format::format_count;
 use crate::workflow::operation::{Operation, RunRecord};
 
 /// The hint for a run that stopped and can be repeated without doing anything twice.
-pub const RERUN_HINT: &str = "fix what is shown above, then run the same command again: completed steps are kept";
+pub const RERUN_HINT: &str = "fix what is shown above, then run the same command again: completed \
+                              steps are kept";
 
 /// What a command reports at the end of a run.
 #[must_use]
 pub struct RunReport {
-    /// Standard output with `--format json`. `None` if the run is part of another command, which prints the only document.
+    /// Standard output with `--format json`. `None` if the run is part of another command, which
+    /// prints the only document.
     pub document: Option<Value>,
     /// Standard output otherwise: blocks of text, in order.
     pub text: Vec<String>,
@@ -28,7 +31,8 @@ pub struct RunReport {
 }
 
 impl RunReport {
-    /// Prints the document or the text, also if the run has failed. Then prints the closing lines, or returns the error.
+    /// Prints the document or the text, also if the run has failed. Then prints the closing lines,
+    /// or returns the error.
     pub fn print(self, context: &CommandContext) -> Result<()> {
         if context.is_json() {
             self.document.iter().for_each(report::print_json);
@@ -40,22 +44,36 @@ impl RunReport {
     }
 }
 
-/// Ends a run: records it in the history, calls `verify`, prints its report, and returns its verdict.
+/// Ends a run: records it in the history, calls `verify`, prints its report, and returns its
+/// verdict.
 ///
-/// The record is written first, so the history has the run even if the verification fails or is killed. If `verify` returns an error,
-/// no report is printed.
-pub fn finish_run(operation: &mut Operation, record: &RunRecord, verify: impl FnOnce(&mut Operation) -> Result<RunReport>) -> Result<()> {
+/// The record is written first, so the history has the run even if the verification fails or is
+/// killed. If `verify` returns an error, no report is printed.
+pub fn finish_run(
+    operation: &mut Operation,
+    record: &RunRecord,
+    verify: impl FnOnce(&mut Operation) -> Result<RunReport>,
+) -> Result<()> {
     operation.record_end(record);
     verify(operation)?.print(operation.context)
 }
 
 /// Ends a run that has applied a plan, and reports the result of each host.
 ///
-/// `idle_state` completes the line "all N hosts are …", which is printed if there was nothing to do.
-pub fn finish_convergence(operation: &mut Operation, results: &HostResults, idle_state: &str) -> Result<()> {
+/// `idle_state` completes the line "all N hosts are …", which is printed if there was nothing to
+/// do.
+pub fn finish_convergence(
+    operation: &mut Operation,
+    results: &HostResults,
+    idle_state: &str,
+) -> Result<()> {
     let record = RunRecord::new(operation.run_result(run::all_succeeded(results)), results);
     finish_run(operation, &record, |operation| {
-        let document = json!({ "run": operation.run_id, "seconds": operation.elapsed_seconds(), "hosts": hosts_json(operation, results) });
+        let document = json!({
+            "run": operation.run_id,
+            "seconds": operation.elapsed_seconds(),
+            "hosts": hosts_json(operation, results),
+        });
         Ok(RunReport {
             document: Some(document),
             text: vec![hosts_table(operation, results)],
@@ -66,25 +84,43 @@ pub fn finish_convergence(operation: &mut Operation, results: &HostResults, idle
 
 /// Returns the result of each host as JSON, with secrets masked.
 pub fn hosts_json(operation: &Operation, results: &HostResults) -> Vec<Value> {
-    report::plan::host_results_json(&host_result_rows(operation.cluster, results), &operation.masker)
+    report::plan::host_results_json(
+        &host_result_rows(operation.cluster, results),
+        &operation.masker,
+    )
 }
 
 /// Renders the result of each host as a table, with secrets masked.
 pub fn hosts_table(operation: &Operation, results: &HostResults) -> String {
-    report::plan::render_run_summary(&host_result_rows(operation.cluster, results), operation.context.color, &operation.masker)
+    report::plan::render_run_summary(
+        &host_result_rows(operation.cluster, results),
+        operation.context.color,
+        &operation.masker,
+    )
 }
 
 /// Returns the name, the roles and the result of each host, in inventory order.
 fn host_result_rows(cluster: &Cluster, results: &HostResults) -> Vec<(String, String, HostResult)> {
-    let row = |n: &Node| results.get(&n.name).map(|r| (n.name.clone(), NodeRole::format_list(&n.roles), r.clone()));
+    let row = |n: &Node| {
+        results.get(&n.name).map(|r| (n.name.clone(), NodeRole::format_list(&n.roles), r.clone()))
+    };
     cluster.nodes.iter().filter_map(row).collect()
 }
 
-/// Returns the closing message if all hosts finished, and otherwise the error for an interrupted, refused or incomplete run, with hints.
+/// Returns the closing message if all hosts finished, and otherwise the error for an interrupted,
+/// refused or incomplete run, with hints.
 ///
-/// `idle_state` completes the message "all N hosts are …", which is used if there was nothing to do.
-fn evaluate_results(results: &HostResults, operation: &Operation, idle_state: &str) -> Result<Vec<String>> {
-    let stopped: Vec<(&str, StopKind)> = results.iter().filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind))).collect();
+/// `idle_state` completes the message "all N hosts are …", which is used if there was nothing to
+/// do.
+fn evaluate_results(
+    results: &HostResults,
+    operation: &Operation,
+    idle_state: &str,
+) -> Result<Vec<String>> {
+    let stopped: Vec<(&str, StopKind)> = results
+        .iter()
+        .filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind)))
+        .collect();
     if operation.interrupt.is_requested() {
         return Err(interrupted_error());
     }
@@ -92,35 +128,54 @@ fn evaluate_results(results: &HostResults, operation: &Operation, idle_state: &s
     if stopped.is_empty() {
         let done: usize = results.values().map(|r| r.done.len()).sum();
         return Ok(vec![match done {
-            0 => format!("nothing to do: all {} hosts are {idle_state} ({seconds} s)", results.len()),
+            0 => {
+                format!("nothing to do: all {} hosts are {idle_state} ({seconds} s)", results.len())
+            }
             n => {
                 let busy = results.values().filter(|r| !r.done.is_empty()).count();
-                format!("done: {} on {} in {seconds} s", format_count(n, "action"), format_count(busy, "host"))
+                format!(
+                    "done: {} on {} in {seconds} s",
+                    format_count(n, "action"),
+                    format_count(busy, "host")
+                )
             }
         }]);
     }
-    let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused) && results.values().all(|r| r.done.is_empty());
+    let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused)
+        && results.values().all(|r| r.done.is_empty());
     let kind = if refused { ErrorKind::Refused } else { ErrorKind::Incomplete };
     let all: Vec<&str> = stopped.iter().map(|(node, _)| *node).collect();
-    let message = format!("not finished on {}\n{}", all.join(", "), run::format_stop_reasons(results).join("\n"));
-    let hints = operation.monitor.hints_for(stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node));
-    let error = hints.into_iter().fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
+    let message = format!(
+        "not finished on {}\n{}",
+        all.join(", "),
+        run::format_stop_reasons(results).join("\n")
+    );
+    let hints = operation.monitor.hints_for(
+        stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node),
+    );
+    let error = hints
+        .into_iter()
+        .fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
     Err(error.hint(RERUN_HINT))
 }
 
 /// Returns the error for a run that the operator interrupted and that can be resumed.
 pub fn interrupted_error() -> Error {
-    Error::new(ErrorKind::Interrupted, "stopped by the operator").hint("run the same command again: it continues where it stopped")
+    Error::new(ErrorKind::Interrupted, "stopped by the operator")
+        .hint("run the same command again: it continues where it stopped")
 }
 
-/// Returns the error for a run that stopped early: "interrupted" if the operator stopped it, and otherwise "incomplete" with the masked
-/// `reason`.
+/// Returns the error for a run that stopped early: "interrupted" if the operator stopped it, and
+/// otherwise "incomplete" with the masked `reason`.
 pub fn unfinished_error(operation: &Operation, reason: &str) -> Error {
     if operation.interrupt.is_requested() {
         return interrupted_error();
     }
     Error::new(ErrorKind::Incomplete, operation.masker.mask(&format!("not finished\n{reason}")))
-        .hint("fix what is shown above, then run the same command again: it continues where it stopped")
+        .hint(
+            "fix what is shown above, then run the same command again: it continues where it \
+             stopped",
+        )
 }
 
 #[cfg(test)]
@@ -137,11 +192,16 @@ mod tests {
         let mut operation = fake_operation(&FakeConnector::new());
         operation.use_journal(dir.path().join("history.jsonl"));
         operation.journal_start().unwrap();
-        let finished = finish_run(&mut operation, &RunRecord::new(RunResult::RolledBack, &HostResults::new()), |_| {
-            let (runs, _) = crate::engine::history::read_runs(&dir.path().join("history.jsonl")).unwrap();
-            assert_eq!(runs[0].end.as_ref().unwrap().result, "rolled back");
-            Err(Error::new(ErrorKind::Unknown, "no master answers"))
-        });
+        let finished = finish_run(
+            &mut operation,
+            &RunRecord::new(RunResult::RolledBack, &HostResults::new()),
+            |_| {
+                let (runs, _) =
+                    crate::engine::history::read_runs(&dir.path().join("history.jsonl")).unwrap();
+                assert_eq!(runs[0].end.as_ref().unwrap().result, "rolled back");
+                Err(Error::new(ErrorKind::Unknown, "no master answers"))
+            },
+        );
         assert_eq!(finished.unwrap_err().kind, ErrorKind::Unknown);
     }
 
@@ -149,10 +209,11 @@ mod tests {
     fn the_verdict_of_the_report_ends_the_command() {
         let finish = |verdict| {
             let report = RunReport { document: None, text: Vec::new(), verdict };
-            let finished =
-                finish_run(&mut fake_operation(&FakeConnector::new()), &RunRecord::new(RunResult::Done, &HostResults::new()), |_| {
-                    Ok(report)
-                });
+            let finished = finish_run(
+                &mut fake_operation(&FakeConnector::new()),
+                &RunRecord::new(RunResult::Done, &HostResults::new()),
+                |_| Ok(report),
+            );
             finished.map_err(|error| error.exit_code())
         };
         assert_eq!((finish(Ok(Vec::new())), finish(Err(interrupted_error()))), (Ok(()), Err(130)));

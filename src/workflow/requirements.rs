@@ -1,4 +1,5 @@
-//! Probes the nodes for the requirements in the manual, and reports those that are not met. The main type is [`RequirementReport`].
+//! Probes the nodes for the requirements in the manual, and reports those that are not met. The
+//! main type is [`RequirementReport`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -36,15 +37,29 @@ pub struct RequirementReport {
 type PortsBySource = BTreeMap<String, Vec<(Ipv4Addr, u16)>>;
 
 impl RequirementReport {
-    /// Checks the nodes that the plan changes or refuses. Every result is only a warning if the cluster exists already.
-    pub fn collect(operation: &mut Operation, state: &ClusterState, plan: &ClusterPlan, accepted: &[CheckName]) -> Self {
+    /// Checks the nodes that the plan changes or refuses. Every result is only a warning if the
+    /// cluster exists already.
+    pub fn collect(
+        operation: &mut Operation,
+        state: &ClusterState,
+        plan: &ClusterPlan,
+        accepted: &[CheckName],
+    ) -> Self {
         let cluster = operation.cluster;
-        let affected = plan.hosts.iter().filter(|host| host.actions().next().is_some() || host.first_refusal().is_some());
+        let affected = plan
+            .hosts
+            .iter()
+            .filter(|host| host.actions().next().is_some() || host.first_refusal().is_some());
         let affected: BTreeSet<String> = affected.map(|host| host.node.clone()).collect();
         let mut unmet = Vec::new();
         let mut clock_offsets = BTreeMap::new();
-        for (name, answer) in operation.fleet.query_hosts(&affected, |node, transport| probe_node(cluster, node, transport)) {
-            let (Some(node), Some(facts)) = (cluster.node(&name), facts_of(state, &name)) else { continue };
+        for (name, answer) in operation
+            .fleet
+            .query_hosts(&affected, |node, transport| probe_node(cluster, node, transport))
+        {
+            let (Some(node), Some(facts)) = (cluster.node(&name), facts_of(state, &name)) else {
+                continue;
+            };
             match answer {
                 Ok((probed, clock_offset)) => {
                     unmet.extend(requirements::check_node(cluster, node, &facts.system, &probed));
@@ -57,7 +72,9 @@ impl RequirementReport {
         let [ports, postponed_ports] = ports_to_try(cluster, state, plan);
         unmet.extend(try_ports(operation, &ports));
         let is_new_cluster = state.values().flatten().all(|facts| configured_vip(facts).is_none());
-        unmet.iter_mut().for_each(|requirement| requirement.blocks &= is_new_cluster && !accepted.contains(&requirement.name));
+        unmet.iter_mut().for_each(|requirement| {
+            requirement.blocks &= is_new_cluster && !accepted.contains(&requirement.name)
+        });
         Self { unmet, node_count: affected.len(), postponed_ports }
     }
 
@@ -65,35 +82,51 @@ impl RequirementReport {
     pub fn print(&self, operation: &Operation) {
         if self.unmet.is_empty() && self.node_count > 0 {
             let nodes = format_count(self.node_count, "node");
-            operation
-                .monitor
-                .print_note(&format!("preflight: checked programs, kernel, memory, free space, network and clock of {nodes}: ok"));
+            operation.monitor.print_note(&format!(
+                "preflight: checked programs, kernel, memory, free space, network and clock of \
+                 {nodes}: ok"
+            ));
         }
         print_unmet(operation, &self.unmet);
     }
 
     /// Refuses the run if a requirement blocks it.
     pub fn ensure_met(&self) -> Result<()> {
-        let blocking: Vec<&UnmetRequirement> = self.unmet.iter().filter(|requirement| requirement.blocks).collect();
+        let blocking: Vec<&UnmetRequirement> =
+            self.unmet.iter().filter(|requirement| requirement.blocks).collect();
         if blocking.is_empty() {
             return Ok(());
         }
-        let reasons: Vec<String> = blocking.iter().map(|unmet| format!("{}: {}", unmet.node, unmet.found)).collect();
-        let flags: BTreeSet<String> = blocking.iter().map(|unmet| format!(" --accept {}", unmet.name)).collect();
-        Err(Error::refused(format!("the nodes do not meet the requirements\n{}", reasons.join("\n")))
-            .hint(format!("fix what is shown above, or add{} to continue anyway", String::from_iter(flags))))
+        let reasons: Vec<String> =
+            blocking.iter().map(|unmet| format!("{}: {}", unmet.node, unmet.found)).collect();
+        let flags: BTreeSet<String> =
+            blocking.iter().map(|unmet| format!(" --accept {}", unmet.name)).collect();
+        Err(Error::refused(format!(
+            "the nodes do not meet the requirements\n{}",
+            reasons.join("\n")
+        ))
+        .hint(format!(
+            "fix what is shown above, or add{} to continue anyway",
+            String::from_iter(flags)
+        )))
     }
 
-    /// Tries the ports that the run has opened in a firewall, and warns about those that are still blocked.
+    /// Tries the ports that the run has opened in a firewall, and warns about those that are still
+    /// blocked.
     pub fn check_opened_ports(&self, operation: &mut Operation) {
-        let unmet = try_ports(operation, &self.postponed_ports).into_iter().map(|unmet| UnmetRequirement { blocks: false, ..unmet });
+        let unmet = try_ports(operation, &self.postponed_ports)
+            .into_iter()
+            .map(|unmet| UnmetRequirement { blocks: false, ..unmet });
         print_unmet(operation, &unmet.collect::<Vec<_>>());
     }
 }
 
 fn print_unmet(operation: &Operation, unmet: &[UnmetRequirement]) {
     for UnmetRequirement { name, node, found, fix, blocks } in unmet {
-        operation.monitor.print_note(&format!("{}: {node}: {found} [{name}]", if *blocks { "failed" } else { "warning" }));
+        operation.monitor.print_note(&format!(
+            "{}: {node}: {found} [{name}]",
+            if *blocks { "failed" } else { "warning" }
+        ));
         operation.monitor.print_note(&format!("  fix: {fix}"));
     }
 }
@@ -105,18 +138,27 @@ fn probe_node(
     transport: &mut dyn Transport,
 ) -> std::result::Result<(RequirementFacts, RangeInclusive<f64>), String> {
     let needs_modules = node.has_role(NodeRole::Master) || !node.mounts.is_empty();
-    let probe = requirements_probe(requirements::route_destinations(cluster, node).map(|other| other.address), needs_modules);
+    let probe = requirements_probe(
+        requirements::route_destinations(cluster, node).map(|other| other.address),
+        needs_modules,
+    );
     let sent_at = unix_time_now();
     let facts = run_probe(node, transport, probe, PROBE_TIMEOUT, parse_requirements)?;
     let offset = facts.clock - unix_time_now()..=facts.clock + 1.0 - sent_at;
     Ok((facts, offset))
 }
 
-/// Returns the ports to try before the run and after it. Only connections from or to a node that gets packages or firewall rules are
-/// tried. A DRBD that is up is left alone, because it would take the attempt for its peer.
+/// Returns the ports to try before the run and after it. Only connections from or to a node that
+/// gets packages or firewall rules are tried. A DRBD that is up is left alone, because it would
+/// take the attempt for its peer.
 fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> [PortsBySource; 2] {
-    let nodes_with_work =
-        |step| plan.hosts.iter().filter(|host| host.has_work_in_step(step)).map(|host| &host.node).collect::<BTreeSet<_>>();
+    let nodes_with_work = |step| {
+        plan.hosts
+            .iter()
+            .filter(|host| host.has_work_in_step(step))
+            .map(|host| &host.node)
+            .collect::<BTreeSet<_>>()
+    };
     let new = nodes_with_work("packages");
     let opening = nodes_with_work("firewall");
     let [mut before, mut after] = [PortsBySource::new(), PortsBySource::new()];
@@ -124,12 +166,16 @@ fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> 
         for (target, port) in requirements::port_destinations(cluster, source) {
             let Some(facts) = facts_of(state, &target.name) else { continue };
             let is_postponed = opening.contains(&target.name);
-            let is_running_drbd = port == cluster.drbd.port && (is_postponed || facts.drbd.resource(cluster).is_some());
+            let is_running_drbd = port == cluster.drbd.port
+                && (is_postponed || facts.drbd.resource(cluster).is_some());
             // A node that this run leaves out may still need its firewall opened.
-            let is_relevant =
-                plan.host(&target.name).is_some() && (is_postponed || new.contains(&source.name) || new.contains(&target.name));
+            let is_relevant = plan.host(&target.name).is_some()
+                && (is_postponed || new.contains(&source.name) || new.contains(&target.name));
             if is_relevant && !is_running_drbd {
-                if is_postponed { &mut after } else { &mut before }.entry(source.name.clone()).or_default().push((target.address, port));
+                if is_postponed { &mut after } else { &mut before }
+                    .entry(source.name.clone())
+                    .or_default()
+                    .push((target.address, port));
             }
         }
     }
@@ -137,12 +183,24 @@ fn ports_to_try(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> 
 }
 
 fn try_ports(operation: &mut Operation, ports: &PortsBySource) -> Vec<UnmetRequirement> {
-    let answers = operation.fleet.query_hosts(&ports.keys().cloned().collect(), |node, transport| {
-        let targets = ports.get(&node.name).map(Vec::as_slice).unwrap_or_default();
-        let attempts = run_probe(node, transport, reachability_probe(targets), reachability_timeout(targets.len()), parse_reachability)?;
-        Ok(requirements::check_ports(node, &attempts))
-    });
-    answers.into_iter().filter_map(|(name, answer)| answer.unwrap_or_else(|reason| Some(probe_failure(&name, &reason)))).collect()
+    let answers =
+        operation.fleet.query_hosts(&ports.keys().cloned().collect(), |node, transport| {
+            let targets = ports.get(&node.name).map(Vec::as_slice).unwrap_or_default();
+            let attempts = run_probe(
+                node,
+                transport,
+                reachability_probe(targets),
+                reachability_timeout(targets.len()),
+                parse_reachability,
+            )?;
+            Ok(requirements::check_ports(node, &attempts))
+        });
+    answers
+        .into_iter()
+        .filter_map(|(name, answer)| {
+            answer.unwrap_or_else(|reason| Some(probe_failure(&name, &reason)))
+        })
+        .collect()
 }
 
 fn run_probe<T>(
@@ -152,11 +210,15 @@ fn run_probe<T>(
     timeout: Duration,
     parse: fn(&str) -> std::result::Result<T, FactError>,
 ) -> std::result::Result<T, String> {
-    let output = run_probes(node, transport, &[probe], timeout)?.into_values().next().ok_or("no answer")?;
+    let output =
+        run_probes(node, transport, &[probe], timeout)?.into_values().next().ok_or("no answer")?;
     parse(&output.text).map_err(|error| error.to_string())
 }
 
 fn probe_failure(node: &str, reason: &str) -> UnmetRequirement {
     let found = format!("its requirements could not be checked: {reason}");
-    UnmetRequirement { blocks: true, ..UnmetRequirement::warning(CheckName::Programs, node, found, "run the command again") }
+    UnmetRequirement {
+        blocks: true,
+        ..UnmetRequirement::warning(CheckName::Programs, node, found, "run the command again")
+    }
 }

@@ -1,4 +1,5 @@
-//! Test helpers for commands that run against in-memory nodes, and replies of fake MooseFS daemons. Start with [`fake_operation`].
+//! Test helpers for commands that run against in-memory nodes, and replies of fake MooseFS daemons.
+//! Start with [`fake_operation`].
 
 use std::sync::Arc;
 
@@ -29,8 +30,8 @@ pub fn connected_fake_operation(nodes: &FakeConnector) -> Operation<'static> {
     operation
 }
 
-/// Splits `requests` into MooseFS protocol frames and returns the framed replies. `respond` maps a command and its payload to the reply's
-/// payload.
+/// Splits `requests` into MooseFS protocol frames and returns the framed replies. `respond` maps a
+/// command and its payload to the reply's payload.
 pub fn respond_to_frames(requests: &[u8], respond: impl Fn(u32, &[u8]) -> Vec<u8>) -> Vec<u8> {
     let mut rest = requests;
     let mut out = Vec::new();
@@ -59,10 +60,20 @@ pub fn registration_reply(command: u32, payload: &[u8]) -> Vec<u8> {
 
 /// Returns the reply of a master or chunkserver to this command and payload from the named capture.
 pub fn captured_reply(capture_name: &str, command: u32, payload: &[u8]) -> Vec<u8> {
-    let path = format!("{}/tests/fixtures/wire/3.0.117/{capture_name}.json", env!("CARGO_MANIFEST_DIR"));
-    let capture: serde_json::Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let path =
+        format!("{}/tests/fixtures/wire/3.0.117/{capture_name}.json", env!("CARGO_MANIFEST_DIR"));
+    let capture: serde_json::Value =
+        serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let hex: String = payload.iter().map(|b| format!("{b:02x}")).collect();
-    let found = capture["messages"].as_array().unwrap().iter().find(|m| m["command"] == command && m["payload"] == hex).unwrap();
+    let found = capture["messages"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|m| m["command"] == command && m["payload"] == hex)
+        .unwrap();
     let data = found["data"].as_str().unwrap();
-    (0..data.len()).step_by(2).map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap()).collect()
+    (0..data.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap())
+        .collect()
 }

@@ -1,6 +1,6 @@
-//! A cluster that exists only in memory. Its nodes answer surveys, keep the files that are written, and simulate the commands of a
-//! switchover, a stop and the growth of the volume. Its master replays captured messages of MooseFS 3.0.117. The entry point is
-//! [`fake_cluster`].
+//! A cluster that exists only in memory. Its nodes answer surveys, keep the files that are written,
+//! and simulate the commands of a switchover, a stop and the growth of the volume. Its master
+//! replays captured messages of MooseFS 3.0.117. The entry point is [`fake_cluster`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -34,8 +34,10 @@ nodes:
 /// An inventory line for an unreachable chunkserver, to be appended to [`INVENTORY`].
 pub const DEAD_CHUNKSERVER: &str = "  dead: {address: 10.45.0.9, roles: [chunkserver]}\n";
 
-/// The header of saved metadata as a hex dump: the format, version 1, and the id that the captured master reports.
-const METADATA_HEADER: &str = " 4d 46 53 4d 20 32 2e 30 00 00 00 00 00 00 00 01\n 44 50 91 34 0b 49 52 09\n";
+/// The header of saved metadata as a hex dump: the format, version 1, and the id that the captured
+/// master reports.
+const METADATA_HEADER: &str =
+    " 4d 46 53 4d 20 32 2e 30 00 00 00 00 00 00 00 01\n 44 50 91 34 0b 49 52 09\n";
 const BLOCK_PROBE_OUTPUT: &str = include_str!("../fixtures/block/drbd-up.txt");
 const CAPTURED_MESSAGES: &str = include_str!("../fixtures/wire/3.0.117/healthy.json");
 
@@ -52,7 +54,8 @@ const JOURNAL: &str = r#"
 struct FakeClusterState {
     /// Whether another operator provisioned the cluster with a newer mfsctl.
     newer: bool,
-    /// The DRBD disk state of `m2` while `m1` is a replacement machine. `None` in all other scenarios.
+    /// The DRBD disk state of `m2` while `m1` is a replacement machine. `None` in all other
+    /// scenarios.
     survivor_disk_state: Option<String>,
     /// Whether the standby reports that it is warm.
     is_warm: bool,
@@ -63,7 +66,8 @@ struct FakeClusterState {
     unmounted: bool,
     stopped: BTreeSet<(&'static str, String)>,
     files: BTreeMap<(&'static str, String), (String, Vec<u8>)>,
-    /// The size in bytes of each master's logical volume. The next two fields are the sizes of the DRBD device and of the file system.
+    /// The size in bytes of each master's logical volume. The next two fields are the sizes of the
+    /// DRBD device and of the file system.
     volumes: BTreeMap<&'static str, u64>,
     device: u64,
     filesystem: u64,
@@ -79,16 +83,20 @@ const NODES: [(&str, &str); 7] = [
     ("k1", "10.45.0.7"),
 ];
 
-/// Builds the connector of a fake cluster. With an empty `scenario` the cluster is healthy and `m1` serves. The other scenarios are:
+/// Builds the connector of a fake cluster. With an empty `scenario` the cluster is healthy and `m1`
+/// serves. The other scenarios are:
 /// - `newer`: another operator provisioned the cluster with a newer mfsctl;
 /// - `labelled`: its files need chunkservers with the label A, which was set by hand;
 /// - `slow`: `m1` demotes so slowly that `m2` takes over only while the switchover is being undone;
 /// - `warm`: the standby has the metadata in memory;
 /// - `reboot [VARIANT]`: the nodes can reboot, as [`super::reboot::simulate_reboots`] describes;
 /// - `idle`: neither master serves;
-/// - `overtaken`: an earlier switchover completes between the preflight checks and the first step of this one;
-/// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs 2048 KiB, and FREE KiB are free;
-/// - `replaced DISK HOLDER`: `m1` is a new machine and `m2` does not serve; its DRBD disk state is DISK, and the witnesses name HOLDER.
+/// - `overtaken`: an earlier switchover completes between the preflight checks and the first step
+///   of this one;
+/// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs
+///   2048 KiB, and FREE KiB are free;
+/// - `replaced DISK HOLDER`: `m1` is a new machine and `m2` does not serve; its DRBD disk state is
+///   DISK, and the witnesses name HOLDER.
 pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let words: Vec<&str> = scenario.split(' ').collect();
     let newer = words[0] == "newer";
@@ -100,8 +108,12 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
     let state = Arc::new(Mutex::new(FakeClusterState {
         newer,
-        active: Some("m1")
-            .filter(|_| words[0].is_empty() || newer || labelled || matches!(words[0], "slow" | "overtaken" | "warm" | "reboot")),
+        active: Some("m1").filter(|_| {
+            words[0].is_empty()
+                || newer
+                || labelled
+                || matches!(words[0], "slow" | "overtaken" | "warm" | "reboot")
+        }),
         survivor_disk_state,
         is_warm: words[0] == "warm",
         is_split: words[0] == "unmountable",
@@ -110,11 +122,24 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         stopped: BTreeSet::new(),
         files: NODES
             .iter()
-            .map(|(node, _)| ((*node, "/etc/hosts".to_owned()), ("644".to_owned(), b"127.0.0.1 localhost\n".to_vec())))
-            .chain(scripts.iter().map(|node| ((*node, "/usr/local/sbin/mfs-ha".to_owned()), ("755".to_owned(), NEWER_HA_SCRIPT.to_vec()))))
-            .chain(
-                labels.iter().map(|node| ((*node, "/etc/mfs/mfschunkserver.cfg".to_owned()), ("640".to_owned(), LABELLED_CONFIG.to_vec()))),
-            )
+            .map(|(node, _)| {
+                (
+                    (*node, "/etc/hosts".to_owned()),
+                    ("644".to_owned(), b"127.0.0.1 localhost\n".to_vec()),
+                )
+            })
+            .chain(scripts.iter().map(|node| {
+                (
+                    (*node, "/usr/local/sbin/mfs-ha".to_owned()),
+                    ("755".to_owned(), NEWER_HA_SCRIPT.to_vec()),
+                )
+            }))
+            .chain(labels.iter().map(|node| {
+                (
+                    (*node, "/etc/mfs/mfschunkserver.cfg".to_owned()),
+                    ("640".to_owned(), LABELLED_CONFIG.to_vec()),
+                )
+            }))
             .collect(),
         volumes: [("m1", volume), ("m2", volume)].into(),
         device: volume - 53_248,
@@ -126,9 +151,19 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         host.set_hold_result(Ok("held".to_owned()));
         let shared_state = Arc::clone(&state);
         let serving = Arc::clone(&state);
-        host.set_default_reply(FakeReply::from_fn(move |request| shared_state.lock().unwrap().handle_request(node, address, request)));
-        host.on_command("mfs-ha votes", FakeReply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
-        host.on(|request| request.argv.iter().any(|word| word == "probe-address"), FakeReply::ok("done\n"));
+        host.set_default_reply(FakeReply::from_fn(move |request| {
+            shared_state.lock().unwrap().handle_request(node, address, request)
+        }));
+        host.on_command(
+            "mfs-ha votes",
+            FakeReply::ok(
+                ["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat(),
+            ),
+        );
+        host.on(
+            |request| request.argv.iter().any(|word| word == "probe-address"),
+            FakeReply::ok("done\n"),
+        );
         if words[0] == "reboot" {
             super::reboot::simulate_reboots(&host, node, words.get(1).copied().unwrap_or_default());
         }
@@ -139,7 +174,10 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
                 FakeReply::ok(format!("room=2048 {}\n", words[1])),
             );
         }
-        host.on_command("mfsctl-probe", FakeReply::ok("").with_delay(std::time::Duration::from_millis(200)));
+        host.on_command(
+            "mfsctl-probe",
+            FakeReply::ok("").with_delay(std::time::Duration::from_millis(200)),
+        );
         host.serve_tcp(9421, move |requests| match serving.lock().unwrap().active == Some(node) {
             true if labelled => add_label_to_storage_class(replay_captured_responses(requests)),
             true => replay_captured_responses(requests),
@@ -151,47 +189,76 @@ pub fn fake_cluster(scenario: &str) -> FakeConnector {
         let state = Arc::clone(&state);
         let has_moved = move |_: &CommandRequest| {
             state.lock().unwrap().active = Some("m2");
-            fake_output(CommandExit::Code(1), b"yield: refused: this node is Secondary, not Primary".to_vec(), Vec::new())
+            fake_output(
+                CommandExit::Code(1),
+                b"yield: refused: this node is Secondary, not Primary".to_vec(),
+                Vec::new(),
+            )
         };
-        fake.host("m1").on(|request| request.argv.iter().any(|word| word == "yield"), FakeReply::from_fn(has_moved));
+        fake.host("m1").on(
+            |request| request.argv.iter().any(|word| word == "yield"),
+            FakeReply::from_fn(has_moved),
+        );
     }
     if words[0] == "slow" {
-        let fails = |reason: &str| fake_output(CommandExit::Code(3), reason.as_bytes().to_vec(), Vec::new());
-        let has_word = |word_to_find: &'static str| move |request: &CommandRequest| request.argv.iter().any(|word| word == word_to_find);
+        let fails = |reason: &str| {
+            fake_output(CommandExit::Code(3), reason.as_bytes().to_vec(), Vec::new())
+        };
+        let has_word = |word_to_find: &'static str| {
+            move |request: &CommandRequest| request.argv.iter().any(|word| word == word_to_find)
+        };
         fake.host("m1").on(has_word("let-go"), FakeReply::ok(""));
-        fake.host("m2").on(has_word("primary"), FakeReply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")));
+        fake.host("m2").on(
+            has_word("primary"),
+            FakeReply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")),
+        );
         let takes_over = move |_: &CommandRequest| {
             state.lock().unwrap().active = Some("m2");
             fails("m2 is Primary")
         };
         fake.host("m1").on(has_word("serving"), FakeReply::from_fn(takes_over));
     }
-    fake.host("dead").set_down(Some(RemoteError::Unreachable { node: "dead".to_owned(), reason: "no route to host".to_owned() }));
+    fake.host("dead").set_down(Some(RemoteError::Unreachable {
+        node: "dead".to_owned(),
+        reason: "no route to host".to_owned(),
+    }));
     fake
 }
 
-/// Returns what `mfs-ha side` of an earlier release prints on `node`: `m1` has its metadata, and the volume of `m2` could not be mounted.
+/// Returns what `mfs-ha side` of an earlier release prints on `node`: `m1` has its metadata, and
+/// the volume of `m2` could not be mounted.
 fn split_brain_side_output(node: &str) -> String {
     if node == "m1" {
         return include_str!("../fixtures/ha/side-split-m1.txt").to_owned();
     }
-    let (state, _) = include_str!("../fixtures/ha/side-split-m2.txt").split_once("\nread=").unwrap();
+    let (state, _) =
+        include_str!("../fixtures/ha/side-split-m2.txt").split_once("\nread=").unwrap();
     format!("{state}\nunread=the volume cannot be read: mount did not end within 60 s\n")
 }
 
-/// Lists the requests that were sent, node by node and in their order. Scripts are shortened to their first words.
+/// Lists the requests that were sent, node by node and in their order. Scripts are shortened to
+/// their first words.
 pub fn format_sent_requests(fake: &FakeConnector) -> String {
     let mut lines = String::new();
     for (node, _) in NODES {
         for call in fake.host(node).history() {
             let line = match call {
-                RecordedCall::Run(request) if request.argv.iter().any(|word| word == "mfsctl-probe") => continue,
+                RecordedCall::Run(request)
+                    if request.argv.iter().any(|word| word == "mfsctl-probe") =>
+                {
+                    continue;
+                }
                 RecordedCall::Run(request) => match parse_survey_probes(&request) {
                     probes if probes.is_empty() => format!("run {}", abbreviate_command(&request)),
-                    probes => format!("ask {}", probes.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")),
+                    probes => format!(
+                        "ask {}",
+                        probes.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")
+                    ),
                 },
                 RecordedCall::Hold(request) => format!("hold {}", abbreviate_command(&request)),
-                RecordedCall::SendLine(line) => format!("tell {}", line.split(r#","run":"#).next().unwrap_or_default()),
+                RecordedCall::SendLine(line) => {
+                    format!("tell {}", line.split(r#","run":"#).next().unwrap_or_default())
+                }
                 RecordedCall::Stream(request) => format!("stream {}", abbreviate_command(&request)),
                 RecordedCall::Tcp(address, port) => format!("tcp {address}:{port}"),
                 RecordedCall::Connect | RecordedCall::Close => continue,
@@ -206,7 +273,8 @@ pub fn format_sent_requests(fake: &FakeConnector) -> String {
     lines + &"dead: connect\n".repeat(fake.host("dead").connection_count())
 }
 
-/// Formats the argv of a request on one line. Each argument is cut at its first line break or after 70 characters.
+/// Formats the argv of a request on one line. Each argument is cut at its first line break or after
+/// 70 characters.
 fn abbreviate_command(request: &CommandRequest) -> String {
     let word = |word: &String| {
         let first = word.lines().next().unwrap_or_default();
@@ -216,17 +284,22 @@ fn abbreviate_command(request: &CommandRequest) -> String {
     request.argv.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the name and the script of each probe in a survey request. The list is empty for any other request.
+/// Returns the name and the script of each probe in a survey request. The list is empty for any
+/// other request.
 fn parse_survey_probes(request: &CommandRequest) -> Vec<(String, String)> {
     let text = String::from_utf8_lossy(&request.stdin);
     let parse_probe = |part: &str| {
         let (name, rest) = part.split_once(" begin '")?.1.split_once('\n')?;
-        Some((name.to_owned(), rest.strip_prefix("q() {\n")?.split("\n}\nq </dev/null").next()?.to_owned()))
+        Some((
+            name.to_owned(),
+            rest.strip_prefix("q() {\n")?.split("\n}\nq </dev/null").next()?.to_owned(),
+        ))
     };
     text.split("echo '@").skip(1).filter_map(parse_probe).collect()
 }
 
-/// Returns the captured responses to the MooseFS protocol messages in `requests`, or no bytes at all if one of them was not captured.
+/// Returns the captured responses to the MooseFS protocol messages in `requests`, or no bytes at
+/// all if one of them was not captured.
 fn replay_captured_responses(requests: &[u8]) -> Vec<u8> {
     let capture: serde_json::Value = serde_json::from_str(CAPTURED_MESSAGES).unwrap();
     let mut rest = requests;
@@ -236,11 +309,17 @@ fn replay_captured_responses(requests: &[u8]) -> Vec<u8> {
         let length = u32::from_be_bytes([*e, *f, *g, *h]);
         let (payload, next) = after.split_at(length as usize);
         let hex: String = payload.iter().map(|b| format!("{b:02x}")).collect();
-        let message = capture["messages"].as_array().unwrap().iter().find(|m| m["command"] == command && m["payload"] == hex);
+        let message = capture["messages"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|m| m["command"] == command && m["payload"] == hex);
         let Some(data) = message.and_then(|m| m["data"].as_str()) else { return Vec::new() };
         out.extend((command + 1).to_be_bytes());
         out.extend(u32::try_from(data.len() / 2).unwrap().to_be_bytes());
-        out.extend((0..data.len()).step_by(2).map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap()));
+        out.extend(
+            (0..data.len()).step_by(2).map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap()),
+        );
         rest = next;
     }
     out
@@ -254,8 +333,10 @@ fn add_label_to_storage_class(mut responses: Vec<u8>) -> Vec<u8> {
         let command = number(at);
         let length = number(at + 4) as usize;
         if command == 543 {
-            let class = at + responses[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
-            // After the class's counters and settings, each copy has four label groups and a number.
+            let class =
+                at + responses[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
+            // After the class's counters and settings, each copy has four label groups and a
+            // number.
             (0..6).for_each(|copy| responses[class + 69 + 18 * copy + 3] = 1);
         }
         at += 8 + length;
@@ -264,15 +345,25 @@ fn add_label_to_storage_class(mut responses: Vec<u8>) -> Vec<u8> {
 }
 
 impl FakeClusterState {
-    /// Answers the probes of a survey, or else applies the command to the state. The exit status is always 0.
-    fn handle_request(&mut self, node: &'static str, address: &str, request: &CommandRequest) -> CommandOutput {
+    /// Answers the probes of a survey, or else applies the command to the state. The exit status is
+    /// always 0.
+    fn handle_request(
+        &mut self,
+        node: &'static str,
+        address: &str,
+        request: &CommandRequest,
+    ) -> CommandOutput {
         let probes = parse_survey_probes(request);
         if probes.is_empty() {
             self.apply_command(node, request);
             return fake_output(CommandExit::Code(0), Vec::new(), Vec::new());
         }
         let text = String::from_utf8_lossy(&request.stdin).into_owned();
-        let nonce = text.split("echo '@").nth(1).and_then(|part| part.split(' ').next()).unwrap_or_default();
+        let nonce = text
+            .split("echo '@")
+            .nth(1)
+            .and_then(|part| part.split(' ').next())
+            .unwrap_or_default();
         let mut out = Vec::new();
         for (name, script) in probes {
             out.extend(format!("@{nonce} begin {name}\n").into_bytes());
@@ -282,11 +373,14 @@ impl FakeClusterState {
         fake_output(CommandExit::Code(0), out, Vec::new())
     }
 
-    /// Applies the effect of a command to the state. A guarded command is a shell script that contains the command as text.
+    /// Applies the effect of a command to the state. A guarded command is a shell script that
+    /// contains the command as text.
     fn apply_command(&mut self, node: &'static str, request: &CommandRequest) {
         let line = shell::shell_join(&request.argv);
         let words = match request.argv.get(2) {
-            Some(script) if request.argv.len() == 3 && script.contains("status=$?") => shlex::split(script).unwrap_or_default(),
+            Some(script) if request.argv.len() == 3 && script.contains("status=$?") => {
+                shlex::split(script).unwrap_or_default()
+            }
             _ => request.argv.clone(),
         };
         let after = |word: &str| words.iter().position(|w| w == word).map(|at| &words[at + 1..]);
@@ -295,12 +389,16 @@ impl FakeClusterState {
             let mut content = request.stdin.as_slice();
             while let [path, mode, _, _, length, _, _, marks, rest @ ..] = words {
                 let (file_content, next) = content.split_at(length.parse().unwrap());
-                self.files.insert((node, path.clone()), (mode.trim_start_matches('0').to_owned(), file_content.to_vec()));
+                self.files.insert(
+                    (node, path.clone()),
+                    (mode.trim_start_matches('0').to_owned(), file_content.to_vec()),
+                );
                 words = &rest[marks.parse().unwrap()..];
                 content = next;
             }
         } else if words.iter().any(|word| word == HA_PROGRAM) {
-            self.files.insert((node, HA_PROGRAM.to_owned()), ("755".to_owned(), request.stdin.clone()));
+            self.files
+                .insert((node, HA_PROGRAM.to_owned()), ("755".to_owned(), request.stdin.clone()));
         } else if words.iter().any(|word| word == "stand") {
             self.active = Some(node);
         } else if line.contains("mfs-ha let-go") {
@@ -308,9 +406,14 @@ impl FakeClusterState {
         } else if line.contains("stay-down") && !line.contains("await") {
             self.down.insert(node);
             self.active = self.active.filter(|active| *active != node);
-        } else if let Some([_, unit, process]) = words.windows(3).find(|w| w[1].ends_with(".service") && w[2].starts_with("mfs")) {
+        } else if let Some([_, unit, process]) =
+            words.windows(3).find(|w| w[1].ends_with(".service") && w[2].starts_with("mfs"))
+        {
             self.stopped.extend([(node, unit.clone()), (node, process.clone())]);
-        } else if let Some(["/mnt/mfs", ..]) = after("mfsctl").map(|rest| rest.iter().map(String::as_str).collect::<Vec<_>>()).as_deref() {
+        } else if let Some(["/mnt/mfs", ..]) = after("mfsctl")
+            .map(|rest| rest.iter().map(String::as_str).collect::<Vec<_>>())
+            .as_deref()
+        {
             self.unmounted = true;
         } else if let Some([size, ..]) = after("-L") {
             self.volumes.insert(node, size.trim_end_matches('b').parse().unwrap());
@@ -321,22 +424,36 @@ impl FakeClusterState {
         }
     }
 
-    /// Returns what the probe `name` with this script prints on `node`. An unknown probe prints nothing.
+    /// Returns what the probe `name` with this script prints on `node`. An unknown probe prints
+    /// nothing.
     fn probe_output(&self, node: &'static str, address: &str, name: &str, script: &str) -> Vec<u8> {
         let master = node.starts_with('m');
         let active = self.active == Some(node);
         let runs = |process: &str| !self.stopped.contains(&(node, process.to_owned()));
         let text = match name {
             "files" => return self.files_probe_output(node, script),
-            "units" => script.split("NeedDaemonReload -- ").nth(1).and_then(shlex::split).unwrap_or_default().iter().fold(
-                String::new(),
-                |text, unit| {
+            "units" => script
+                .split("NeedDaemonReload -- ")
+                .nth(1)
+                .and_then(shlex::split)
+                .unwrap_or_default()
+                .iter()
+                .fold(String::new(), |text, unit| {
                     let active = if runs(unit) { "active" } else { "inactive" };
-                    text + &format!("Id={unit}\nLoadState=loaded\nActiveState={active}\nUnitFileState=enabled\nNeedDaemonReload=no\n\n")
-                },
-            ),
+                    text + &format!(
+                        "Id={unit}\n\
+                         LoadState=loaded\n\
+                         ActiveState={active}\n\
+                         UnitFileState=enabled\n\
+                         NeedDaemonReload=no\n\n"
+                    )
+                }),
             "packages" => {
-                let query = script.lines().find(|line| line.starts_with("dpkg-query")).and_then(shlex::split).unwrap_or_default();
+                let query = script
+                    .lines()
+                    .find(|line| line.starts_with("dpkg-query"))
+                    .and_then(shlex::split)
+                    .unwrap_or_default();
                 query
                     .iter()
                     .skip(4)
@@ -345,17 +462,30 @@ impl FakeClusterState {
                     .collect()
             }
             "system" => {
-                let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs_f64();
+                let now = std::time::SystemTime::now()
+                    .duration_since(std::time::UNIX_EPOCH)
+                    .unwrap()
+                    .as_secs_f64();
                 let free = |path: &str| format!("/dev/x 9000000 1 8000000 1% {path}\n");
                 let volume = if active { free("/data/drbd") } else { String::new() };
                 format!(
-                    "{node}\n{now:.6}\nsystemd\nFilesystem 1024-blocks Used Available Capacity Mounted on\n{}{}{volume}---\n\
-                     MemTotal: 2000000 kB\n---\nID=debian\nVERSION_ID=\"12\"\nVERSION_CODENAME=bookworm\n",
+                    "{node}\n\
+                     {now:.6}\n\
+                     systemd\n\
+                     Filesystem 1024-blocks Used Available Capacity Mounted on\n\
+                     {}{}{volume}---\n\
+                     MemTotal: 2000000 kB\n\
+                     ---\n\
+                     ID=debian\n\
+                     VERSION_ID=\"12\"\n\
+                     VERSION_CODENAME=bookworm\n",
                     free("/"),
                     free("/var")
                 )
             }
-            "block" if master => BLOCK_PROBE_OUTPUT.replace("536870912", &self.volumes[node].to_string()),
+            "block" if master => {
+                BLOCK_PROBE_OUTPUT.replace("536870912", &self.volumes[node].to_string())
+            }
             "mounts" => {
                 let mounted = match node {
                     "k1" if !self.unmounted => "mfs#mfsmaster:9421 /mnt/mfs fuse rw 0 0\n",
@@ -366,36 +496,70 @@ impl FakeClusterState {
             }
             "program" => {
                 let installed = self.files.contains_key(&(node, HA_PROGRAM.to_owned()));
-                format!("{}\n{}\n", std::env::consts::ARCH, if installed { node_program::VERSION } else { "" })
+                format!(
+                    "{}\n{}\n",
+                    std::env::consts::ARCH,
+                    if installed { node_program::VERSION } else { "" }
+                )
             }
             "identity" => "---\n---\n".to_owned(),
             "journal" if self.newer => JOURNAL.to_owned(),
-            "holders" => "== links\n== processes\n== users\n== loops\n== swaps\n== mounts\n".to_owned(),
-            "drbd" if self.survivor_disk_state.is_some() && node == "m1" => "@proc\n@sectors\n@backing\nblank\n".to_owned(),
+            "holders" => {
+                "== links\n== processes\n== users\n== loops\n== swaps\n== mounts\n".to_owned()
+            }
+            "drbd" if self.survivor_disk_state.is_some() && node == "m1" => {
+                "@proc\n@sectors\n@backing\nblank\n".to_owned()
+            }
             "drbd" => {
                 let role = |serves: bool| if serves { "Primary" } else { "Secondary" };
                 let roles = format!("{}/{}", role(active), role(!active && self.active.is_some()));
                 let line = match &self.survivor_disk_state {
-                    Some(disk) => format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown"),
-                    None if self.is_split => "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown".to_owned(),
+                    Some(disk) => {
+                        format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown")
+                    }
+                    None if self.is_split => {
+                        "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown".to_owned()
+                    }
                     None => format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate"),
                 };
                 format!(
-                    "@proc\nversion: 8.4.11 (api:1/proto:86-101)\n 0: {line} C r-----\n    ns:0 nr:0 dw:0 dr:0 al:0 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0\n@sectors\n{}\n@backing\ndrbd\n",
+                    "@proc\n\
+                     version: 8.4.11 (api:1/proto:86-101)\n 0: {line} C r-----\n    ns:0 nr:0 dw:0 \
+                     dr:0 al:0 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0\n\
+                     @sectors\n\
+                     {}\n\
+                     @backing\n\
+                     drbd\n",
                     self.volumes[node] / 512
                 )
             }
             "network" => {
-                let vip = if active { "2: eth0 inet 10.45.0.47/24 scope global eth0\n" } else { "" };
+                let vip =
+                    if active { "2: eth0 inet 10.45.0.47/24 scope global eth0\n" } else { "" };
                 format!("2: eth0 inet {address}/24 scope global eth0\n{vip}---\nss\n")
             }
-            "takeover" if self.down.contains(node) => "health 1\ndown 1700000000 test\nstored whole 99999999 445091340B495209\n".to_owned(),
-            "takeover" if self.is_warm && !active => {
-                "ready 5\nwish backup\nhealth 0\nwarm state=warm\nwarm updated_at=4998\nwarm load_ms=13000\nwarm-read-at 5000\n".to_owned()
-            }
-            "takeover" => format!("ready 5\nwish {}\nhealth 0\nwhy ok\n", if active { "master" } else { "backup" }),
+            "takeover" if self.down.contains(node) => "health 1\n\
+                                                       down 1700000000 test\n\
+                                                       stored whole 99999999 445091340B495209\n"
+                .to_owned(),
+            "takeover" if self.is_warm && !active => "ready 5\n\
+                                                      wish backup\n\
+                                                      health 0\n\
+                                                      warm state=warm\n\
+                                                      warm updated_at=4998\n\
+                                                      warm load_ms=13000\n\
+                                                      warm-read-at 5000\n"
+                .to_owned(),
+            "takeover" => format!(
+                "ready 5\nwish {}\nhealth 0\nwhy ok\n",
+                if active { "master" } else { "backup" }
+            ),
             "growth" => {
-                let mounted = if active { format!("filesystem 4096 {}\n", self.filesystem / 4096) } else { String::new() };
+                let mounted = if active {
+                    format!("filesystem 4096 {}\n", self.filesystem / 4096)
+                } else {
+                    String::new()
+                };
                 format!("volume {}\ndevice {}\n{mounted}", self.volumes[node], self.device)
             }
             "moosefs" => {
@@ -405,14 +569,19 @@ impl FakeClusterState {
                     "l1" => "mfsmetalogger",
                     _ => "",
                 };
-                let process = format!("7 ({processes}) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0\n");
+                let process =
+                    format!("7 ({processes}) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0\n");
                 let process = if processes.is_empty() || !runs(processes) { "" } else { &process };
                 let header = match node {
                     _ if active => format!("/data/drbd/mfs/metadata.mfs.back\n{METADATA_HEADER}"),
                     "l1" => format!("/var/lib/mfs/metadata_ml.mfs.back\n{METADATA_HEADER}"),
                     _ => String::new(),
                 };
-                let answer = if node == "k1" && !self.unmounted { "== answers\n4096|1000|900|/mnt/mfs\n" } else { "" };
+                let answer = if node == "k1" && !self.unmounted {
+                    "== answers\n4096|1000|900|/mnt/mfs\n"
+                } else {
+                    ""
+                };
                 format!("== uptime\n5000.0\n== kernel\n{process}== headers\n{header}{answer}")
             }
             _ => String::new(),
@@ -420,12 +589,24 @@ impl FakeClusterState {
         text.into_bytes()
     }
 
-    /// Returns the output of the `files` probe: the attributes of the requested files that exist, and then their contents.
+    /// Returns the output of the `files` probe: the attributes of the requested files that exist,
+    /// and then their contents.
     fn files_probe_output(&self, node: &'static str, script: &str) -> Vec<u8> {
-        let paths = script.lines().find(|line| line.starts_with("set -- ")).and_then(shlex::split).unwrap_or_default();
-        let existing = || paths.iter().filter_map(|path| self.files.get(&(node, path.clone())).map(|file| (path, file)));
-        let stats: String =
-            existing().map(|(path, (mode, content))| format!("regular file|{mode}|root|root|{}|{path}\n", content.len())).collect();
+        let paths = script
+            .lines()
+            .find(|line| line.starts_with("set -- "))
+            .and_then(shlex::split)
+            .unwrap_or_default();
+        let existing = || {
+            paths
+                .iter()
+                .filter_map(|path| self.files.get(&(node, path.clone())).map(|file| (path, file)))
+        };
+        let stats: String = existing()
+            .map(|(path, (mode, content))| {
+                format!("regular file|{mode}|root|root|{}|{path}\n", content.len())
+            })
+            .collect();
         let mut text = format!("{stats}---\n").into_bytes();
         existing().for_each(|(_, (_, content))| text.extend(content));
         text

@@ -1,4 +1,5 @@
-//! Tests what scripts rely on in every command: a JSON plan says what the table says, and SIGINT gives exit 130 with its document.
+//! Tests what scripts rely on in every command: a JSON plan says what the table says, and SIGINT
+//! gives exit 130 with its document.
 
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -10,30 +11,43 @@ use serde_json::Value;
 
 use super::run_command;
 
-/// A command line for every command that contacts nodes. It is also run with `--dry-run` and with `--yes` if it has those flags.
-const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; doctor --fix; ok-to-stop c1; stop; idle: start; \
-    restart c1; reboot: reboot c1; switchover; failover; failback; drill; grow --size 768MiB; node add k1; node remove c1; disk add c1 /mnt/mfs1; \
-    disk remove c1 /mnt/mfs1; remove-cluster; notify test; ha pause; ha resume; ha status; restore-meta; split-brain show; \
-    unmountable 9999: split-brain resolve --keep m1; rotate-secrets drbd; backup-meta --to backups; maintenance on c1; maintenance off c1; \
-    maintenance show; client list; client mount k1; client umount k1; tenant list; tenant add b; tenant remove a; trash list; \
-    trash restore /a; trash purge /a; trash empty --older-than 1d; file info /a; file check /a; file repair /a; dir info /a; \
-    snapshot create /a; snapshot list; snapshot remove /a; append-chunks /a /b; goal get /a; goal set 2 /a; class list; class create c A; \
-    class set 2 /a; trashtime get /a; trashtime set 1h /a; eattr get /a; eattr set noowner /a; eattr delete noowner /a; quota get; \
-    quota set /a --size 1GiB; quota delete /a; sustained list; upgrade masters; support-bundle; history --from m1; node list; \
-    jobs list; jobs run backup; jobs pause; jobs resume";
+/// A command line for every command that contacts nodes. It is also run with `--dry-run` and with
+/// `--yes` if it has those flags.
+const COMMAND_LINES: &str = "provision --only names; adopt; status; top --once; doctor slow; \
+                             doctor --fix; ok-to-stop c1; stop; idle: start; restart c1; reboot: \
+                             reboot c1; switchover; failover; failback; drill; grow --size 768MiB; \
+                             node add k1; node remove c1; disk add c1 /mnt/mfs1; disk remove c1 \
+                             /mnt/mfs1; remove-cluster; notify test; ha pause; ha resume; ha \
+                             status; restore-meta; split-brain show; unmountable 9999: split-brain \
+                             resolve --keep m1; rotate-secrets drbd; backup-meta --to backups; \
+                             maintenance on c1; maintenance off c1; maintenance show; client list; \
+                             client mount k1; client umount k1; tenant list; tenant add b; tenant \
+                             remove a; trash list; trash restore /a; trash purge /a; trash empty \
+                             --older-than 1d; file info /a; file check /a; file repair /a; dir \
+                             info /a; snapshot create /a; snapshot list; snapshot remove /a; \
+                             append-chunks /a /b; goal get /a; goal set 2 /a; class list; class \
+                             create c A; class set 2 /a; trashtime get /a; trashtime set 1h /a; \
+                             eattr get /a; eattr set noowner /a; eattr delete noowner /a; quota \
+                             get; quota set /a --size 1GiB; quota delete /a; sustained list; \
+                             upgrade masters; support-bundle; history --from m1; node list; jobs \
+                             list; jobs run backup; jobs pause; jobs resume";
 /// The commands that work on the control node alone. They get the signal before they start.
-const LOCAL_COMMAND_LINES: &str = "inventory check; playbook list; lab list; docs install; completions bash; man pages; version";
+const LOCAL_COMMAND_LINES: &str = "inventory check; playbook list; lab list; docs install; \
+                                   completions bash; man pages; version";
 /// The commands with exit codes and formats of their own.
 const EXEMPT_COMMANDS: [&str; 4] = ["exporter", "exec", "ssh", "logs"];
 /// What `notify`, `tenant`, `quota` and `class` need in the inventory.
-const FURTHER_SETTINGS: &str = "notify: {webhook: {url: 'http://10.45.0.9/alerts'}}\ntenants:\n  - {name: a, password: fake-password}\n\
-    exports: [{network: 10.45.0.7, path: /, options: [rw, alldirs, maproot=0, admin]}]\n";
+const FURTHER_SETTINGS: &str = "notify: {webhook: {url: 'http://10.45.0.9/alerts'}}\n\
+                                tenants:\n  - {name: a, password: fake-password}\n\
+                                exports: [{network: 10.45.0.7, path: /, options: [rw, alldirs, \
+                                maproot=0, admin]}]\n";
 
 /// Sends SIGINT to this process, once, and gives it time to react.
 pub fn interrupt_this_process() {
     static SENT: Once = Once::new();
     SENT.call_once(|| {
-        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT).unwrap();
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::INT)
+            .unwrap();
         std::thread::sleep(Duration::from_millis(50));
     });
 }
@@ -53,33 +67,51 @@ fn without_scenario(line: &str) -> &str {
 }
 
 fn accepts(line: &str) -> bool {
-    mfsctl::command::parse_command_line(format!("mfsctl {}", without_scenario(line)).split(' ').map(Into::into)).is_ok()
+    mfsctl::command::parse_command_line(
+        format!("mfsctl {}", without_scenario(line)).split(' ').map(Into::into),
+    )
+    .is_ok()
 }
 
 fn run(line: &str) -> String {
     if line.contains("jobs ") {
-        return super::run_command_on(&format!("{}jobs: {{backup: hourly}}\n", super::cluster::INVENTORY), line);
+        return super::run_command_on(
+            &format!("{}jobs: {{backup: hourly}}\n", super::cluster::INVENTORY),
+            line,
+        );
     }
     match ["notify", "tenant", "quota", "class"].iter().any(|name| line.contains(name)) {
-        true => super::run_command_on(&format!("{}{FURTHER_SETTINGS}", super::cluster::INVENTORY), line),
+        true => {
+            super::run_command_on(&format!("{}{FURTHER_SETTINGS}", super::cluster::INVENTORY), line)
+        }
         false => run_command(line),
     }
 }
 
 /// Returns the standard output in a transcript as JSON, or null if it is not one document.
 fn document_of(transcript: &str) -> Value {
-    serde_json::from_str(transcript.split_once("\n\n").unwrap().1.split_once("\n--- said").unwrap().0).unwrap_or_default()
+    serde_json::from_str(
+        transcript.split_once("\n\n").unwrap().1.split_once("\n--- said").unwrap().0,
+    )
+    .unwrap_or_default()
 }
 
 #[test]
 fn the_table_has_every_command() {
-    let is_listed =
-        |lines: &str, name: &str| lines.split("; ").any(|line| format!("{} ", without_scenario(line)).starts_with(&format!("{name} ")));
+    let is_listed = |lines: &str, name: &str| {
+        lines
+            .split("; ")
+            .any(|line| format!("{} ", without_scenario(line)).starts_with(&format!("{name} ")))
+    };
     for command in Cli::command().get_subcommands() {
         let name = command.get_name();
         if !EXEMPT_COMMANDS.contains(&name) && !is_listed(LOCAL_COMMAND_LINES, name) {
-            let subcommands = command.get_subcommands().map(|subcommand| format!("{name} {}", subcommand.get_name()));
-            subcommands.chain([name.to_owned()]).for_each(|name| assert!(is_listed(COMMAND_LINES, &name), "{name}"));
+            let subcommands = command
+                .get_subcommands()
+                .map(|subcommand| format!("{name} {}", subcommand.get_name()));
+            subcommands
+                .chain([name.to_owned()])
+                .for_each(|name| assert!(is_listed(COMMAND_LINES, &name), "{name}"));
         }
     }
 }
@@ -88,13 +120,19 @@ fn the_table_has_every_command() {
 fn sigint_gives_exit_130_and_the_interrupted_document() {
     let variants = COMMAND_LINES.split("; ").flat_map(|line| {
         let with_flag = |flag| Some(format!("{line} {flag}")).filter(|line| accepts(line));
-        with_flag("--dry-run").into_iter().chain([with_flag("--yes").unwrap_or_else(|| line.to_owned())])
+        with_flag("--dry-run")
+            .into_iter()
+            .chain([with_flag("--yes").unwrap_or_else(|| line.to_owned())])
     });
     let at_first_contact = variants.map(|line| format!("sigint: {}", without_scenario(&line)));
     let mut failures = String::new();
-    for line in at_first_contact.chain(LOCAL_COMMAND_LINES.split("; ").map(|line| format!("early-sigint: {line}"))) {
+    for line in at_first_contact
+        .chain(LOCAL_COMMAND_LINES.split("; ").map(|line| format!("early-sigint: {line}")))
+    {
         let transcript = run(&format!("{line} --format json"));
-        if !transcript.starts_with("exit 130\n") || document_of(&transcript)["error"]["kind"] != "interrupted" {
+        if !transcript.starts_with("exit 130\n")
+            || document_of(&transcript)["error"]["kind"] != "interrupted"
+        {
             failures += &format!("{line}: {transcript:.400}\n");
         }
     }
@@ -106,18 +144,28 @@ fn a_json_plan_says_what_the_table_says() {
     let action = regex::Regex::new(r"(?m)^  \+ [\w-]+: (.*?)( \(only if .*)?$").unwrap();
     let mut failures = String::new();
     let mut compared_actions = 0;
-    for line in COMMAND_LINES.split("; ").map(|line| format!("{line} --dry-run")).filter(|line| accepts(line)) {
+    for line in COMMAND_LINES
+        .split("; ")
+        .map(|line| format!("{line} --dry-run"))
+        .filter(|line| accepts(line))
+    {
         let table = run(&line);
         let json = run(&format!("{line} --format json"));
         let document = document_of(&json).to_string();
-        let titles: Vec<String> = action.captures_iter(&table).map(|found| found[1].replace('"', "\\\"")).collect();
-        let missing: Vec<&String> = titles.iter().filter(|title| !document.contains(*title)).collect();
-        let is_wrongly_empty = document == "null" || (document == "{}" && !table.contains("nothing to do"));
+        let titles: Vec<String> =
+            action.captures_iter(&table).map(|found| found[1].replace('"', "\\\"")).collect();
+        let missing: Vec<&String> =
+            titles.iter().filter(|title| !document.contains(*title)).collect();
+        let is_wrongly_empty =
+            document == "null" || (document == "{}" && !table.contains("nothing to do"));
         if table.lines().next() != json.lines().next() || is_wrongly_empty || !missing.is_empty() {
             failures += &format!("{line}: lacks {missing:?}\n{json:.400}\n");
         }
         compared_actions += titles.len();
     }
     assert!(failures.is_empty() && compared_actions > 50, "{compared_actions} actions\n{failures}");
-    assert_eq!(document_of(&run("restart c1 --dry-run --format json"))["would_do"][0], "c1: chunkserver");
+    assert_eq!(
+        document_of(&run("restart c1 --dry-run --format json"))["would_do"][0],
+        "c1: chunkserver"
+    );
 }

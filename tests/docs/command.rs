@@ -1,8 +1,23 @@
-//! Extracts the command from the remedy of a finding, as an operator would copy it. The entry point is [`extract_remedy_command`].
+//! Extracts the command from the remedy of a finding, as an operator would copy it. The entry point
+//! is [`extract_remedy_command`].
 
-/// The programs with which a command in a remedy may begin. Other words in backquotes are names and values.
-const PROGRAMS: &[&str] =
-    &["mfsctl", "mfs-ha", "systemctl", "drbdadm", "ssh-keygen", "hostnamectl", "ip", "mv", "rm", "chmod", "umount", "mount", "groupadd"];
+/// The programs with which a command in a remedy may begin. Other words in backquotes are names and
+/// values.
+const PROGRAMS: &[&str] = &[
+    "mfsctl",
+    "mfs-ha",
+    "systemctl",
+    "drbdadm",
+    "ssh-keygen",
+    "hostnamectl",
+    "ip",
+    "mv",
+    "rm",
+    "chmod",
+    "umount",
+    "mount",
+    "groupadd",
+];
 /// The beginnings of commands that change nothing.
 const READ_ONLY_COMMANDS: &[&str] = &[
     "mfsctl status",
@@ -17,7 +32,8 @@ const READ_ONLY_COMMANDS: &[&str] = &[
     "systemctl cat",
 ];
 
-/// Returns the first command in backquotes in `remedy` that changes something, or `None` if there is none.
+/// Returns the first command in backquotes in `remedy` that changes something, or `None` if there
+/// is none.
 pub fn extract_remedy_command(remedy: &str) -> Option<&str> {
     let is_read_only = |text: &str| {
         READ_ONLY_COMMANDS.iter().any(|prefix| text.starts_with(prefix))
@@ -25,6 +41,9 @@ pub fn extract_remedy_command(remedy: &str) -> Option<&str> {
             || text.contains("--dry-run")
             || text.ends_with("-- true")
     };
-    let is_command = |text: &&str| text.split_once(' ').is_some_and(|(program, _)| PROGRAMS.contains(&program)) && !is_read_only(text);
+    let is_command = |text: &&str| {
+        text.split_once(' ').is_some_and(|(program, _)| PROGRAMS.contains(&program))
+            && !is_read_only(text)
+    };
     remedy.split('`').skip(1).step_by(2).find(is_command)
 }

@@ -1,4 +1,5 @@
-//! Generates the reference page of inventory keys from the keys that the inventory parser reads. The entry point is [`render_keys_page`].
+//! Generates the reference page of inventory keys from the keys that the inventory parser reads.
+//! The entry point is [`render_keys_page`].
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -25,7 +26,11 @@ pub fn render_keys_page() -> String {
     while let Some(section) = order.get(at).copied() {
         for field in &section.fields {
             for inner in nested_sections(&field.shape) {
-                let whole = if at == 0 { format!("`{}`", field.key) } else { format!("`{}.{}`", section.name, field.key) };
+                let whole = if at == 0 {
+                    format!("`{}`", field.key)
+                } else {
+                    format!("`{}.{}`", section.name, field.key)
+                };
                 used.entry(inner.name).or_default().push(whole);
                 if !order.iter().any(|known| known.name == inner.name) {
                     order.push(inner);
@@ -41,14 +46,22 @@ pub fn render_keys_page() -> String {
         if let Some(places) = used.get(section.name) {
             write!(text, "Used in {}. ", places.join(", ")).unwrap();
         }
-        if let Some((page, _)) = SECTIONS_BY_PAGE.iter().find(|(_, names)| names.split(' ').any(|n| n == section.name)) {
+        if let Some((page, _)) =
+            SECTIONS_BY_PAGE.iter().find(|(_, names)| names.split(' ').any(|n| n == section.name))
+        {
             write!(text, "Explained in [{page}]({page}).").unwrap();
         }
         text.push_str("\n\n| key | value | meaning |\n|---|---|---|\n");
         for field in &section.fields {
             let required_note = if field.required { " (required)" } else { "" };
-            writeln!(text, "| `{}`{required_note} | {} | {} |", field.key, describe_shape(&field.shape), field.about.replace('|', "\\|"))
-                .unwrap();
+            writeln!(
+                text,
+                "| `{}`{required_note} | {} | {} |",
+                field.key,
+                describe_shape(&field.shape),
+                field.about.replace('|', "\\|")
+            )
+            .unwrap();
         }
     }
     text.replace(". \n", ".\n") + "\n"
@@ -73,11 +86,15 @@ fn describe_shape(shape: &ValueShape) -> String {
         ValueShape::Number => "number".to_owned(),
         ValueShape::Duration => "duration".to_owned(),
         ValueShape::Size => "size".to_owned(),
-        ValueShape::OneOf(words) => words.iter().map(|w| format!("`{w}`")).collect::<Vec<_>>().join(", "),
+        ValueShape::OneOf(words) => {
+            words.iter().map(|w| format!("`{w}`")).collect::<Vec<_>>().join(", ")
+        }
         ValueShape::List(item) => format!("list of {}", describe_shape(item)),
         ValueShape::Settings => "`KEY: value`".to_owned(),
         ValueShape::Section(inner) => format!("[{0}](#{0})", inner.name),
         ValueShape::NamedSections(inner) => format!("`NAME:` [{0}](#{0})", inner.name),
-        ValueShape::AnyOf(shapes) => shapes.iter().map(describe_shape).collect::<Vec<_>>().join(" or "),
+        ValueShape::AnyOf(shapes) => {
+            shapes.iter().map(describe_shape).collect::<Vec<_>>().join(" or ")
+        }
     }
 }

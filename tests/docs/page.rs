@@ -1,4 +1,5 @@
-//! Splits a Markdown page into links, headings, commands and inline code. The entry point is [`ParsedPage::read`].
+//! Splits a Markdown page into links, headings, commands and inline code. The entry point is
+//! [`ParsedPage::read`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,8 +33,12 @@ impl ParsedPage {
             match event {
                 Event::Start(Tag::Heading { .. }) => words.clear(),
                 Event::Start(Tag::CodeBlock(_)) => block = Some(String::new()),
-                Event::End(TagEnd::CodeBlock) => page.commands.extend(commands_in_code_block(&block.take().unwrap_or_default())),
-                Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => page.links.push(dest_url.to_string()),
+                Event::End(TagEnd::CodeBlock) => {
+                    page.commands.extend(commands_in_code_block(&block.take().unwrap_or_default()))
+                }
+                Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
+                    page.links.push(dest_url.to_string())
+                }
                 Event::Text(text) => match &mut block {
                     Some(code) => code.push_str(&text),
                     None => words.push_str(&text),
@@ -51,14 +56,22 @@ impl ParsedPage {
     }
 }
 
-/// Returns the lines of a code block that begin with a known program. Continuation lines are joined, and prompts and comments are removed.
+/// Returns the lines of a code block that begin with a known program. Continuation lines are
+/// joined, and prompts and comments are removed.
 fn commands_in_code_block(code: &str) -> Vec<String> {
     let joined = code.replace("\\\n", " ");
     let lines = joined.lines().map(|l| l.trim().trim_start_matches("$ "));
     let programs = ["mfsctl ", "make ", "sudo ", "apt-get ", "dnf ", "cargo "];
     lines
         .filter(|l| programs.iter().any(|p| l.starts_with(p)))
-        .map(|l| l.split(" #").next().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" "))
+        .map(|l| {
+            l.split(" #")
+                .next()
+                .unwrap_or_default()
+                .split_whitespace()
+                .collect::<Vec<_>>()
+                .join(" ")
+        })
         .collect()
 }
 

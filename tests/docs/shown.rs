@@ -1,5 +1,5 @@
-//! Extracts the texts that users see from the source: messages, plans, help, and the output of the scripts on the nodes. The entry point is
-//! [`user_visible_texts`].
+//! Extracts the texts that users see from the source: messages, plans, help, and the output of the
+//! scripts on the nodes. The entry point is [`user_visible_texts`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,16 +9,28 @@ use regex::Regex;
 
 use super::page;
 
-/// Matches Rust's comments, raw strings, plain strings and character literals, the leftmost first. Only plain strings are captured.
-const RUST_LITERAL_PATTERN: &str = r####"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|r"[^"]*"|"((?:[^"\\]|\\.)*)"|'(?:\\[^']+|[^'\\])'"####;
+/// Matches Rust's comments, raw strings, plain strings and character literals, the leftmost first.
+/// Only plain strings are captured.
+const RUST_LITERAL_PATTERN: &str =
+    r####"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|r"[^"]*"|"((?:[^"\\]|\\.)*)"|'(?:\\[^']+|[^'\\])'"####;
 
 /// Returns the file, the line number and the content of every text that users may see.
 ///
-/// These are the Rust string literals with a space outside tests, the lines of other files that are no comments, and the lines of all help
-/// pages. Raw strings are skipped, because they hold scripts and samples.
+/// These are the Rust string literals with a space outside tests, the lines of other files that are
+/// no comments, and the lines of all help pages. Raw strings are skipped, because they hold scripts
+/// and samples.
 pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
     let mut files = Vec::new();
-    for root in ["src", "crates/lab", "crates/moosefs", "crates/node", "crates/remote", "crates/failover-core", "playbooks", "monitoring"] {
+    for root in [
+        "src",
+        "crates/lab",
+        "crates/moosefs",
+        "crates/node",
+        "crates/remote",
+        "crates/failover-core",
+        "playbooks",
+        "monitoring",
+    ] {
         page::collect_files(Path::new(root), &mut files);
     }
     let rust = Regex::new(RUST_LITERAL_PATTERN).unwrap();
@@ -26,21 +38,41 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
     for file in files {
         let name = file.to_string_lossy().into_owned();
         // Snapshots only repeat texts of the source.
-        let Some(text) = fs::read_to_string(&file).ok().filter(|_| !name.ends_with(".snap")) else { continue };
+        let Some(text) = fs::read_to_string(&file).ok().filter(|_| !name.ends_with(".snap")) else {
+            continue;
+        };
         if !name.ends_with(".rs") {
-            let lines = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with('#'));
+            let lines =
+                text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with('#'));
             texts.extend(lines.map(|(at, line)| (file.clone(), at + 1, line.to_owned())));
         } else if !name.ends_with("testing.rs") && !name.contains("/tests/") {
-            let product = text.split("#[cfg(test)]\n#[allow").next().unwrap().split("#[cfg(test)]\nmod tests {").next().unwrap();
-            let literals = rust.captures_iter(product).filter_map(|c| c.get(1)).filter(|l| l.as_str().contains(' '));
-            texts.extend(literals.map(|l| (file.clone(), product[..l.start()].matches('\n').count() + 1, l.as_str().to_owned())));
+            let product = text
+                .split("#[cfg(test)]\n#[allow")
+                .next()
+                .unwrap()
+                .split("#[cfg(test)]\nmod tests {")
+                .next()
+                .unwrap();
+            let literals = rust
+                .captures_iter(product)
+                .filter_map(|c| c.get(1))
+                .filter(|l| l.as_str().contains(' '));
+            texts.extend(literals.map(|l| {
+                (
+                    file.clone(),
+                    product[..l.start()].matches('\n').count() + 1,
+                    l.as_str().to_owned(),
+                )
+            }));
         }
     }
     let mut open = vec![<Cli as clap::CommandFactory>::command()];
     while let Some(mut command) = open.pop() {
         let help = command.render_long_help().to_string();
         let from = PathBuf::from(format!("help of {}", command.get_name()));
-        texts.extend(help.lines().enumerate().map(|(at, line)| (from.clone(), at + 1, line.to_owned())));
+        texts.extend(
+            help.lines().enumerate().map(|(at, line)| (from.clone(), at + 1, line.to_owned())),
+        );
         open.extend(command.get_subcommands().cloned());
     }
     texts

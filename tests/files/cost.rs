@@ -8,21 +8,27 @@ use std::time::{Duration, Instant};
 
 use super::harness::MooseFsSandbox;
 
-/// The percentage of one CPU that `mfsctl top` may cost mfsmaster, and a client whose processes it inspects.
+/// The percentage of one CPU that `mfsctl top` may cost mfsmaster, and a client whose processes it
+/// inspects.
 const MAX_CPU_PERCENT: [f64; 2] = [1.0, 5.0];
 const MEASUREMENT_PERIOD: Duration = Duration::from_secs(12);
 /// The clock ticks per second in which `/proc` reports CPU time.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns the CPU seconds used so far by mfsmaster, and by the client's mfsmount and sshd together. An sshd's time includes that of the
-/// commands it ran.
+/// Returns the CPU seconds used so far by mfsmaster, and by the client's mfsmount and sshd
+/// together. An sshd's time includes that of the commands it ran.
 fn cpu_seconds(cluster: &MooseFsSandbox) -> [f64; 2] {
-    ["$(cat ../master.pid)", "$(pgrep -x mfsmount) $(ss -Htnp src 172.31.0.11:22 | grep -o 'pid=[0-9]*' | cut -d= -f2 | sort -u)"].map(
-        |pids| {
-            let sum = "sed 's/.*) //' /proc/$pid/stat; done | awk '{ ticks += $12 + $13 + $14 + $15 } END { print ticks }'";
-            cluster.run_shell(&format!("for pid in {pids}; do {sum}")).trim().parse::<f64>().unwrap() / TICKS_PER_SECOND
-        },
-    )
+    [
+        "$(cat ../master.pid)",
+        "$(pgrep -x mfsmount) $(ss -Htnp src 172.31.0.11:22 | grep -o 'pid=[0-9]*' | cut -d= -f2 | \
+         sort -u)",
+    ]
+    .map(|pids| {
+        let sum = "sed 's/.*) //' /proc/$pid/stat; done | awk '{ ticks += $12 + $13 + $14 + $15 } \
+                   END { print ticks }'";
+        cluster.run_shell(&format!("for pid in {pids}; do {sum}")).trim().parse::<f64>().unwrap()
+            / TICKS_PER_SECOND
+    })
 }
 
 /// Measures for [`MEASUREMENT_PERIOD`] what percentage of one CPU mfsmaster and the client use.
@@ -35,16 +41,22 @@ fn measure_cpu_percent(cluster: &MooseFsSandbox) -> [f64; 2] {
     [0, 1].map(|at| 100.0 * (now[at] - before[at]) / seconds)
 }
 
-/// `mfsctl top` adds less CPU load than [`MAX_CPU_PERCENT`]. `docs/develop/tested.md` selects this test by its name.
+/// `mfsctl top` adds less CPU load than [`MAX_CPU_PERCENT`]. `docs/develop/tested.md` selects this
+/// test by its name.
 #[test]
 #[allow(clippy::print_stderr)]
 fn who_looks_is_hardly_felt() {
     let cluster = MooseFsSandbox::start();
-    cluster
-        .run_shell("touch a; setsid bash -c 'while :; do for i in {1..10}; do : <a; done; sleep 0.1; done' >/dev/null 2>&1 </dev/null &");
+    cluster.run_shell(
+        "touch a; setsid bash -c 'while :; do for i in {1..10}; do : <a; done; sleep 0.1; done' \
+         >/dev/null 2>&1 </dev/null &",
+    );
     let without = measure_cpu_percent(&cluster);
     let top = cluster.mfsctl_command(&["top", "--interval", "1"]);
-    let line: Vec<String> = std::iter::once(top.get_program()).chain(top.get_args()).map(|word| word.display().to_string()).collect();
+    let line: Vec<String> = std::iter::once(top.get_program())
+        .chain(top.get_args())
+        .map(|word| word.display().to_string())
+        .collect();
     let screen = cluster.dir().join("screen");
     let mut terminal = Command::new("script");
     terminal

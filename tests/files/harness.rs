@@ -1,4 +1,5 @@
-//! Runs a real MooseFS cluster in its own namespaces, and mfsctl against it. The entry point is [`MooseFsSandbox::start`].
+//! Runs a real MooseFS cluster in its own namespaces, and mfsctl against it. The entry point is
+//! [`MooseFsSandbox::start`].
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -12,15 +13,21 @@ use tempfile::TempDir;
 
 const CLUSTER_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/files/world.sh");
 
-/// Returns the directory into which `scripts/setup` unpacks MooseFS. `MFSCTL_TEST_MOOSEFS` selects another version with the same layout.
+/// Returns the directory into which `scripts/setup` unpacks MooseFS. `MFSCTL_TEST_MOOSEFS` selects
+/// another version with the same layout.
 fn moosefs_install_dir() -> PathBuf {
     let default_dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/moosefs");
     let programs = std::env::var_os("MFSCTL_TEST_MOOSEFS").map_or(default_dir, PathBuf::from);
-    assert!(programs.join("usr/sbin/mfsmaster").exists(), "{} has no MooseFS: run scripts/setup", programs.display());
+    assert!(
+        programs.join("usr/sbin/mfsmaster").exists(),
+        "{} has no MooseFS: run scripts/setup",
+        programs.display()
+    );
     programs
 }
 
-/// A running MooseFS cluster in its own namespaces. All its processes end when it is dropped, or when the test process ends.
+/// A running MooseFS cluster in its own namespaces. All its processes end when it is dropped, or
+/// when the test process ends.
 pub struct MooseFsSandbox {
     dir: TempDir,
     unshare: Child,
@@ -31,16 +38,24 @@ pub struct MooseFsSandbox {
 impl MooseFsSandbox {
     /// Starts a cluster that exports the root with admin rights, and the trash.
     pub fn start() -> Self {
-        Self::with_exports("* / rw,alldirs,admin,maproot=0:0\n* . rw\n", "rw, alldirs, admin, maproot=0", true)
+        Self::with_exports(
+            "* / rw,alldirs,admin,maproot=0:0\n* . rw\n",
+            "rw, alldirs, admin, maproot=0",
+            true,
+        )
     }
 
-    /// Starts a cluster whose master has `exports` as its `mfsexports.cfg`. The inventory exports `/` with `root_options`, and the trash
-    /// only with `has_trash_export`.
+    /// Starts a cluster whose master has `exports` as its `mfsexports.cfg`. The inventory exports
+    /// `/` with `root_options`, and the trash only with `has_trash_export`.
     pub fn with_exports(exports: &str, root_options: &str, has_trash_export: bool) -> Self {
         let dir = TempDir::new().unwrap();
         for key in ["host", "id"] {
             let file = dir.path().join(key);
-            let status = Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(file).status().unwrap();
+            let status = Command::new("ssh-keygen")
+                .args(["-q", "-t", "ed25519", "-N", "", "-f"])
+                .arg(file)
+                .status()
+                .unwrap();
             assert!(status.success());
         }
         fs::copy(dir.path().join("id.pub"), dir.path().join("authorized")).unwrap();
@@ -67,19 +82,27 @@ impl MooseFsSandbox {
     fn write_inventory(&self, root_options: &str, trash: bool) {
         let dir = self.dir.path().display();
         let host = fs::read_to_string(self.dir.path().join("host.pub")).unwrap();
-        let known: String = [11, 41, 42, 43, 44].map(|last| format!("172.31.0.{last} {host}")).concat();
+        let known: String =
+            [11, 41, 42, 43, 44].map(|last| format!("172.31.0.{last} {host}")).concat();
         fs::write(self.dir.path().join("known_hosts"), known).unwrap();
         let trash = if trash { "  - {network: \"*\", path: ., options: [rw]}\n" } else { "" };
         let text = format!(
-            "name: files\nvip: 172.31.0.47\nmasters: {{disk: /dev/vdb}}\ndrbd: {{secret: some-drbd-secret}}\n\
-             moosefs: {{auth: test}}\nha: {{witness_secret: some-witness-secret}}\n\
-             chunkservers: {{disks: [/mnt/mfs1]}}\nclients: {{mounts: [/mnt/mfs]}}\n\
-             exports:\n  - {{network: \"*\", path: /, options: [{root_options}]}}\n{trash}\
-             ssh: {{user: root, identity: {dir}/id, known_hosts: {dir}/known_hosts, netns: /proc/{pid}/ns/net}}\n\
-             nodes:\n  node1: {{address: 172.31.0.41, roles: [master, metalogger]}}\n  node2: {{address: 172.31.0.42, roles: [master, metalogger]}}\n\
-             \u{20} node3: {{address: 172.31.0.43, roles: [chunkserver], disks: [{dir}/disk43]}}\n\
-             \u{20} node4: {{address: 172.31.0.44, roles: [chunkserver], disks: [{dir}/disk44]}}\n\
-             \u{20} node6: {{address: 172.31.0.11, roles: [client]}}\n",
+            "name: files\n\
+             vip: 172.31.0.47\n\
+             masters: {{disk: /dev/vdb}}\n\
+             drbd: {{secret: some-drbd-secret}}\n\
+             moosefs: {{auth: test}}\n\
+             ha: {{witness_secret: some-witness-secret}}\n\
+             chunkservers: {{disks: [/mnt/mfs1]}}\n\
+             clients: {{mounts: [/mnt/mfs]}}\n\
+             exports:\n  - {{network: \"*\", path: /, options: [{root_options}]}}\n\
+             {trash}ssh: {{user: root, identity: {dir}/id, known_hosts: {dir}/known_hosts, netns: \
+             /proc/{pid}/ns/net}}\n\
+             nodes:\n  node1: {{address: 172.31.0.41, roles: [master, metalogger]}}\n  node2: \
+             {{address: 172.31.0.42, roles: [master, metalogger]}}\n\u{20} node3: {{address: \
+             172.31.0.43, roles: [chunkserver], disks: [{dir}/disk43]}}\n\u{20} node4: {{address: \
+             172.31.0.44, roles: [chunkserver], disks: [{dir}/disk44]}}\n\u{20} node6: {{address: \
+             172.31.0.11, roles: [client]}}\n",
             pid = self.init_pid
         );
         fs::write(self.dir.path().join("inventory.yaml"), text).unwrap();
@@ -88,7 +111,11 @@ impl MooseFsSandbox {
     /// Builds an mfsctl command that runs against this cluster.
     pub fn mfsctl_command<S: AsRef<OsStr>>(&self, args: &[S]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mfsctl"));
-        command.arg("-i").arg(self.dir.path().join("inventory.yaml")).args(args).stdin(Stdio::null());
+        command
+            .arg("-i")
+            .arg(self.dir.path().join("inventory.yaml"))
+            .args(args)
+            .stdin(Stdio::null());
         command
             .env("HOME", self.dir.path())
             .env("XDG_STATE_HOME", self.dir.path().join("state"))
@@ -113,25 +140,46 @@ impl MooseFsSandbox {
 
     /// Runs mfsctl with `--format json`, and returns its exit status and the JSON document.
     pub fn run_json<S: AsRef<OsStr> + std::fmt::Debug>(&self, args: &[S]) -> (i32, Value) {
-        let all: Vec<OsString> =
-            ["--format", "json"].iter().map(OsString::from).chain(args.iter().map(|a| a.as_ref().to_owned())).collect();
+        let all: Vec<OsString> = ["--format", "json"]
+            .iter()
+            .map(OsString::from)
+            .chain(args.iter().map(|a| a.as_ref().to_owned()))
+            .collect();
         let (status, out, err) = self.run_mfsctl(&all);
-        (status, serde_json::from_str(&out).unwrap_or_else(|e| panic!("{args:?}: {e}\n{out}\n{err}")))
+        (
+            status,
+            serde_json::from_str(&out).unwrap_or_else(|e| panic!("{args:?}: {e}\n{out}\n{err}")),
+        )
     }
 
-    /// Runs a script as [`Self::try_run_shell`] does, asserts that it succeeds, and returns its stdout.
+    /// Runs a script as [`Self::try_run_shell`] does, asserts that it succeeds, and returns its
+    /// stdout.
     pub fn run_shell(&self, script: &str) -> String {
         let Output { status, stdout, stderr } = self.try_run_shell(script);
         assert!(status.success(), "{script}\n{}", String::from_utf8_lossy(&stderr));
         String::from_utf8_lossy(&stdout).into_owned()
     }
 
-    /// Runs a bash script as root in the cluster's namespaces. Its working directory is the mount of the whole file system.
+    /// Runs a bash script as root in the cluster's namespaces. Its working directory is the mount
+    /// of the whole file system.
     pub fn try_run_shell(&self, script: &str) -> Output {
-        let path = format!("{0}/usr/bin:{0}/usr/sbin:{1}", moosefs_install_dir().display(), std::env::var("PATH").unwrap());
+        let path = format!(
+            "{0}/usr/bin:{0}/usr/sbin:{1}",
+            moosefs_install_dir().display(),
+            std::env::var("PATH").unwrap()
+        );
         let script = format!("cd '{}'; {script}", self.mount_point().display());
         Command::new("nsenter")
-            .args(["-t", &self.init_pid.to_string(), "--net", "--mount", "--pid", "bash", "-euc", &script])
+            .args([
+                "-t",
+                &self.init_pid.to_string(),
+                "--net",
+                "--mount",
+                "--pid",
+                "bash",
+                "-euc",
+                &script,
+            ])
             .env("PATH", path)
             .env("LC_ALL", "C")
             .output()
@@ -172,7 +220,8 @@ pub fn quote_for_bash(bytes: &[u8]) -> String {
     format!("$'{}'", bytes.iter().map(|b| format!("\\{b:03o}")).collect::<String>())
 }
 
-/// Polls `condition`, and returns whether it becomes true within about a minute, which a busy machine may need.
+/// Polls `condition`, and returns whether it becomes true within about a minute, which a busy
+/// machine may need.
 pub fn holds_eventually(condition: impl Fn() -> bool) -> bool {
     (0..600).any(|_| {
         let holds = condition();

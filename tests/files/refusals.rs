@@ -1,4 +1,5 @@
-//! Tests that commands on files refuse what could lose data or cannot be done, and give the reason and a remedy.
+//! Tests that commands on files refuse what could lose data or cannot be done, and give the reason
+//! and a remedy.
 
 use super::awkward_file_names;
 use super::harness::{MooseFsSandbox, args_from_bytes, holds_eventually, quote_for_bash};
@@ -8,34 +9,67 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
     let cluster = MooseFsSandbox::start();
     cluster.run_ok(&["goal", "set", "1", "/"]);
     let names = awkward_file_names();
-    cluster.run_shell(&format!("mkdir a; {}", names.iter().map(|n| format!("echo content >a/{};", quote_for_bash(n))).collect::<String>()));
+    cluster.run_shell(&format!(
+        "mkdir a; {}",
+        names.iter().map(|n| format!("echo content >a/{};", quote_for_bash(n))).collect::<String>()
+    ));
     let paths: Vec<Vec<u8>> = names.iter().map(|n| [b"/a/", n.as_slice()].concat()).collect();
     let repair = |words: &[&str]| {
-        let all = ["file", "repair"].iter().chain(words).map(|w| w.as_bytes()).chain(paths.iter().map(Vec::as_slice));
+        let all = ["file", "repair"]
+            .iter()
+            .chain(words)
+            .map(|w| w.as_bytes())
+            .chain(paths.iter().map(Vec::as_slice));
         args_from_bytes(&all.collect::<Vec<_>>())
     };
     assert_eq!(cluster.run_mfsctl(&repair(&["--yes"])).0, 0, "nothing is missing");
     let dir = cluster.dir().display();
     let stop = format!("kill -KILL $(cat {dir}/chunkserver44.pid)");
-    let start =
-        format!("mfschunkserver -c {dir}/mfschunkserver44.cfg -f start >/dev/null 2>&1 </dev/null & echo $! >{dir}/chunkserver44.pid");
+    let start = format!(
+        "mfschunkserver -c {dir}/mfschunkserver44.cfg -f start >/dev/null 2>&1 </dev/null & echo \
+         $! >{dir}/chunkserver44.pid"
+    );
     cluster.run_shell(&stop);
-    assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1), "some files are only there");
-    // The master's own list of missing files comes up to an hour later. Until then mfsctl names the command that finds them.
-    assert!(holds_eventually(|| cluster.run_mfsctl(&["file", "check"]).2.contains("`mfsctl file check /` checks every file now")));
-    assert!(cluster.run_mfsctl(&["status"]).1.replace("\n  ", " ").contains("`mfsctl file check /` names them"));
+    assert!(
+        holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1),
+        "some files are only there"
+    );
+    // The master's own list of missing files comes up to an hour later. Until then mfsctl names the
+    // command that finds them.
+    assert!(holds_eventually(|| cluster
+        .run_mfsctl(&["file", "check"])
+        .2
+        .contains("`mfsctl file check /` checks every file now")));
+    assert!(
+        cluster
+            .run_mfsctl(&["status"])
+            .1
+            .replace("\n  ", " ")
+            .contains("`mfsctl file check /` names them")
+    );
     let (status, _, err) = cluster.run_mfsctl(&repair(&["--yes"]));
-    assert!(status == 3 && err.contains("the chunkserver node4 is offline") && err.contains("nothing was changed"), "{err}");
+    assert!(
+        status == 3
+            && err.contains("the chunkserver node4 is offline")
+            && err.contains("nothing was changed"),
+        "{err}"
+    );
     cluster.run_shell(&start);
-    assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 0), "nothing was lost");
+    assert!(
+        holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 0),
+        "nothing was lost"
+    );
     cluster.run_shell("mfscli -n -H 172.31.0.47 -CM1/172.31.0.44/9422");
     let (status, _, err) = cluster.run_mfsctl(&repair(&["--yes"]));
     assert!(status == 3 && err.contains("node4 is in maintenance"), "{err}");
     cluster.run_shell("mfscli -n -H 172.31.0.47 -CM0/172.31.0.44/9422");
     // Loses chunks for good: they are deleted from the disk, and the chunkserver reports that.
-    cluster.run_shell(&format!("{stop}; sleep 1; find {dir}/disk44 '(' -name 'chunk_*' -o -name .chunkdb ')' -delete"));
+    cluster.run_shell(&format!(
+        "{stop}; sleep 1; find {dir}/disk44 '(' -name 'chunk_*' -o -name .chunkdb ')' -delete"
+    ));
     cluster.run_shell(&start);
-    let missing = || cluster.run_json(&["file", "check", "/a"]).1["files"].as_array().unwrap().len();
+    let missing =
+        || cluster.run_json(&["file", "check", "/a"]).1["files"].as_array().unwrap().len();
     assert!(holds_eventually(|| {
         let zeros = cluster.run_mfsctl(&repair(&["--dry-run"])).2.matches("becomes zeros").count();
         zeros > 0 && zeros == missing()
@@ -50,12 +84,21 @@ fn a_repair_is_refused_while_a_chunkserver_or_disk_is_absent() {
     assert_eq!(cluster.run_mfsctl(&repair(&["--dry-run", "--without", "node4:/mnt/mfs9"])).0, 0);
     std::fs::write(&inventory, text).unwrap();
     let prompt = format!("{missing} chunks of {missing} files will be discarded permanently");
-    assert!(holds_eventually(|| cluster.run_mfsctl(&repair(&[])).2.contains(&prompt)), "it asks, and there is nobody to answer");
+    assert!(
+        holds_eventually(|| cluster.run_mfsctl(&repair(&[])).2.contains(&prompt)),
+        "it asks, and there is nobody to answer"
+    );
     let (status, document) = cluster.run_json(&repair(&["--yes"]));
     let repaired = document["files"].as_array().unwrap();
-    assert_eq!((status, repaired.len(), repaired.iter().all(|f| f["chunks"]["erased"] == 1)), (0, missing, true));
+    assert_eq!(
+        (status, repaired.len(), repaired.iter().all(|f| f["chunks"]["erased"] == 1)),
+        (0, missing, true)
+    );
     assert_eq!(cluster.run_json(&["file", "check", "/a"]).0, 0);
-    assert_eq!(cluster.run_shell("cat a/* a/.hidden | grep -ac content").trim(), (names.len() - missing).to_string());
+    assert_eq!(
+        cluster.run_shell("cat a/* a/.hidden | grep -ac content").trim(),
+        (names.len() - missing).to_string()
+    );
 }
 
 #[test]
@@ -67,7 +110,11 @@ fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
     assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/a"]).0 == 1));
     let paths: Vec<String> = (1..=20).map(|i| format!("/a/{i}")).collect();
     let repair = |more: &[&str]| {
-        let words = ["file", "repair", "--yes"].iter().chain(more).copied().chain(paths.iter().map(String::as_str));
+        let words = ["file", "repair", "--yes"]
+            .iter()
+            .chain(more)
+            .copied()
+            .chain(paths.iter().map(String::as_str));
         cluster.run_mfsctl(&words.collect::<Vec<_>>())
     };
     let (status, _, err) = repair(&[]);
@@ -77,8 +124,13 @@ fn chunks_of_a_dead_chunkserver_are_given_up_only_if_it_is_named() {
     assert!(holds_eventually(|| repair(&["--without", "node4"]).0 == 0));
     assert_eq!(cluster.run_json(&["file", "check", "/a"]).0, 0);
     let dir = cluster.dir().display();
-    cluster.run_shell(&format!("mfschunkserver -c {dir}/mfschunkserver44.cfg -f start >/dev/null 2>&1 </dev/null &"));
-    assert!(holds_eventually(|| cluster.run_json(&["file", "check", "/b"]).0 == 0), "it was not dead: the snapshot has everything");
+    cluster.run_shell(&format!(
+        "mfschunkserver -c {dir}/mfschunkserver44.cfg -f start >/dev/null 2>&1 </dev/null &"
+    ));
+    assert!(
+        holds_eventually(|| cluster.run_json(&["file", "check", "/b"]).0 == 0),
+        "it was not dead: the snapshot has everything"
+    );
     assert_eq!(cluster.run_shell("cat b/* | grep -ac content").trim(), "20");
 }
 
@@ -96,7 +148,11 @@ fn missing_chunks_of_deleted_files_are_reported_separately() {
 
 #[test]
 fn missing_rights_name_the_export_to_add() {
-    let cluster = MooseFsSandbox::with_exports("* / rw,alldirs,maproot=0:0\n", "rw, alldirs, maproot=0", false);
+    let cluster = MooseFsSandbox::with_exports(
+        "* / rw,alldirs,maproot=0:0\n",
+        "rw, alldirs, maproot=0",
+        false,
+    );
     cluster.run_shell("mkdir a");
     cluster.run_ok(&["goal", "get", "/a"]);
     let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
@@ -112,8 +168,16 @@ fn a_nonexistent_path_prevents_all_changes() {
     let cluster = MooseFsSandbox::start();
     cluster.run_shell("mkdir a; mfssettrashtime 3600 a >/dev/null");
     let (status, _, err) = cluster.run_mfsctl(&["trashtime", "set", "7d", "/a", "/mnt/mfs/a"]);
-    assert!(status == 1 && err.contains("/mnt/mfs/a: no such file") && err.contains("not the one on a client"), "{err}");
-    assert_eq!(cluster.run_json(&["trashtime", "get", "/a"]).1["paths"][0]["settings"][0]["trashtime"], 3600);
+    assert!(
+        status == 1
+            && err.contains("/mnt/mfs/a: no such file")
+            && err.contains("not the one on a client"),
+        "{err}"
+    );
+    assert_eq!(
+        cluster.run_json(&["trashtime", "get", "/a"]).1["paths"][0]["settings"][0]["trashtime"],
+        3600
+    );
 }
 
 #[test]
@@ -150,10 +214,19 @@ fn invalid_requests_are_rejected_with_their_reason() {
 
 #[test]
 fn exports_missing_on_the_master_are_reported() {
-    let cluster = MooseFsSandbox::with_exports("* / rw,alldirs,maproot=0:0\n", "rw, alldirs, admin, maproot=0", true);
+    let cluster = MooseFsSandbox::with_exports(
+        "* / rw,alldirs,maproot=0:0\n",
+        "rw, alldirs, admin, maproot=0",
+        true,
+    );
     cluster.run_shell("mkdir a");
     let (status, _, err) = cluster.run_mfsctl(&["quota", "set", "/a", "--size", "1GiB"]);
-    assert!(status == 1 && err.contains("fewer permissions than the inventory's") && err.contains("mfsctl provision"), "{err}");
+    assert!(
+        status == 1
+            && err.contains("fewer permissions than the inventory's")
+            && err.contains("mfsctl provision"),
+        "{err}"
+    );
     let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
     assert!(status == 1 && err.contains("no such export for this address"), "{err}");
 }
@@ -161,12 +234,19 @@ fn exports_missing_on_the_master_are_reported() {
 #[test]
 fn an_export_that_forbids_deletion_is_reported_before_a_snapshot_is_removed() {
     let exports = "* / rw,alldirs,maproot=0:0,disable=unlink\n* . rw\n";
-    let cluster = MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0, disable=unlink", true);
+    let cluster =
+        MooseFsSandbox::with_exports(exports, "rw, alldirs, maproot=0, disable=unlink", true);
     cluster.run_shell("mkdir a; echo x >a/f");
     cluster.run_ok(&["snapshot", "create", "/a", "--to", "/b"]);
     let (status, _, err) = cluster.run_mfsctl(&["snapshot", "remove", "/b", "--yes"]);
-    assert!(status == 3 && err.contains("neither disable=unlink nor disable=rmdir") && err.contains("nothing was changed"), "{err}");
-    // If the inventory lacks the option, the master reports it. Masters have this option since 3.0.112 and 4.21.
+    assert!(
+        status == 3
+            && err.contains("neither disable=unlink nor disable=rmdir")
+            && err.contains("nothing was changed"),
+        "{err}"
+    );
+    // If the inventory lacks the option, the master reports it. Masters have this option since
+    // 3.0.112 and 4.21.
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace(", disable=unlink", "")).unwrap();
@@ -178,7 +258,9 @@ fn an_export_that_forbids_deletion_is_reported_before_a_snapshot_is_removed() {
 #[test]
 fn a_protected_export_is_opened_with_the_inventorys_password() {
     let cluster = MooseFsSandbox::with_exports(
-        "172.31.0.47 / rw,alldirs,admin,maproot=0:0\n* . rw,password=other\n* / rw,alldirs,maproot=0:0\n",
+        "172.31.0.47 / rw,alldirs,admin,maproot=0:0\n\
+         * . rw,password=other\n\
+         * / rw,alldirs,maproot=0:0\n",
         "rw, alldirs, maproot=0",
         true,
     );
@@ -186,10 +268,17 @@ fn a_protected_export_is_opened_with_the_inventorys_password() {
     assert!(status == 1 && err.contains("a password is needed"), "{err}");
     let inventory = cluster.dir().join("inventory.yaml");
     let text = std::fs::read_to_string(&inventory).unwrap();
-    std::fs::write(&inventory, text.replace("path: ., options: [rw]", "path: ., options: [rw], password: other")).unwrap();
+    std::fs::write(
+        &inventory,
+        text.replace("path: ., options: [rw]", "path: ., options: [rw], password: other"),
+    )
+    .unwrap();
     cluster.run_ok(&["trash", "list"]);
     let text = std::fs::read_to_string(&inventory).unwrap();
     std::fs::write(&inventory, text.replace("password: other", "password: wrong")).unwrap();
     let (status, _, err) = cluster.run_mfsctl(&["trash", "list"]);
-    assert!(status == 1 && err.contains("wrong password") && !err.contains("password: wrong"), "{err}");
+    assert!(
+        status == 1 && err.contains("wrong password") && !err.contains("password: wrong"),
+        "{err}"
+    );
 }

@@ -1,17 +1,19 @@
 //! The list of all lab tests, [`GROUPS`].
 
 use crate::failover::{
-    drill, frozen_agent, group_commit, many_files, paused, rollback, split_brain, switchover, three_machines, warm_standby, watchdog,
+    drill, frozen_agent, group_commit, many_files, paused, rollback, split_brain, switchover,
+    three_machines, warm_standby, watchdog,
 };
 use crate::harness::{KERNEL_ENV_VAR, LabWorld};
 use crate::monitoring::{alerts, degraded_states, doctor, doctor_slow, logs_and_metrics, remedies};
 use crate::operations::{
-    chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, job_commands, reboot, returning_nodes, scheduled_jobs,
-    secrets, start_stop, tenants,
+    chunk_mounts, chunkservers, cluster_commands, file_commands, files, grow, job_commands, reboot,
+    returning_nodes, scheduled_jobs, secrets, start_stop, tenants,
 };
 use crate::platforms::{lived_in, routed_vip, selinux, servers};
 use crate::provisioning::{
-    adopt, bad_environment, cluster_removal, config_trial, interrupted, inventory_changes, readme, reference, renamed_nodes,
+    adopt, bad_environment, cluster_removal, config_trial, interrupted, inventory_changes, readme,
+    reference, renamed_nodes,
 };
 use crate::recovery::{backup, restore, site_power_cut, volume};
 use crate::runner::group::ScenarioGroup;
@@ -36,27 +38,51 @@ pub const GROUPS: &[ScenarioGroup] = &[
     // Provisioning
     ScenarioGroup::new("preflight-checks", SMALL, &[bad_environment::SCENARIOS]),
     ScenarioGroup::new("readme", inventory!("readme"), &[readme::SCENARIOS]).variant("bookworm"),
-    ScenarioGroup::new("reference-cluster", include_str!("../../inventory/lab.yaml"), &[reference::SCENARIOS]),
-    ScenarioGroup::new("readme-debian-13", inventory!("readme"), &[readme::SCENARIOS]).variant("trixie"),
-    ScenarioGroup::new("interrupted-provision", SMALL, &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS]),
+    ScenarioGroup::new(
+        "reference-cluster",
+        include_str!("../../inventory/lab.yaml"),
+        &[reference::SCENARIOS],
+    ),
+    ScenarioGroup::new("readme-debian-13", inventory!("readme"), &[readme::SCENARIOS])
+        .variant("trixie"),
+    ScenarioGroup::new(
+        "interrupted-provision",
+        SMALL,
+        &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS],
+    ),
     ScenarioGroup::new("config-trial", SMALL, &[config_trial::SCENARIOS]),
     ScenarioGroup::new("inventory-changes", inventory!("changed"), &[inventory_changes::SCENARIOS]),
     ScenarioGroup::new("renamed-nodes", SMALL, &[renamed_nodes::SCENARIOS]),
     ScenarioGroup::new("cluster-removal", SMALL, &[cluster_removal::SCENARIOS]).timed(),
-    ScenarioGroup::new("adopt", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::VARIANT_SCENARIOS, adopt::SCENARIOS]).timed(),
-    ScenarioGroup::new("adopt-in-mount-point", inventory!("adopt"), &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS])
-        .variant(adopt::METADATA_IN_MOUNT_POINT)
-        .timed()
-        .in_every_command(),
+    ScenarioGroup::new(
+        "adopt",
+        inventory!("adopt"),
+        &[adopt::DISCOVERY_SCENARIOS, adopt::VARIANT_SCENARIOS, adopt::SCENARIOS],
+    )
+    .timed(),
+    ScenarioGroup::new(
+        "adopt-in-mount-point",
+        inventory!("adopt"),
+        &[adopt::DISCOVERY_SCENARIOS, adopt::SCENARIOS],
+    )
+    .variant(adopt::METADATA_IN_MOUNT_POINT)
+    .timed()
+    .in_every_command(),
     // Failover
     ScenarioGroup::new("main-faults", SEVEN_NODES, &[START, chaos::KEY_FAULT_SCENARIOS]).timed(),
     ScenarioGroup::new("switchover", SMALL, &[START, switchover::SCENARIOS]),
     ScenarioGroup::new("split-brain", SMALL, &[split_brain::SCENARIOS]),
     ScenarioGroup::new("ha-commands", SMALL, &[split_brain::COMMAND_SCENARIOS]).in_every_command(),
     ScenarioGroup::new("drill", SMALL, &[START, drill::SCENARIOS]).in_every_command(),
-    ScenarioGroup::new("rollback", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::SCENARIOS),
-    ScenarioGroup::new("rollback-operator", inventory!("rollback"), &[rollback::SETUP]).isolated(rollback::OPERATOR_SCENARIOS),
-    ScenarioGroup::new("three-machines", inventory!("three-machines"), &[three_machines::SCENARIOS]),
+    ScenarioGroup::new("rollback", inventory!("rollback"), &[rollback::SETUP])
+        .isolated(rollback::SCENARIOS),
+    ScenarioGroup::new("rollback-operator", inventory!("rollback"), &[rollback::SETUP])
+        .isolated(rollback::OPERATOR_SCENARIOS),
+    ScenarioGroup::new(
+        "three-machines",
+        inventory!("three-machines"),
+        &[three_machines::SCENARIOS],
+    ),
     ScenarioGroup::new("paused-failover", inventory!("alerts"), &[paused::SCENARIOS]),
     ScenarioGroup::new("frozen-agent", SMALL, &[START, frozen_agent::SCENARIOS]).timed(),
     ScenarioGroup::new("watchdog", SMALL, &[START, watchdog::SCENARIOS]),
@@ -65,23 +91,38 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("many-files", inventory!("chaos"), &[many_files::SCENARIOS]).timed(),
     // Recovery
     ScenarioGroup::new("backup", SMALL, &[backup::SCENARIOS]),
-    ScenarioGroup::new("restore-rehearsal", SMALL, &[restore::SETUP, restore::REHEARSAL_SCENARIOS]).timed(),
+    ScenarioGroup::new("restore-rehearsal", SMALL, &[restore::SETUP, restore::REHEARSAL_SCENARIOS])
+        .timed(),
     ScenarioGroup::new("restore", SMALL, &[restore::SETUP]).isolated(restore::SCENARIOS),
-    ScenarioGroup::new("restore-from-metalogger", SMALL, &[START, restore::CORE_RESTORE_SCENARIOS]).in_every_command(),
-    ScenarioGroup::new("restore-sources", SMALL, &[restore::SETUP]).isolated(restore::sources::SCENARIOS),
-    ScenarioGroup::new("restore-damage", SMALL, &[restore::SETUP]).isolated(restore::damage::SCENARIOS),
-    ScenarioGroup::new("lost-disk", SMALL, &[restore::SETUP]).isolated(restore::lost_disk::SCENARIOS),
+    ScenarioGroup::new("restore-from-metalogger", SMALL, &[START, restore::CORE_RESTORE_SCENARIOS])
+        .in_every_command(),
+    ScenarioGroup::new("restore-sources", SMALL, &[restore::SETUP])
+        .isolated(restore::sources::SCENARIOS),
+    ScenarioGroup::new("restore-damage", SMALL, &[restore::SETUP])
+        .isolated(restore::damage::SCENARIOS),
+    ScenarioGroup::new("lost-disk", SMALL, &[restore::SETUP])
+        .isolated(restore::lost_disk::SCENARIOS),
     ScenarioGroup::new("lost-masters", inventory!("rollback"), &[restore::rebuilt::SCENARIOS]),
-    ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS]).timed(),
+    ScenarioGroup::new("volume-shutdown", SMALL, &[restore::SETUP, volume::SHUTDOWN_SCENARIOS])
+        .timed(),
     ScenarioGroup::new("volume-damage", SMALL, &[restore::SETUP]).isolated(volume::SCENARIOS),
     ScenarioGroup::new("site-power-cut", inventory!("rollback"), &[site_power_cut::SCENARIOS]),
-    ScenarioGroup::new("site-power-cut-moosefs-4", inventory!("rollback"), &[site_power_cut::SCENARIOS]).variant("trixie"),
+    ScenarioGroup::new(
+        "site-power-cut-moosefs-4",
+        inventory!("rollback"),
+        &[site_power_cut::SCENARIOS],
+    )
+    .variant("trixie"),
     // Operations
-    ScenarioGroup::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS]).in_every_command(),
-    ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("cluster-commands", SEVEN_NODES, &[START, cluster_commands::SCENARIOS])
+        .in_every_command(),
+    ScenarioGroup::new("returning-nodes", inventory!("returned"), &[returning_nodes::SCENARIOS])
+        .in_every_command(),
     ScenarioGroup::new("tenants", inventory!("tenants"), &[tenants::SCENARIOS]),
-    ScenarioGroup::new("client-commands", SMALL, &[START, tenants::COMMAND_SCENARIOS]).in_every_command(),
-    ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS]).in_every_command(),
+    ScenarioGroup::new("client-commands", SMALL, &[START, tenants::COMMAND_SCENARIOS])
+        .in_every_command(),
+    ScenarioGroup::new("file-commands", SMALL, &[START, file_commands::SCENARIOS])
+        .in_every_command(),
     ScenarioGroup::new("job-commands", SMALL, &[START, job_commands::SCENARIOS]).in_every_command(),
     ScenarioGroup::new("stop-cluster", SEVEN_NODES, &[START, start_stop::CLUSTER_SCENARIOS]),
     ScenarioGroup::new("stop-nodes", SEVEN_NODES, &[START, start_stop::NODE_SCENARIOS]),
@@ -90,7 +131,8 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("add-remove-chunkservers", inventory!("scale"), &[chunkservers::SCENARIOS]),
     ScenarioGroup::new("chunk-mounts", SMALL, &[START, chunk_mounts::SCENARIOS]),
     ScenarioGroup::new("trash-and-labels", SMALL, &[files::SCENARIOS]),
-    ScenarioGroup::new("trash-and-labels-moosefs-4", inventory!("files-four"), &[files::SCENARIOS]).variant("trixie"),
+    ScenarioGroup::new("trash-and-labels-moosefs-4", inventory!("files-four"), &[files::SCENARIOS])
+        .variant("trixie"),
     ScenarioGroup::new("secret-rotation", inventory!("secrets"), &[secrets::SCENARIOS]).timed(),
     ScenarioGroup::new("scheduled-jobs", inventory!("jobs"), &[scheduled_jobs::SCENARIOS]).timed(),
     // Monitoring
@@ -102,17 +144,30 @@ pub const GROUPS: &[ScenarioGroup] = &[
     ScenarioGroup::new("doctor-slow", inventory!("slow"), &[doctor_slow::SCENARIOS]).timed(),
     // Versions
     ScenarioGroup::new("rolling-upgrade", inventory!("upgrade"), &[rolling_upgrade::SCENARIOS]),
-    ScenarioGroup::new("upgrade-from-4ddd1b8", SMALL, &[released::SCENARIOS]).variant("4ddd1b8").timed(),
-    ScenarioGroup::new("upgrade-from-83ec65d4", SMALL, &[released::SCENARIOS]).variant("83ec65d4").timed(),
-    ScenarioGroup::new("upgrade-from-04b1f27b", SMALL, &[released::SCENARIOS]).variant("04b1f27b").timed(),
-    ScenarioGroup::new("upgrade-from-9266a11f", SMALL, &[released::SCENARIOS]).variant("9266a11f").timed(),
+    ScenarioGroup::new("upgrade-from-4ddd1b8", SMALL, &[released::SCENARIOS])
+        .variant("4ddd1b8")
+        .timed(),
+    ScenarioGroup::new("upgrade-from-83ec65d4", SMALL, &[released::SCENARIOS])
+        .variant("83ec65d4")
+        .timed(),
+    ScenarioGroup::new("upgrade-from-04b1f27b", SMALL, &[released::SCENARIOS])
+        .variant("04b1f27b")
+        .timed(),
+    ScenarioGroup::new("upgrade-from-9266a11f", SMALL, &[released::SCENARIOS])
+        .variant("9266a11f")
+        .timed(),
     ScenarioGroup::new(
         "moosefs-4",
         inventory!("four"),
         &[moosefs_4::PROVISION_SCENARIOS, restore::CORE_RESTORE_SCENARIOS, moosefs_4::SCENARIOS],
     )
     .variant("trixie"),
-    ScenarioGroup::new("debian-testing", inventory!("four"), &[moosefs_4::PROVISION_SCENARIOS, moosefs_4::SCENARIOS]).variant("forky"),
+    ScenarioGroup::new(
+        "debian-testing",
+        inventory!("four"),
+        &[moosefs_4::PROVISION_SCENARIOS, moosefs_4::SCENARIOS],
+    )
+    .variant("forky"),
     ScenarioGroup::new("moosefs-3-to-4", inventory!("four"), &[moosefs_4::UPGRADE_SCENARIOS]),
     ScenarioGroup::new(
         "old-moosefs",

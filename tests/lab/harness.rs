@@ -1,5 +1,5 @@
-//! The harness of the lab tests: it boots a lab and runs mfsctl and shell commands against it, each with a timeout. The entry point is
-//! [`LabWorld`].
+//! The harness of the lab tests: it boots a lab and runs mfsctl and shell commands against it, each
+//! with a timeout. The entry point is [`LabWorld`].
 
 pub mod cluster;
 mod lab_cache;
@@ -22,10 +22,11 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 const OUTPUT_MARKER: &str = "answer:";
 /// The environment variable that names a directory with a custom kernel and its modules.
 pub const KERNEL_ENV_VAR: &str = "MFSCTL_LAB_KERNEL";
-/// The environment variable that names a file, to which the arguments of each effective run of mfsctl are appended.
+/// The environment variable that names a file, to which the arguments of each effective run of
+/// mfsctl are appended.
 pub const COMMAND_LOG_ENV_VAR: &str = "MFSCTL_TEST_COMMAND_LOG";
-/// Defines the shell function `drbd`, which prints the state of the resource. DRBD 9 has only its version in `/proc/drbd`, so its state is
-/// translated into the format of 8.4.
+/// Defines the shell function `drbd`, which prints the state of the resource. DRBD 9 has only its
+/// version in `/proc/drbd`, so its state is translated into the format of 8.4.
 const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
   grep -s ' cs:' /proc/drbd || drbdsetup status mfs --verbose --statistics 2>&1 | awk -v RS='[ \n]+' -F: '
     $1 == "role" { role[n++] = $2 } $1 != "role" { is[$1] = $2 }
@@ -40,16 +41,18 @@ const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
 }
 "#;
 /// A shell condition that holds if nobody holds the operator lock.
-pub const OPERATOR_LOCK_IS_FREE: &str = "[ ! -e /run/lock/mfsctl-operator.lock ] || flock -n /run/lock/mfsctl-operator.lock true";
+pub const OPERATOR_LOCK_IS_FREE: &str = "[ ! -e /run/lock/mfsctl-operator.lock ] || flock -n \
+                                         /run/lock/mfsctl-operator.lock true";
 
-/// Returns the path in `MFSCTL_TEST_PROGRAM`, or else the mfsctl of this build. The variable can name an installed mfsctl, or a copy that
-/// the next build will not overwrite.
+/// Returns the path in `MFSCTL_TEST_PROGRAM`, or else the mfsctl of this build. The variable can
+/// name an installed mfsctl, or a copy that the next build will not overwrite.
 fn mfsctl_under_test() -> PathBuf {
-    std::env::var_os("MFSCTL_TEST_PROGRAM").map_or_else(|| env!("CARGO_BIN_EXE_mfsctl").into(), PathBuf::from)
+    std::env::var_os("MFSCTL_TEST_PROGRAM")
+        .map_or_else(|| env!("CARGO_BIN_EXE_mfsctl").into(), PathBuf::from)
 }
 
-/// The context of a scenario: a lab, its inventory and the operator's files. Dropping it destroys the lab, unless the lab was attached or
-/// `MFSCTL_TEST_KEEP` is set.
+/// The context of a scenario: a lab, its inventory and the operator's files. Dropping it destroys
+/// the lab, unless the lab was attached or `MFSCTL_TEST_KEEP` is set.
 pub struct LabWorld {
     pub name: String,
     /// The variant of the test's group, or an empty string.
@@ -62,7 +65,8 @@ pub struct LabWorld {
     pub program: PathBuf,
     /// Whether the lab existed before this test run and must be left running.
     is_attached: bool,
-    /// The host's wall clock and monotonic clock when the machines were last known to agree with the host.
+    /// The host's wall clock and monotonic clock when the machines were last known to agree with
+    /// the host.
     last_clock_sync: Mutex<(SystemTime, Instant)>,
 }
 
@@ -93,15 +97,26 @@ impl MfsctlRun {
     #[track_caller]
     pub fn assert_output(self, parts: &[&str]) -> Self {
         for part in parts {
-            assert!(self.stdout.contains(part) || self.stderr.contains(part), "nothing says {part:?}:\n{}\n{}", self.stdout, self.stderr);
+            assert!(
+                self.stdout.contains(part) || self.stderr.contains(part),
+                "nothing says {part:?}:\n{}\n{}",
+                self.stdout,
+                self.stderr
+            );
         }
         self
     }
 
-    /// Asserts that the command had nothing to do on any host. The words alone also appear for each idle host of a run with changes.
+    /// Asserts that the command had nothing to do on any host. The words alone also appear for each
+    /// idle host of a run with changes.
     #[track_caller]
     pub fn assert_nothing_to_do(self) -> Self {
-        assert!(!self.has_line_starting_with("done: "), "the command changed something:\n{}\n{}", self.stdout, self.stderr);
+        assert!(
+            !self.has_line_starting_with("done: "),
+            "the command changed something:\n{}\n{}",
+            self.stdout,
+            self.stderr
+        );
         self.assert_output(&["nothing to do"])
     }
 
@@ -109,26 +124,30 @@ impl MfsctlRun {
         self.stdout.lines().chain(self.stderr.lines()).any(|line| line.starts_with(prefix))
     }
 
-    /// Logs the duration of the run, and adds it to the command log if it succeeded and had something to do.
+    /// Logs the duration of the run, and adds it to the command log if it succeeded and had
+    /// something to do.
     fn log(&self, args: &[&str]) {
         let Some(command_log) = std::env::var_os(COMMAND_LOG_ENV_VAR) else { return };
         let line = args.join(" ");
         println!("{:7.1} s  mfsctl {line}", self.elapsed.as_secs_f64());
 
         if self.code == Some(0) && !self.has_line_starting_with("nothing to do") {
-            writeln!(fs::OpenOptions::new().append(true).open(command_log).unwrap(), "{line}").unwrap();
+            writeln!(fs::OpenOptions::new().append(true).open(command_log).unwrap(), "{line}")
+                .unwrap();
         }
     }
 
     /// Parses stdout as JSON, and panics if it is invalid.
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {
-        serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}:\n{}\n{}", self.stdout, self.stderr))
+        serde_json::from_str(&self.stdout)
+            .unwrap_or_else(|e| panic!("{e}:\n{}\n{}", self.stdout, self.stderr))
     }
 }
 
 impl LabWorld {
-    /// Prepares the lab `test-GROUP` for the inventory text without booting it. Any existing lab of that name is destroyed.
+    /// Prepares the lab `test-GROUP` for the inventory text without booting it. Any existing lab of
+    /// that name is destroyed.
     pub fn new(group: &str, inventory: &str) -> Self {
         let name = format!("test-{group}");
         let dir = std::env::temp_dir().join(format!("mfsctl-{name}-{}", std::process::id()));
@@ -190,8 +209,14 @@ impl LabWorld {
 
     /// Runs `lab up` with `program`, asserts that it succeeds, and opens the lab.
     fn run_lab_up(&mut self, mut program: Command, extra_args: &[&str]) -> MfsctlRun {
-        let args = [&["-i", &self.inventory_file, "lab", "--name", &self.name, "up"], extra_args].concat();
-        let run = wait_for_exit(spawn_with_home(program.args(&args), &self.dir), Duration::from_secs(900), &args).assert_exit(0);
+        let args =
+            [&["-i", &self.inventory_file, "lab", "--name", &self.name, "up"], extra_args].concat();
+        let run = wait_for_exit(
+            spawn_with_home(program.args(&args), &self.dir),
+            Duration::from_secs(900),
+            &args,
+        )
+        .assert_exit(0);
         self.lab = Some(Lab::open(&self.dirs, &self.name).unwrap());
         run
     }
@@ -232,7 +257,8 @@ impl LabWorld {
         replace_in_file(Path::new(&self.inventory_file), from, to);
     }
 
-    /// Permanently removes the inventory's text from the first `from` up to, but not including, the first `to`.
+    /// Permanently removes the inventory's text from the first `from` up to, but not including, the
+    /// first `to`.
     pub fn remove_from_inventory(&self, from: &str, to: &str) {
         let text = fs::read_to_string(&self.inventory_file).unwrap();
         let begin = text.find(from).unwrap();
@@ -240,13 +266,34 @@ impl LabWorld {
         fs::write(&self.inventory_file, format!("{}{}", &text[..begin], &text[end..])).unwrap();
     }
 
-    /// Runs mfsctl with `from` replaced by `to` in the inventory, and restores the inventory afterwards.
-    pub fn mfsctl_with_inventory_edit(&self, from: &str, to: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
-        self.mfsctl_with_file_edit(&PathBuf::from(&self.inventory_file), from, to, args, timeout_secs)
+    /// Runs mfsctl with `from` replaced by `to` in the inventory, and restores the inventory
+    /// afterwards.
+    pub fn mfsctl_with_inventory_edit(
+        &self,
+        from: &str,
+        to: &str,
+        args: &[&str],
+        timeout_secs: u64,
+    ) -> MfsctlRun {
+        self.mfsctl_with_file_edit(
+            &PathBuf::from(&self.inventory_file),
+            from,
+            to,
+            args,
+            timeout_secs,
+        )
     }
 
-    /// Runs mfsctl with `from` replaced by `to` in the file at `path`, and restores the file afterwards.
-    pub fn mfsctl_with_file_edit(&self, path: &Path, from: &str, to: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
+    /// Runs mfsctl with `from` replaced by `to` in the file at `path`, and restores the file
+    /// afterwards.
+    pub fn mfsctl_with_file_edit(
+        &self,
+        path: &Path,
+        from: &str,
+        to: &str,
+        args: &[&str],
+        timeout_secs: u64,
+    ) -> MfsctlRun {
         let text = fs::read_to_string(path).unwrap();
         replace_in_file(path, from, to);
         let run = self.mfsctl(args, timeout_secs);
@@ -254,17 +301,27 @@ impl LabWorld {
         run
     }
 
-    /// Sets the nodes' clocks if the host's clock has jumped by more than half a second, as a time service would. A machine reads the
-    /// host's time only at boot, so a rebooted node would disagree with the others.
+    /// Sets the nodes' clocks if the host's clock has jumped by more than half a second, as a time
+    /// service would. A machine reads the host's time only at boot, so a rebooted node would
+    /// disagree with the others.
     fn sync_node_clocks(&self) {
         let mut clock = self.last_clock_sync.lock().unwrap_or_else(PoisonError::into_inner);
         let expected = clock.0 + clock.1.elapsed();
-        let step = SystemTime::now().duration_since(expected).unwrap_or_else(|early| early.duration());
-        let Some(lab) = self.lab.as_ref().filter(|_| step > Duration::from_millis(500)) else { return };
+        let step =
+            SystemTime::now().duration_since(expected).unwrap_or_else(|early| early.duration());
+        let Some(lab) = self.lab.as_ref().filter(|_| step > Duration::from_millis(500)) else {
+            return;
+        };
         for node in &lab.spec().nodes {
-            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
+            let now =
+                SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
             let (code, output) = self.try_sh(&node.name, &format!("date -s @{now:.2}"), 20);
-            eprintln!("this computer's clock was set by {:.1} s; {}: exit {code}: {}", step.as_secs_f64(), node.name, output.trim());
+            eprintln!(
+                "this computer's clock was set by {:.1} s; {}: exit {code}: {}",
+                step.as_secs_f64(),
+                node.name,
+                output.trim()
+            );
         }
         *clock = (SystemTime::now(), Instant::now());
     }
@@ -276,7 +333,12 @@ impl LabWorld {
     }
 
     /// Runs mfsctl on the given inventory and waits for it to exit. Panics after the timeout.
-    pub fn mfsctl_with_inventory(&self, inventory: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
+    pub fn mfsctl_with_inventory(
+        &self,
+        inventory: &str,
+        args: &[&str],
+        timeout_secs: u64,
+    ) -> MfsctlRun {
         wait_for_exit(self.spawn_mfsctl(inventory, args), Duration::from_secs(timeout_secs), args)
     }
 
@@ -285,17 +347,49 @@ impl LabWorld {
         spawn_with_home(Command::new(&self.program).args(["-i", inventory]).args(args), &self.dir)
     }
 
-    /// Starts mfsctl like an operator inside the cluster's network, whose `~/.ssh/config` has the lab's key and the lines in `ssh_config`.
-    pub fn spawn_mfsctl_in_lab_network(&self, home: &Path, ssh_config: &str, inventory: &str, args: &[&str]) -> Child {
-        spawn_with_home(self.lab_network_command(home, ssh_config).arg(&self.program).args(["-i", inventory]).args(args), home)
+    /// Starts mfsctl like an operator inside the cluster's network, whose `~/.ssh/config` has the
+    /// lab's key and the lines in `ssh_config`.
+    pub fn spawn_mfsctl_in_lab_network(
+        &self,
+        home: &Path,
+        ssh_config: &str,
+        inventory: &str,
+        args: &[&str],
+    ) -> Child {
+        spawn_with_home(
+            self.lab_network_command(home, ssh_config)
+                .arg(&self.program)
+                .args(["-i", inventory])
+                .args(args),
+            home,
+        )
     }
 
-    /// Runs a shell command on a pseudo-terminal inside the lab's network, and types `answers` (a `printf` format) at its prompts.
+    /// Runs a shell command on a pseudo-terminal inside the lab's network, and types `answers` (a
+    /// `printf` format) at its prompts.
     #[track_caller]
-    pub fn run_in_terminal(&self, home: &Path, line: &str, answers: &str, timeout_secs: u64) -> MfsctlRun {
-        let path = format!("{}:{}", self.program.parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let argv = ["bash", "-c", r#"printf "$1" | SHELL=/bin/bash script -qec "$2" /dev/null"#, "type", answers, line];
-        let mut command = self.lab_network_command(home, "  UserKnownHostsFile ~/.ssh/known_hosts\n");
+    pub fn run_in_terminal(
+        &self,
+        home: &Path,
+        line: &str,
+        answers: &str,
+        timeout_secs: u64,
+    ) -> MfsctlRun {
+        let path = format!(
+            "{}:{}",
+            self.program.parent().unwrap().display(),
+            std::env::var("PATH").unwrap()
+        );
+        let argv = [
+            "bash",
+            "-c",
+            r#"printf "$1" | SHELL=/bin/bash script -qec "$2" /dev/null"#,
+            "type",
+            answers,
+            line,
+        ];
+        let mut command =
+            self.lab_network_command(home, "  UserKnownHostsFile ~/.ssh/known_hosts\n");
         wait_for_exit(
             spawn_with_home(command.args(argv).current_dir(home).env("PATH", path), home),
             Duration::from_secs(timeout_secs),
@@ -303,13 +397,17 @@ impl LabWorld {
         )
     }
 
-    /// Writes an SSH configuration for the lab into `home`, and returns an `nsenter` command that runs its arguments in the lab's network
-    /// namespace.
+    /// Writes an SSH configuration for the lab into `home`, and returns an `nsenter` command that
+    /// runs its arguments in the lab's network namespace.
     fn lab_network_command(&self, home: &Path, ssh_config: &str) -> Command {
         let lab = self.lab();
         let key = lab.ssh_key_path();
         let known = lab.known_hosts_path();
-        let config = format!("Host *\n{ssh_config}  IdentityFile {}\n  UserKnownHostsFile {}\n", key.display(), known.display());
+        let config = format!(
+            "Host *\n{ssh_config}  IdentityFile {}\n  UserKnownHostsFile {}\n",
+            key.display(),
+            known.display()
+        );
         fs::create_dir_all(home.join(".ssh")).unwrap();
         fs::write(home.join(".ssh/config"), config).unwrap();
         let mut command = Command::new("nsenter");
@@ -317,7 +415,8 @@ impl LabWorld {
         command
     }
 
-    /// Runs a shell command on a node and returns its output. Panics if it fails or takes longer than 60 s.
+    /// Runs a shell command on a node and returns its output. Panics if it fails or takes longer
+    /// than 60 s.
     #[track_caller]
     pub fn sh(&self, node: &str, line: &str) -> String {
         let (code, text) = self.try_sh(node, line, 60);
@@ -325,26 +424,44 @@ impl LabWorld {
         text
     }
 
-    /// Runs a shell command as root on a node, and returns its exit code and its stdout followed by its stderr. The code is -1 on a
-    /// timeout. The command may call the function of [`DRBD_SHELL_FUNCTION`].
+    /// Runs a shell command as root on a node, and returns its exit code and its stdout followed by
+    /// its stderr. The code is -1 on a timeout. The command may call the function of
+    /// [`DRBD_SHELL_FUNCTION`].
     pub fn try_sh(&self, node: &str, line: &str, timeout_secs: u64) -> (i32, String) {
         self.try_sh_with_input(node, line, b"", timeout_secs)
     }
 
-    /// Works like [`Self::try_sh`], with `input` on stdin. A login that times out on a busy host is retried, which is safe because nothing
-    /// has run yet.
-    pub fn try_sh_with_input(&self, node: &str, line: &str, input: &[u8], timeout_secs: u64) -> (i32, String) {
+    /// Works like [`Self::try_sh`], with `input` on stdin. A login that times out on a busy host is
+    /// retried, which is safe because nothing has run yet.
+    pub fn try_sh_with_input(
+        &self,
+        node: &str,
+        line: &str,
+        input: &[u8],
+        timeout_secs: u64,
+    ) -> (i32, String) {
         let begin = Instant::now();
         let line = &format!("{DRBD_SHELL_FUNCTION}{line}");
         loop {
             let marked = format!("echo {OUTPUT_MARKER}; {line}");
             // On lived-in machines, root may have another shell and every login prints a greeting.
-            let (user, argv) =
-                if self.lab().is_lived_in() { ("admin", vec!["sudo", "sh", "-c", &marked]) } else { ("root", vec!["sh", "-c", line]) };
-            let (code, text) = match self.lab().exec_as(user, node, &argv, input, Duration::from_secs(timeout_secs)) {
+            let (user, argv) = if self.lab().is_lived_in() {
+                ("admin", vec!["sudo", "sh", "-c", &marked])
+            } else {
+                ("root", vec!["sh", "-c", line])
+            };
+            let (code, text) = match self.lab().exec_as(
+                user,
+                node,
+                &argv,
+                input,
+                Duration::from_secs(timeout_secs),
+            ) {
                 Ok(output) => {
                     let stdout = output.stdout_text();
-                    let stdout = stdout.split_once(&format!("{OUTPUT_MARKER}\n")).map_or(stdout.as_str(), |(_, answer)| answer);
+                    let stdout = stdout
+                        .split_once(&format!("{OUTPUT_MARKER}\n"))
+                        .map_or(stdout.as_str(), |(_, answer)| answer);
                     (output.code.unwrap_or(-1), format!("{stdout}{}", output.stderr_text()))
                 }
                 Err(error) => (-1, error.to_string()),
@@ -375,7 +492,8 @@ impl LabWorld {
         }
     }
 
-    /// Repeats a shell command on a node until it succeeds, and returns the time that this took. Panics after the timeout.
+    /// Repeats a shell command on a node until it succeeds, and returns the time that this took.
+    /// Panics after the timeout.
     #[track_caller]
     pub fn wait_until(&self, node: &str, condition: &str, timeout_secs: u64) -> Duration {
         let begin = Instant::now();
@@ -392,8 +510,8 @@ impl LabWorld {
         }
     }
 
-    /// Waits until the operator lock is free on both masters. A killed run keeps it until the nodes notice, which takes at most half a
-    /// minute.
+    /// Waits until the operator lock is free on both masters. A killed run keeps it until the nodes
+    /// notice, which takes at most half a minute.
     #[track_caller]
     pub fn wait_until_unlocked(&self, masters: [&str; 2]) {
         for master in masters {
@@ -401,13 +519,14 @@ impl LabWorld {
         }
     }
 
-    /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a failure.
+    /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a
+    /// failure.
     pub fn print_node_diagnostics(&self) {
         let Some(lab) = &self.lab else { return };
         for node in lab.spec().nodes.iter().map(|n| n.name.clone()) {
             // Each command of the test is a login, so sshd's lines would crowd out all others.
-            let command =
-                "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl -b -n 2000 | grep -v ' sshd' | tail -n 40";
+            let command = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl \
+                           -b -n 2000 | grep -v ' sshd' | tail -n 40";
             let (code, text) = self.try_sh(&node, command, 30);
             eprintln!("---- {node} ({code})\n{text}");
         }
@@ -416,7 +535,11 @@ impl LabWorld {
     /// Runs `mfsctl lab down`, ignoring its exit code.
     fn destroy_lab(&mut self) {
         self.lab = None;
-        let _ = self.mfsctl_with_inventory(&self.inventory_file.clone(), &["lab", "--name", &self.name.clone(), "down"], 120);
+        let _ = self.mfsctl_with_inventory(
+            &self.inventory_file.clone(),
+            &["lab", "--name", &self.name.clone(), "down"],
+            120,
+        );
     }
 }
 
@@ -431,16 +554,20 @@ impl Drop for LabWorld {
     }
 }
 
-/// Starts a program with its own home and state directories, without an SSH agent, and with its output piped.
+/// Starts a program with its own home and state directories, without an SSH agent, and with its
+/// output piped.
 fn spawn_with_home(command: &mut Command, home: &Path) -> Child {
     command.env("HOME", home).env("XDG_STATE_HOME", home.join("state")).env_remove("SSH_AUTH_SOCK");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// Reads `output` on a background thread and returns a channel that delivers its lines as they arrive.
+/// Reads `output` on a background thread and returns a channel that delivers its lines as they
+/// arrive.
 pub fn stream_lines(output: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = channel();
-    thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    thread::spawn(move || {
+        BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
     lines
 }
 
@@ -451,7 +578,8 @@ pub fn replace_in_file(path: &Path, from: &str, to: &str) {
     fs::write(path, text.replace(from, to)).unwrap();
 }
 
-/// Waits for a child and collects its output. After the timeout, kills the child and panics with a message that names `args`.
+/// Waits for a child and collects its output. After the timeout, kills the child and panics with a
+/// message that names `args`.
 pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> MfsctlRun {
     let begin = Instant::now();
     let reader = |stream: Option<Box<dyn Read + Send>>| {
@@ -482,7 +610,12 @@ pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> Mfsc
         stderr: stderr.join().unwrap(),
         elapsed: begin.elapsed(),
     };
-    assert!(status.is_some(), "mfsctl {args:?} did not end within {timeout:?}:\n{}\n{}", run.stdout, run.stderr);
+    assert!(
+        status.is_some(),
+        "mfsctl {args:?} did not end within {timeout:?}:\n{}\n{}",
+        run.stdout,
+        run.stderr
+    );
     run.log(args);
     run
 }

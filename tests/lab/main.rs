@@ -1,8 +1,15 @@
 //! The tests that need real kernels: clusters on virtual machines. They need root.
 //!
-//! [`groups`] lists the tests, [`runner`] runs them, and [`harness`] controls one lab. `docs/develop/lab-tests.md` describes their use.
+//! [`groups`] lists the tests, [`runner`] runs them, and [`harness`] controls one lab.
+//! `docs/develop/lab-tests.md` describes their use.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::print_stderr
+)]
 
 mod chaos;
 mod failover;

@@ -1,29 +1,39 @@
-//! Causes faults of files and logins, and fixes each with the command that its finding prints. Faults of daemons are tested in the lab.
-//! Start with [`apply_remedy`].
+//! Causes faults of files and logins, and fixes each with the command that its finding prints.
+//! Faults of daemons are tested in the lab. Start with [`apply_remedy`].
 
 use std::fs;
 
 use crate::docs::command;
 use crate::nodes::node::{NamespaceCluster, combined_output, run_tool};
 
-/// Runs `mfsctl status`, and returns the host and the remedy of the finding `id`, or `None` if it is not reported.
+/// Runs `mfsctl status`, and returns the host and the remedy of the finding `id`, or `None` if it
+/// is not reported.
 fn find_reported_finding(cluster: &NamespaceCluster, id: &str) -> Option<(String, String)> {
     // The remedy for a changed host key ends with this flag.
     let output = cluster.run_mfsctl(&["status", "--accept-new-host-keys", "--format", "json"]);
-    let status: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {}", combined_output(&output)));
+    let status: serde_json::Value = serde_json::from_slice(&output.stdout)
+        .unwrap_or_else(|e| panic!("{e}: {}", combined_output(&output)));
     let finding = status["findings"].as_array().unwrap().iter().find(|f| f["id"] == id)?;
-    Some((finding["subject"].as_str().unwrap().to_owned(), finding["fix"].as_str().unwrap().to_owned()))
+    Some((
+        finding["subject"].as_str().unwrap().to_owned(),
+        finding["fix"].as_str().unwrap().to_owned(),
+    ))
 }
 
-/// Runs the remedy command of the finding `id` verbatim, and asserts that the finding is gone afterwards. `tests/docs/advice.rs` finds the
-/// calls of this function by its name.
+/// Runs the remedy command of the finding `id` verbatim, and asserts that the finding is gone
+/// afterwards. `tests/docs/advice.rs` finds the calls of this function by its name.
 #[track_caller]
 fn apply_remedy(cluster: &NamespaceCluster, id: &str) {
-    let (host, remedy) = find_reported_finding(cluster, id).unwrap_or_else(|| panic!("{id} is not told"));
-    let command = command::extract_remedy_command(&remedy).unwrap_or_else(|| panic!("{id}: no command in {remedy:?}"));
+    let (host, remedy) =
+        find_reported_finding(cluster, id).unwrap_or_else(|| panic!("{id} is not told"));
+    let command = command::extract_remedy_command(&remedy)
+        .unwrap_or_else(|| panic!("{id}: no command in {remedy:?}"));
     let output = match command.starts_with("ssh-keygen ") {
         true => run_tool(&["sh", "-c", command]),
-        false => cluster.run_on_node(cluster.nodes.iter().position(|n| n.name == host).unwrap(), &format!("{{ {command}; }} 2>&1")),
+        false => cluster.run_on_node(
+            cluster.nodes.iter().position(|n| n.name == host).unwrap(),
+            &format!("{{ {command}; }} 2>&1"),
+        ),
     };
     let remaining = find_reported_finding(cluster, id);
     assert!(remaining.is_none(), "{id} is still told after {command}: {output}\n{remaining:?}");
@@ -44,7 +54,8 @@ echo half >/etc/mfs/.mfsctl.aB3xYz; printf 'MFSM NEW' | tee /data/drbd/mfs/metad
     cluster.run_on_node(1, "echo notes >/data/drbd/notes");
     let (_, remedy) = find_reported_finding(&cluster, "mount-point-not-empty").unwrap();
     let late = format!(
-        "mount -t tmpfs tmpfs /data/drbd; echo live >/data/drbd/metadata; {{ {}; }} 2>&1; cat /data/drbd/metadata",
+        "mount -t tmpfs tmpfs /data/drbd; echo live >/data/drbd/metadata; {{ {}; }} 2>&1; cat \
+         /data/drbd/metadata",
         command::extract_remedy_command(&remedy).unwrap()
     );
     assert!(cluster.run_on_node(1, &late).ends_with("live\n"));

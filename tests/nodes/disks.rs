@@ -22,7 +22,10 @@ impl LoopDevice {
         let image = dir.path().join("disk").display().to_string();
         File::create(&image).unwrap().set_len(64 << 20).unwrap();
         fill(&image);
-        Self { device: run_tool(&["losetup", "--find", "--show", &image]).trim().to_owned(), _file: dir }
+        Self {
+            device: run_tool(&["losetup", "--find", "--show", &image]).trim().to_owned(),
+            _file: dir,
+        }
     }
 }
 
@@ -32,7 +35,8 @@ impl Drop for LoopDevice {
     }
 }
 
-/// Boots a cluster whose masters use `disk`, and returns the output of a dry run of the stage `storage`.
+/// Boots a cluster whose masters use `disk`, and returns the output of a dry run of the stage
+/// `storage`.
 fn plan_storage_on(disk: &str) -> String {
     let cluster = NamespaceCluster::boot(&[("", ""); 3], disk);
     combined_output(&cluster.run_mfsctl(&["provision", "--only", "storage", "--dry-run"]))
@@ -50,13 +54,20 @@ fn a_file_system_behind_a_wiped_partition_table_is_detected_while_planning() {
     assert!(text.contains("create one partition of type Linux LVM over all of"), "{text}");
 }
 
-/// The kernel would list the mount under another path, and the next run would mistake the metadata for files beneath the mount point.
+/// The kernel would list the mount under another path, and the next run would mistake the metadata
+/// for files beneath the mount point.
 #[test]
 fn a_mount_point_behind_a_symlink_is_refused_while_planning() {
     let disk = LoopDevice::new(|_| {});
-    let cluster = NamespaceCluster::boot(&[("ln -sT /srv /data", ""), ("", ""), ("", "")], &disk.device);
-    let text = combined_output(&cluster.run_mfsctl(&["provision", "--only", "filesystem", "--dry-run"]));
-    assert!(text.contains("/data on node1 is a symbolic link") && !text.contains("on node2 is a symbolic link"), "{text}");
+    let cluster =
+        NamespaceCluster::boot(&[("ln -sT /srv /data", ""), ("", ""), ("", "")], &disk.device);
+    let text =
+        combined_output(&cluster.run_mfsctl(&["provision", "--only", "filesystem", "--dry-run"]));
+    assert!(
+        text.contains("/data on node1 is a symbolic link")
+            && !text.contains("on node2 is a symbolic link"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -76,16 +87,25 @@ const O_EXCL: i32 = 0o200;
 
 /// Creates a disk with data at `offset` and without a signature.
 fn disk_with_raw_data(offset: u64) -> LoopDevice {
-    LoopDevice::new(|image| File::options().write(true).open(image).unwrap().write_all_at(b"rows of a database", offset).unwrap())
+    LoopDevice::new(|image| {
+        File::options()
+            .write(true)
+            .open(image)
+            .unwrap()
+            .write_all_at(b"rows of a database", offset)
+            .unwrap()
+    })
 }
 
-/// Boots a cluster whose chunkserver has the YAML list `disks`, and a stub of systemctl that fails to start it.
+/// Boots a cluster whose chunkserver has the YAML list `disks`, and a stub of systemctl that fails
+/// to start it.
 fn boot_chunkserver(disks: &str) -> NamespaceCluster {
     let prepare = r#"id mfs || useradd -r mfs
 printf '#!/bin/sh\n[ "$1" != start ]\n' >/usr/local/sbin/systemctl; chmod +x /usr/local/sbin/systemctl"#;
     let cluster = NamespaceCluster::boot(&[("", ""), ("", ""), (prepare, "")], "/dev/sdb");
     let inventory = cluster.home.path().join("inventory.yaml");
-    fs::write(&inventory, fs::read_to_string(&inventory).unwrap().replace("[/mnt/mfs1]", disks)).unwrap();
+    fs::write(&inventory, fs::read_to_string(&inventory).unwrap().replace("[/mnt/mfs1]", disks))
+        .unwrap();
     cluster
 }
 
@@ -94,9 +114,12 @@ fn boot_chunkserver_on(disk: &LoopDevice) -> NamespaceCluster {
     boot_chunkserver(&format!("[{{path: /mnt/mfs1, device: {}, fs: ext4}}]", disk.device))
 }
 
-/// Provisions the chunkserver with the extra `flags`, and returns the output, whether or not that succeeds.
+/// Provisions the chunkserver with the extra `flags`, and returns the output, whether or not that
+/// succeeds.
 fn provision_chunkserver(cluster: &NamespaceCluster, flags: &[&str]) -> String {
-    combined_output(&cluster.run_mfsctl(&[&["provision", "--only", "chunkservers", "--limit", "node3", "--yes"], flags].concat()))
+    combined_output(&cluster.run_mfsctl(
+        &[&["provision", "--only", "chunkservers", "--limit", "node3", "--yes"], flags].concat(),
+    ))
 }
 
 fn is_formatted(disk: &LoopDevice) -> bool {
@@ -114,16 +137,24 @@ fn guard_refusal(disk: &LoopDevice) -> Option<String> {
 fn a_disk_that_a_process_has_open_is_refused_even_with_overwrite() {
     let disk = LoopDevice::new(|_| {});
     let cluster = boot_chunkserver_on(&disk);
-    let pid = cluster.run_on_node(2, &format!("sleep 600 <{} >/dev/null 2>&1 & echo $!", disk.device));
+    let pid =
+        cluster.run_on_node(2, &format!("sleep 600 <{} >/dev/null 2>&1 & echo $!", disk.device));
     let text = provision_chunkserver(&cluster, &["--overwrite", &format!("node3:{}", disk.device)]);
-    assert!(text.contains(&format!("is in use: sleep (pid {}) has it open", pid.trim())) && !is_formatted(&disk), "{text}");
+    assert!(
+        text.contains(&format!("is in use: sleep (pid {}) has it open", pid.trim()))
+            && !is_formatted(&disk),
+        "{text}"
+    );
 }
 
 #[test]
 fn data_without_a_signature_need_overwrite() {
     let disk = disk_with_raw_data(32 * MIB);
     let text = plan_storage_on(&disk.device);
-    assert!(text.contains("data without a known signature") && text.contains("--overwrite node1:"), "{text}");
+    assert!(
+        text.contains("data without a known signature") && text.contains("--overwrite node1:"),
+        "{text}"
+    );
     let cluster = boot_chunkserver_on(&disk);
     let text = provision_chunkserver(&cluster, &[]);
     assert!(text.contains("18 bytes in its middle") && !is_formatted(&disk), "{text}");
@@ -136,13 +167,23 @@ fn the_guard_refuses_a_disk_that_got_users_or_data_after_the_plan() {
     let disk = LoopDevice::new(|_| {});
     assert_eq!(guard_refusal(&disk), None);
     let open = File::open(&disk.device).unwrap();
-    assert!(guard_refusal(&disk).unwrap().contains(&format!("(pid {}) has it open", std::process::id())));
+    assert!(
+        guard_refusal(&disk)
+            .unwrap()
+            .contains(&format!("(pid {}) has it open", std::process::id()))
+    );
     drop(open);
     let claimed = File::options().read(true).custom_flags(O_EXCL).open(&disk.device).unwrap();
     assert!(guard_refusal(&disk).unwrap().contains("has it open exclusively"));
     drop(claimed);
-    for (offset, place) in [(0, "at its start"), (32 * MIB, "in its middle"), (64 * MIB - 18, "at its end")] {
-        assert!(guard_refusal(&disk_with_raw_data(offset)).unwrap().contains(&format!("18 bytes {place}")));
+    for (offset, place) in
+        [(0, "at its start"), (32 * MIB, "in its middle"), (64 * MIB - 18, "at its end")]
+    {
+        assert!(
+            guard_refusal(&disk_with_raw_data(offset))
+                .unwrap()
+                .contains(&format!("18 bytes {place}"))
+        );
     }
 }
 
@@ -151,10 +192,20 @@ fn data_that_mfsctl_left_on_a_disk_need_no_overwrite() {
     let disk = LoopDevice::new(|_| {});
     let cluster = boot_chunkserver_on(&disk);
     // mkfs is killed before it has written the superblock.
-    let killed = r#"for disk; do :; done; echo inodes | dd of="$disk" bs=1M seek=1 conv=fsync; kill -9 $$"#;
-    cluster.run_on_node(2, &format!("cd /usr/local/sbin; printf '#!/bin/sh\\n%s\\n' '{killed}' >mkfs.ext4; chmod +x mkfs.ext4"));
+    let killed =
+        r#"for disk; do :; done; echo inodes | dd of="$disk" bs=1M seek=1 conv=fsync; kill -9 $$"#;
+    cluster.run_on_node(
+        2,
+        &format!(
+            "cd /usr/local/sbin; printf '#!/bin/sh\\n%s\\n' '{killed}' >mkfs.ext4; chmod +x \
+             mkfs.ext4"
+        ),
+    );
     provision_chunkserver(&cluster, &[]);
-    assert!(!is_formatted(&disk) && guard_refusal(&disk).is_some(), "only that node knows the data");
+    assert!(
+        !is_formatted(&disk) && guard_refusal(&disk).is_some(),
+        "only that node knows the data"
+    );
     cluster.run_on_node(2, "rm /usr/local/sbin/mkfs.ext4");
     let text = provision_chunkserver(&cluster, &[]);
     assert!(is_formatted(&disk), "{text}");
@@ -166,8 +217,8 @@ fn data_that_mfsctl_left_on_a_disk_need_no_overwrite() {
     assert!(is_formatted(&disk), "{text}");
 }
 
-/// Runs the chunkserver unit's `ExecStartPre` commands, and returns the directories in which the chunkserver could then create its lock
-/// file.
+/// Runs the chunkserver unit's `ExecStartPre` commands, and returns the directories in which the
+/// chunkserver could then create its lock file.
 fn usable_after_boot(cluster: &NamespaceCluster, directories: &str) -> String {
     let script = format!(
         "sed -n 's/^ExecStartPre=//p' /etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf | sh -e || exit
@@ -181,14 +232,22 @@ fn the_mount_point_of_an_unmounted_disk_is_never_filled_with_chunks() {
     let cluster = boot_chunkserver("[/mnt/mfs1, /mnt/mfs2, /srv/plain]");
     let mount = "mount -t tmpfs -o mode=755 tank";
     // The second mount point itself belongs to mfs, so only a check at boot can protect it.
-    cluster.run_on_node(2, &format!("mkdir /mnt/mfs1; install -d -o mfs /mnt/mfs2; {mount} /mnt/mfs1; {mount} /mnt/mfs2"));
+    cluster.run_on_node(
+        2,
+        &format!(
+            "mkdir /mnt/mfs1; install -d -o mfs /mnt/mfs2; {mount} /mnt/mfs1; {mount} /mnt/mfs2"
+        ),
+    );
     let text = provision_chunkserver(&cluster, &[]);
     let all = "/mnt/mfs1 /mnt/mfs2 /srv/plain";
     assert_eq!(usable_after_boot(&cluster, all), "/mnt/mfs1\n/mnt/mfs2\n/srv/plain\n", "{text}");
     cluster.run_on_node(2, "umount /mnt/mfs1 /mnt/mfs2");
     let text = provision_chunkserver(&cluster, &[]);
     assert_eq!(cluster.run_on_node(2, "stat -c %U /mnt/mfs1"), "root\n", "{text}");
-    assert!(text.contains("/mnt/mfs1 on node3 held chunks, but /mnt/mfs1 is not mounted"), "{text}");
+    assert!(
+        text.contains("/mnt/mfs1 on node3 held chunks, but /mnt/mfs1 is not mounted"),
+        "{text}"
+    );
     assert_eq!(usable_after_boot(&cluster, all), "/srv/plain\n");
     // One disk is replaced, the other is given up.
     cluster.run_on_node(2, &format!("{mount} /mnt/mfs1"));

@@ -1,5 +1,5 @@
-//! Boots test nodes. Each has network, mount, UTS and PID namespaces, an overlay on this machine's root, and an sshd. The entry point is
-//! [`NamespaceCluster::boot`].
+//! Boots test nodes. Each has network, mount, UTS and PID namespaces, an overlay on this machine's
+//! root, and an sshd. The entry point is [`NamespaceCluster::boot`].
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -12,8 +12,9 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// The script that sets up a node and runs its sshd. Its arguments are the name, the address, and a directory with the keys and the node's
-/// setup script. `cable` is the other end of `eth0`, and leads nowhere until [`NamespaceCluster::connect_nodes`] plugs it in.
+/// The script that sets up a node and runs its sshd. Its arguments are the name, the address, and a
+/// directory with the keys and the node's setup script. `cable` is the other end of `eth0`, and
+/// leads nowhere until [`NamespaceCluster::connect_nodes`] plugs it in.
 const BOOT_SCRIPT: &str = r#"set -e
 hostname "$1"; ip link set lo up
 ip link add name eth0 type veth peer name cable; ip link set eth0 up; ip link set cable up; ip addr add "$2/32" dev eth0
@@ -27,11 +28,20 @@ mount -t tmpfs -o mode=700 tmpfs root; mkdir -m 700 root/.ssh; cp run/keys/clien
 printf '127.0.0.1 localhost\n' >etc/hosts
 exec chroot . sh -c '. /run/keys/before
     exec /usr/sbin/sshd -D -e -f /run/keys/sshd_config'"#;
-const SSHD_CONFIG: &str = "HostKey /run/keys/host\nPidFile none\nStrictModes no\nUsePAM no\nPermitRootLogin yes\nUseDNS no\n";
+const SSHD_CONFIG: &str = "HostKey /run/keys/host\n\
+                           PidFile none\n\
+                           StrictModes no\n\
+                           UsePAM no\n\
+                           PermitRootLogin yes\n\
+                           UseDNS no\n";
 
 /// Runs a helper program and returns its stdout. Panics if it fails.
 pub fn run_tool(argv: &[&str]) -> String {
-    let out = Command::new(argv[0]).args(&argv[1..]).stdin(Stdio::null()).output().unwrap_or_else(|e| panic!("{argv:?}: {e}"));
+    let out = Command::new(argv[0])
+        .args(&argv[1..])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap_or_else(|e| panic!("{argv:?}: {e}"));
     assert!(out.status.success(), "{argv:?}: {}", String::from_utf8_lossy(&out.stderr));
     String::from_utf8(out.stdout).unwrap()
 }
@@ -46,18 +56,30 @@ pub struct NamespaceNode {
 }
 
 impl NamespaceNode {
-    /// Boots a node and waits until its sshd listens. `setup_script` runs as root on the node before sshd starts.
-    pub fn boot(name: &str, address: &str, keys: &Path, setup_script: &str, extra_sshd_config: &str) -> Self {
+    /// Boots a node and waits until its sshd listens. `setup_script` runs as root on the node
+    /// before sshd starts.
+    pub fn boot(
+        name: &str,
+        address: &str,
+        keys: &Path,
+        setup_script: &str,
+        extra_sshd_config: &str,
+    ) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         remove_stale_namespaces();
-        let netns = format!("mfsn-{}-{}", NUMBER.fetch_add(1, Ordering::SeqCst), std::process::id());
+        let netns =
+            format!("mfsn-{}-{}", NUMBER.fetch_add(1, Ordering::SeqCst), std::process::id());
         run_tool(&["ip", "netns", "add", &netns]);
         let staging_dir = TempDir::new().unwrap();
         for file in ["host", "client.pub"] {
             fs::copy(keys.join(file), staging_dir.path().join(file)).unwrap();
         }
         fs::write(staging_dir.path().join("before"), setup_script).unwrap();
-        fs::write(staging_dir.path().join("sshd_config"), format!("{extra_sshd_config}\n{SSHD_CONFIG}")).unwrap();
+        fs::write(
+            staging_dir.path().join("sshd_config"),
+            format!("{extra_sshd_config}\n{SSHD_CONFIG}"),
+        )
+        .unwrap();
         let mut command = Command::new("ip");
         command.args([
             "netns",
@@ -74,7 +96,12 @@ impl NamespaceNode {
             BOOT_SCRIPT,
             "boot",
         ]);
-        command.args([name, address]).arg(staging_dir.path()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        command
+            .args([name, address])
+            .arg(staging_dir.path())
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let log = Arc::new(Mutex::new(String::new()));
         let lines = BufReader::new(child.stderr.take().unwrap());
@@ -87,7 +114,11 @@ impl NamespaceNode {
         let node = Self { name: name.to_owned(), address: address.to_owned(), netns, child, log };
         let deadline = Instant::now() + Duration::from_secs(30);
         while !node.log.lock().unwrap().contains("Server listening") {
-            assert!(Instant::now() < deadline, "{name} does not come up: {}", node.log.lock().unwrap());
+            assert!(
+                Instant::now() < deadline,
+                "{name} does not come up: {}",
+                node.log.lock().unwrap()
+            );
             thread::sleep(Duration::from_millis(5));
         }
         node
@@ -95,7 +126,9 @@ impl NamespaceNode {
 
     /// Runs `ip` with these arguments in the node's network namespace.
     pub fn run_ip(&self, arguments: &str) -> String {
-        run_tool(&["ip", "-n", &self.netns].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>())
+        run_tool(
+            &["ip", "-n", &self.netns].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>(),
+        )
     }
 
     /// Returns the path of the node's network namespace.
@@ -106,7 +139,8 @@ impl NamespaceNode {
 
 impl Drop for NamespaceNode {
     fn drop(&mut self) {
-        // `--kill-child` kills the first process of the namespaces, which ends all the others and removes the root file system.
+        // `--kill-child` kills the first process of the namespaces, which ends all the others and
+        // removes the root file system.
         let _ = self.child.kill();
         let _ = self.child.wait();
         let _ = Command::new("ip").args(["netns", "del", &self.netns]).status();
@@ -131,7 +165,8 @@ pub struct NamespaceCluster {
     inventory: String,
 }
 
-/// The names, addresses and roles of the nodes, in the order of the scripts that [`NamespaceCluster::boot`] takes.
+/// The names, addresses and roles of the nodes, in the order of the scripts that
+/// [`NamespaceCluster::boot`] takes.
 const NODES: [(&str, &str, &str); 4] = [
     ("node1", "172.16.0.41", "master, metalogger"),
     ("node2", "172.16.0.42", "master, metalogger"),
@@ -146,7 +181,18 @@ impl NamespaceCluster {
         let path = |name: &str| home.path().join(name).display().to_string();
         fs::create_dir(home.path().join(".ssh")).unwrap();
         for name in ["host", "client"] {
-            run_tool(&["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name, "-f", &path(name)]);
+            run_tool(&[
+                "ssh-keygen",
+                "-q",
+                "-t",
+                "ed25519",
+                "-N",
+                "",
+                "-C",
+                name,
+                "-f",
+                &path(name),
+            ]);
         }
         fs::copy(path("client"), path(".ssh/id_ed25519")).unwrap();
         let key = fs::read_to_string(path("host.pub")).unwrap();
@@ -154,37 +200,52 @@ impl NamespaceCluster {
         home
     }
 
-    /// Boots the first nodes of [`NODES`], and writes an inventory in which the masters use `disk`. Each pair in `nodes` has a node's setup
-    /// script and further keys for its `ssh` section in the inventory.
+    /// Boots the first nodes of [`NODES`], and writes an inventory in which the masters use `disk`.
+    /// Each pair in `nodes` has a node's setup script and further keys for its `ssh` section in the
+    /// inventory.
     pub fn boot(nodes: &[(&str, &str)], disk: &str) -> Self {
         let home = Self::create_home();
         let booted: Vec<NamespaceNode> = thread::scope(|scope| {
-            let start = |((name, address, _), (setup_script, _)): (&(&str, &str, &str), &(&str, &str))| {
-                let name = (*name).to_owned();
-                let address = (*address).to_owned();
-                let setup_script = (*setup_script).to_owned();
-                let keys = home.path();
-                scope.spawn(move || NamespaceNode::boot(&name, &address, keys, &setup_script, ""))
-            };
+            let start =
+                |((name, address, _), (setup_script, _)): (&(&str, &str, &str), &(&str, &str))| {
+                    let name = (*name).to_owned();
+                    let address = (*address).to_owned();
+                    let setup_script = (*setup_script).to_owned();
+                    let keys = home.path();
+                    scope.spawn(move || {
+                        NamespaceNode::boot(&name, &address, keys, &setup_script, "")
+                    })
+                };
             let booting: Vec<_> = NODES.iter().zip(nodes).map(start).collect();
             booting.into_iter().map(|node| node.join().unwrap()).collect()
         });
         let mut inventory = format!(
-            "name: mfs\nvip: 172.16.0.47\nmasters: {{disk: {disk}}}\ndrbd: {{secret: drbd-secret-1}}\nmoosefs: {{auth: auth-secret-1}}\n\
-             ha: {{witness_secret: witness-secret-1}}\nchunkservers: {{disks: [/mnt/mfs1]}}\n\
-             exports: [{{network: 172.16.0.0/24, path: /, options: [rw]}}]\nnodes:\n"
+            "name: mfs\n\
+             vip: 172.16.0.47\n\
+             masters: {{disk: {disk}}}\n\
+             drbd: {{secret: drbd-secret-1}}\n\
+             moosefs: {{auth: auth-secret-1}}\n\
+             ha: {{witness_secret: witness-secret-1}}\n\
+             chunkservers: {{disks: [/mnt/mfs1]}}\n\
+             exports: [{{network: 172.16.0.0/24, path: /, options: [rw]}}]\n\
+             nodes:\n"
         );
         for ((node, (_, _, roles)), (_, ssh)) in booted.iter().zip(NODES).zip(nodes) {
             let netns = node.netns_path();
-            inventory +=
-                &format!("  {}: {{address: {}, roles: [{roles}], ssh: {{netns: {}{ssh}}}}}\n", node.name, node.address, netns.display());
+            inventory += &format!(
+                "  {}: {{address: {}, roles: [{roles}], ssh: {{netns: {}{ssh}}}}}\n",
+                node.name,
+                node.address,
+                netns.display()
+            );
         }
         fs::write(home.path().join("inventory.yaml"), &inventory).unwrap();
         Self { nodes: booted, home, inventory }
     }
 
-    /// Connects all nodes to one bridge, which is in a network namespace of its own, and puts their addresses into a /24. Returns the node
-    /// that has the bridge: it is not in the inventory, and has `address` and the hardware address `mac` in that network.
+    /// Connects all nodes to one bridge, which is in a network namespace of its own, and puts their
+    /// addresses into a /24. Returns the node that has the bridge: it is not in the inventory, and
+    /// has `address` and the hardware address `mac` in that network.
     pub fn connect_nodes(&self, address: &str, mac: &str) -> NamespaceNode {
         let setup = format!(
             "ip link del eth0; ip link add name switch type bridge; ip link set switch address {mac} up
@@ -199,9 +260,17 @@ impl NamespaceCluster {
         }
         // The kernel reports the carrier of a link up to a second late.
         let deadline = Instant::now() + Duration::from_secs(30);
-        let is_up = |node: &NamespaceNode, link: &str| node.run_ip(&format!("link show {link}")).contains("state UP");
-        while !(is_up(&switch, "switch") && self.nodes.iter().all(|node| is_up(node, "eth0") && is_up(&switch, &node.name))) {
-            assert!(Instant::now() < deadline, "the links do not come up: {}", switch.run_ip("link"));
+        let is_up = |node: &NamespaceNode, link: &str| {
+            node.run_ip(&format!("link show {link}")).contains("state UP")
+        };
+        while !(is_up(&switch, "switch")
+            && self.nodes.iter().all(|node| is_up(node, "eth0") && is_up(&switch, &node.name)))
+        {
+            assert!(
+                Instant::now() < deadline,
+                "the links do not come up: {}",
+                switch.run_ip("link")
+            );
             thread::sleep(Duration::from_millis(100));
         }
         switch
@@ -210,37 +279,85 @@ impl NamespaceCluster {
     /// Runs mfsctl with this cluster's inventory.
     pub fn run_mfsctl(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mfsctl"));
-        command.env("HOME", self.home.path()).env_remove("SSH_AUTH_SOCK").env("NO_COLOR", "1").stdin(Stdio::null());
-        command.arg("--inventory").arg(self.home.path().join("inventory.yaml")).args(arguments).output().unwrap()
+        command
+            .env("HOME", self.home.path())
+            .env_remove("SSH_AUTH_SOCK")
+            .env("NO_COLOR", "1")
+            .stdin(Stdio::null());
+        command
+            .arg("--inventory")
+            .arg(self.home.path().join("inventory.yaml"))
+            .args(arguments)
+            .output()
+            .unwrap()
     }
 
-    /// Runs mfsctl with the operator's home mounted at `/root`, where `ssh` looks for the files of the account.
+    /// Runs mfsctl with the operator's home mounted at `/root`, where `ssh` looks for the files of
+    /// the account.
     pub fn run_mfsctl_with_home_as_root(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", "mount --bind \"$0\" /root && exec \"$@\""]).arg(self.home.path());
-        command.arg(env!("CARGO_BIN_EXE_mfsctl")).args(["--inventory", "/root/inventory.yaml"]).args(arguments);
-        command.env("HOME", "/root").env_remove("SSH_AUTH_SOCK").env("NO_COLOR", "1").stdin(Stdio::null()).output().unwrap()
+        command
+            .args(["--mount", "sh", "-c", "mount --bind \"$0\" /root && exec \"$@\""])
+            .arg(self.home.path());
+        command
+            .arg(env!("CARGO_BIN_EXE_mfsctl"))
+            .args(["--inventory", "/root/inventory.yaml"])
+            .args(arguments);
+        command
+            .env("HOME", "/root")
+            .env_remove("SSH_AUTH_SOCK")
+            .env("NO_COLOR", "1")
+            .stdin(Stdio::null())
+            .output()
+            .unwrap()
     }
 
     /// Runs mfsctl, asserts that it succeeds, and returns its stdout followed by its stderr.
     pub fn run_ok(&self, arguments: &[&str]) -> String {
         let output = self.run_mfsctl(arguments);
         let text = combined_output(&output);
-        assert!(output.status.success(), "{arguments:?}: {}\n{text}\n{}", output.status, self.inventory);
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}\n{text}\n{}",
+            output.status,
+            self.inventory
+        );
         text
     }
 
-    /// Runs a shell script as root on the node at `index` with plain `ssh`, and returns its stdout. The exit status is ignored.
+    /// Runs a shell script as root on the node at `index` with plain `ssh`, and returns its stdout.
+    /// The exit status is ignored.
     pub fn run_on_node(&self, index: usize, script: &str) -> String {
         let node = &self.nodes[index];
         let key = self.home.path().join("client").display().to_string();
         let destination = format!("root@{}", node.address);
-        let ssh_options = ["-F", "none", "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR"];
-        let parts: [&[&str]; 3] =
-            [&["ip", "netns", "exec", &node.netns, "ssh", "-i", &key], &ssh_options, &[&destination, "exec /bin/sh -s"]];
+        let ssh_options = [
+            "-F",
+            "none",
+            "-o",
+            "StrictHostKeyChecking=no",
+            "-o",
+            "UserKnownHostsFile=/dev/null",
+            "-o",
+            "LogLevel=ERROR",
+        ];
+        let parts: [&[&str]; 3] = [
+            &["ip", "netns", "exec", &node.netns, "ssh", "-i", &key],
+            &ssh_options,
+            &[&destination, "exec /bin/sh -s"],
+        ];
         let argv = parts.concat();
-        let mut child = Command::new(argv[0]).args(&argv[1..]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        std::io::Write::write_all(&mut child.stdin.take().unwrap(), format!("echo @@@\n{script}").as_bytes()).unwrap();
+        let mut child = Command::new(argv[0])
+            .args(&argv[1..])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        std::io::Write::write_all(
+            &mut child.stdin.take().unwrap(),
+            format!("echo @@@\n{script}").as_bytes(),
+        )
+        .unwrap();
         let text = String::from_utf8_lossy(&child.wait_with_output().unwrap().stdout).into_owned();
         text.split_once("@@@\n").map_or(text.clone(), |(_, script_output)| script_output.to_owned())
     }
@@ -248,5 +365,9 @@ impl NamespaceCluster {
 
 /// Returns the stdout of a command followed by its stderr.
 pub fn combined_output(output: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+    format!(
+        "{}{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    )
 }

@@ -1,4 +1,5 @@
-//! Tests the parts of the lab's test runner that need no lab: the results file, the cache and the check of the command coverage.
+//! Tests the parts of the lab's test runner that need no lab: the results file, the cache and the
+//! check of the command coverage.
 
 #[path = "../lab/runner/command_coverage.rs"]
 mod command_coverage;
@@ -21,11 +22,19 @@ const DISK_BYTES: usize = 1 << 20;
 
 fn empty_results(checkout: &Checkout) -> ResultsFile {
     checkout.commit("mkdir -p tests/lab && touch tests/lab/results.csv code.rs");
-    ResultsFile { checkout: checkout.0.path().join("tree"), tests: vec!["backup".into(), "drill".into()] }
+    ResultsFile {
+        checkout: checkout.0.path().join("tree"),
+        tests: vec!["backup".into(), "drill".into()],
+    }
 }
 
 fn record_drill(results: &ResultsFile, result: TestOutcome) {
-    results.record(TestResult { test: "drill".into(), result, commit: results.current_commit(), ..TestResult::default() });
+    results.record(TestResult {
+        test: "drill".into(),
+        result,
+        commit: results.current_commit(),
+        ..TestResult::default()
+    });
 }
 
 fn has_passed(results: &ResultsFile, test: &str) -> bool {
@@ -43,7 +52,10 @@ fn a_pass_counts_until_the_code_changes_and_then_stays_on_record() {
 
     checkout.commit("echo fix >code.rs");
     assert!(!has_passed(&results, "drill"));
-    assert_eq!(results.read().values().map(|row| row.result).collect::<Vec<_>>(), [TestOutcome::NotRun, TestOutcome::Passed]);
+    assert_eq!(
+        results.read().values().map(|row| row.result).collect::<Vec<_>>(),
+        [TestOutcome::NotRun, TestOutcome::Passed]
+    );
 }
 
 #[test]
@@ -67,7 +79,11 @@ fn create_lab(dir: &Path) -> PathBuf {
 
     let lab = dir.join("lab");
     fs::create_dir(&lab).unwrap();
-    fs::write(lab.join("lab.json"), serde_json::json!({"image": image, "kernel": image, "repository": image}).to_string()).unwrap();
+    fs::write(
+        lab.join("lab.json"),
+        serde_json::json!({"image": image, "kernel": image, "repository": image}).to_string(),
+    )
+    .unwrap();
     fs::write(lab.join("disk"), vec![1; DISK_BYTES]).unwrap();
     lab
 }
@@ -83,7 +99,10 @@ fn a_saved_lab_is_usable_until_its_image_is_rebuilt() {
     entry.restore(&dir.path().join("copy"));
     assert!(fs::read(dir.path().join("copy/disk")).unwrap() == vec![1; DISK_BYTES]);
 
-    File::open(dir.path().join("image")).unwrap().set_modified(SystemTime::now() + Duration::from_secs(1)).unwrap();
+    File::open(dir.path().join("image"))
+        .unwrap()
+        .set_modified(SystemTime::now() + Duration::from_secs(1))
+        .unwrap();
     assert!(!entry.is_usable());
 }
 
@@ -100,14 +119,28 @@ fn eviction_spares_recently_used_and_locked_labs() {
 
     drop(cache.lock_entry("reused"));
     cache.evict();
-    assert_eq!(["locked", "reused", "unused"].map(|key| cache.dir.join(key).exists()), [true, true, false]);
+    assert_eq!(
+        ["locked", "reused", "unused"].map(|key| cache.dir.join(key).exists()),
+        [true, true, false]
+    );
 }
 
 #[test]
 fn only_a_run_that_changes_the_cluster_covers_its_command() {
     let all = untested_commands("");
-    let remaining = untested_commands("ha hold --for 5m\ngrow --dry-run\ndoctor\nrestore-meta --list\ndisk add cs /mnt --yes\nstatus\n");
+    let remaining = untested_commands(
+        "ha hold --for 5m\n\
+         grow --dry-run\n\
+         doctor\n\
+         restore-meta --list\n\
+         disk add cs /mnt --yes\n\
+         status\n",
+    );
 
     assert_eq!(all.difference(&remaining).collect::<Vec<_>>(), ["disk add", "ha pause"]);
-    assert!(["grow", "doctor", "restore-meta", "disk remove"].iter().all(|command| remaining.contains(*command)));
+    assert!(
+        ["grow", "doctor", "restore-meta", "disk remove"]
+            .iter()
+            .all(|command| remaining.contains(*command))
+    );
 }

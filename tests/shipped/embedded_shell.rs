@@ -1,4 +1,5 @@
-//! Runs shellcheck on the shell in Rust strings. [`render`] finds it in the source, so a new step or probe is checked without being listed.
+//! Runs shellcheck on the shell in Rust strings. [`render`] finds it in the source, so a new step
+//! or probe is checked without being listed.
 
 mod render;
 
@@ -31,7 +32,8 @@ enum Extent {
 
 /// Findings that are intended: the code of the check, where it is disabled, and the reason.
 ///
-/// They are listed here because a directive in the script would be sent to the nodes and shown in plans.
+/// They are listed here because a directive in the script would be sent to the nodes and shown in
+/// plans.
 const ACCEPTED_FINDINGS: &[(u32, Extent, &str)] = &[
     (1010, Line("-M do -s"), "`do` is the value of an option of ping"),
     (2009, Line("ps -eo pid,ppid"), "the columns of ps are wanted, which pgrep does not print"),
@@ -54,14 +56,23 @@ const ACCEPTED_FINDINGS: &[(u32, Extent, &str)] = &[
     (2086, Line("exec mkfs.xfs $without"), "a list of options"),
     (2086, Line("set -- $space"), "splits two numbers"),
     (2094, Line("bounded() {"), "reads the file after the command that writes it has ended"),
-    (2140, Line(r#"case $seen in *" ""#), "the mount point is quoted by itself, between two quoted texts"),
+    (
+        2140,
+        Line(r#"case $seen in *" ""#),
+        "the mount point is quoted by itself, between two quoted texts",
+    ),
     (2195, Line("case $name=$place in"), "the patterns are inserted at run time"),
-    (2317, Script("mounted && { answers ||"), "uses only a part of the functions of mfs-mounted.sh"),
+    (
+        2317,
+        Script("mounted && { answers ||"),
+        "uses only a part of the functions of mfs-mounted.sh",
+    ),
     (3013, Line(" -ef "), "dash and bash have it, and so has POSIX.1-2024"),
     (3013, Line(" -nt "), "dash and bash have it, and so has POSIX.1-2024"),
 ];
 
-/// The least number of lines of shell that must be found. Far fewer would mean that the search is broken.
+/// The least number of lines of shell that must be found. Far fewer would mean that the search is
+/// broken.
 const MINIMUM_LINES: usize = 1_000;
 
 /// A script to check.
@@ -74,8 +85,16 @@ struct NamedScript {
 
 impl From<&RenderedScript> for NamedScript {
     fn from(script: &RenderedScript) -> Self {
-        let places: Vec<String> = script.literals.iter().map(|literal| format!("{}:{}", literal.file.display(), literal.line)).collect();
-        Self { origin: places.join(", "), shell: script.shell.clone().unwrap_or_else(|| "sh".to_owned()), text: script.text.clone() }
+        let places: Vec<String> = script
+            .literals
+            .iter()
+            .map(|literal| format!("{}:{}", literal.file.display(), literal.line))
+            .collect();
+        Self {
+            origin: places.join(", "),
+            shell: script.shell.clone().unwrap_or_else(|| "sh".to_owned()),
+            text: script.text.clone(),
+        }
     }
 }
 
@@ -106,57 +125,91 @@ struct ShellcheckFinding<'a> {
 fn run_shellcheck(scripts: &[NamedScript]) -> Vec<ShellcheckFinding<'_>> {
     let directory = tempfile::tempdir().unwrap();
     for (index, script) in scripts.iter().enumerate() {
-        fs::write(directory.path().join(index.to_string()), format!("#!/bin/{}\n{}\n", script.shell, script.text)).unwrap();
+        fs::write(
+            directory.path().join(index.to_string()),
+            format!("#!/bin/{}\n{}\n", script.shell, script.text),
+        )
+        .unwrap();
     }
     let processes = thread::available_parallelism().map_or(1, usize::from).min(scripts.len());
     let check_batch = |first: usize| {
         let mut shellcheck = Command::new("shellcheck");
-        shellcheck.args(["--norc", "--format", "json1"]).args((first..scripts.len()).step_by(processes).map(|index| index.to_string()));
-        let output =
-            shellcheck.env_remove("SHELLCHECK_OPTS").current_dir(&directory).output().expect("shellcheck: install the package shellcheck");
+        shellcheck
+            .args(["--norc", "--format", "json1"])
+            .args((first..scripts.len()).step_by(processes).map(|index| index.to_string()));
+        let output = shellcheck
+            .env_remove("SHELLCHECK_OPTS")
+            .current_dir(&directory)
+            .output()
+            .expect("shellcheck: install the package shellcheck");
         // 1 means that it has findings.
-        assert!(matches!(output.status.code(), Some(0 | 1)), "shellcheck failed: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            matches!(output.status.code(), Some(0 | 1)),
+            "shellcheck failed: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         serde_json::from_slice::<ShellcheckOutput>(&output.stdout).unwrap().comments
     };
     let comments: Vec<ShellcheckComment> = thread::scope(|scope| {
-        let batches: Vec<_> = (0..processes).map(|first| scope.spawn(move || check_batch(first))).collect();
+        let batches: Vec<_> =
+            (0..processes).map(|first| scope.spawn(move || check_batch(first))).collect();
         batches.into_iter().flat_map(|batch| batch.join().unwrap()).collect()
     });
     let locate = |comment: ShellcheckComment| {
         let script = &scripts[comment.file.parse::<usize>().unwrap()];
         // The first line of the file is the shebang.
-        let line = script.text.lines().nth(comment.line.saturating_sub(2)).unwrap_or_default().trim().to_owned();
+        let line = script
+            .text
+            .lines()
+            .nth(comment.line.saturating_sub(2))
+            .unwrap_or_default()
+            .trim()
+            .to_owned();
         ShellcheckFinding { script, code: comment.code, message: comment.message, line }
     };
     comments.into_iter().map(locate).collect()
 }
 
 fn is_accepted(finding: &ShellcheckFinding) -> bool {
-    ACCEPTED_FINDINGS.iter().filter(|(code, ..)| *code == finding.code).any(|(_, extent, _)| match extent {
-        Line(part) => finding.line.contains(part),
-        Script(part) => finding.script.text.contains(part),
+    ACCEPTED_FINDINGS.iter().filter(|(code, ..)| *code == finding.code).any(|(_, extent, _)| {
+        match extent {
+            Line(part) => finding.line.contains(part),
+            Script(part) => finding.script.text.contains(part),
+        }
     })
 }
 
 /// Returns the root file of mfsctl and of every crate of the workspace.
 fn list_crate_roots() -> Vec<PathBuf> {
-    let crates = fs::read_dir("crates").unwrap().map(|entry| entry.unwrap().path().join("src/lib.rs"));
+    let crates =
+        fs::read_dir("crates").unwrap().map(|entry| entry.unwrap().path().join("src/lib.rs"));
     crates.chain(["src/lib.rs", "src/main.rs"].map(PathBuf::from)).collect()
 }
 
-/// Returns the probes as they are really sent to one node of each kind. Several are put together from the results of many functions.
+/// Returns the probes as they are really sent to one node of each kind. Several are put together
+/// from the results of many functions.
 fn render_survey_probes() -> Vec<NamedScript> {
     let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
-    let cluster = inventory::load_inventory(Path::new("inventory/lab.yaml"), &options).unwrap().cluster;
+    let cluster =
+        inventory::load_inventory(Path::new("inventory/lab.yaml"), &options).unwrap().cluster;
     let mut roles = BTreeSet::new();
     let mut texts = BTreeSet::new();
-    let probes = cluster.nodes.iter().filter(|node| roles.insert(&node.roles)).flat_map(|node| survey::node_probes(&cluster, node));
+    let probes = cluster
+        .nodes
+        .iter()
+        .filter(|node| roles.insert(&node.roles))
+        .flat_map(|node| survey::node_probes(&cluster, node));
     let distinct = probes.filter(|probe| texts.insert(probe.script.clone()));
-    // Real values cause these two: a quoted inner script, and a list with one element. Both stay enabled for the same lines in the source.
+    // Real values cause these two: a quoted inner script, and a list with one element. Both stay
+    // enabled for the same lines in the source.
     let disabled = "# shellcheck disable=SC2016,SC2043";
     let name = |probe: &str| format!("the probe {probe}");
     distinct
-        .map(|probe| NamedScript { origin: name(&probe.name), shell: "sh".to_owned(), text: format!("{disabled}\n{}", probe.script) })
+        .map(|probe| NamedScript {
+            origin: name(&probe.name),
+            shell: "sh".to_owned(),
+            text: format!("{disabled}\n{}", probe.script),
+        })
         .collect()
 }
 
@@ -168,25 +221,45 @@ fn shell_in_rust_strings_passes_shellcheck() {
         let before = found.len();
         found.retain(|script| !script.text.contains(part));
         if before != found.len() + 1 {
-            problems.insert(format!("{part:?} of NOT_SHELL must match one string, and matches {}", before - found.len()));
+            problems.insert(format!(
+                "{part:?} of NOT_SHELL must match one string, and matches {}",
+                before - found.len()
+            ));
         }
     }
     let literals: BTreeSet<_> = found.iter().flat_map(|script| &script.literals).collect();
     let lines: usize = literals.iter().map(|literal| literal.line_count).sum();
-    assert!(lines >= MINIMUM_LINES, "only {lines} lines of shell were found, in {} literals and {} scripts", literals.len(), found.len());
+    assert!(
+        lines >= MINIMUM_LINES,
+        "only {lines} lines of shell were found, in {} literals and {} scripts",
+        literals.len(),
+        found.len()
+    );
 
-    let scripts: Vec<NamedScript> = found.iter().map(NamedScript::from).chain(render_survey_probes()).collect();
+    let scripts: Vec<NamedScript> =
+        found.iter().map(NamedScript::from).chain(render_survey_probes()).collect();
     for finding in run_shellcheck(&scripts).iter().filter(|finding| !is_accepted(finding)) {
-        problems.insert(format!("{}\n    SC{}: {}\n    {}", finding.script.origin, finding.code, finding.message, finding.line));
+        problems.insert(format!(
+            "{}\n    SC{}: {}\n    {}",
+            finding.script.origin, finding.code, finding.message, finding.line
+        ));
     }
     // Not whether it is reported: that differs between versions of shellcheck.
     for (code, Line(part) | Script(part), _) in ACCEPTED_FINDINGS {
         if !scripts.iter().any(|script| script.text.contains(part)) {
-            problems.insert(format!("no script contains {part:?}: remove its entry for SC{code} from ACCEPTED_FINDINGS"));
+            problems.insert(format!(
+                "no script contains {part:?}: remove its entry for SC{code} from ACCEPTED_FINDINGS"
+            ));
         }
     }
-    let advice = "correct the script, or add an entry with the reason to ACCEPTED_FINDINGS or NOT_SHELL";
-    assert!(problems.is_empty(), "{}\n{advice} in {}", Vec::from_iter(problems).join("\n"), file!());
+    let advice = "correct the script, or add an entry with the reason to ACCEPTED_FINDINGS or \
+                  NOT_SHELL";
+    assert!(
+        problems.is_empty(),
+        "{}\n{advice} in {}",
+        Vec::from_iter(problems).join("\n"),
+        file!()
+    );
 }
 
 #[test]
@@ -212,11 +285,19 @@ fn faults_are_found_in_every_way_of_writing_a_script() {
         #[cfg(test)]
         mod tests { const SAMPLE: &str = "rm $1/test"; }
     "##;
-    for (name, text) in [("lib.rs", root), ("child.rs", r#"custom!(NAME => "rm $1/macro");"#), ("library.sh", "from_file=1\n")] {
+    for (name, text) in [
+        ("lib.rs", root),
+        ("child.rs", r#"custom!(NAME => "rm $1/macro");"#),
+        ("library.sh", "from_file=1\n"),
+    ] {
         fs::write(directory.path().join(name), text).unwrap();
     }
-    let scripts: Vec<NamedScript> = find_scripts(&[directory.path().join("lib.rs")]).iter().map(NamedScript::from).collect();
-    let mut findings: Vec<String> = run_shellcheck(&scripts).iter().map(|finding| format!("SC{} {}", finding.code, finding.line)).collect();
+    let scripts: Vec<NamedScript> =
+        find_scripts(&[directory.path().join("lib.rs")]).iter().map(NamedScript::from).collect();
+    let mut findings: Vec<String> = run_shellcheck(&scripts)
+        .iter()
+        .map(|finding| format!("SC{} {}", finding.code, finding.line))
+        .collect();
     findings.sort();
     let expected = [
         r#"SC2086 if [ -e "$1" ] && [ -e $1/called ]; then :; fi"#,

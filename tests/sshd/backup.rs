@@ -1,4 +1,5 @@
-//! Tests the download of a metadata directory over a real SSH connection, and over one that dies in the middle.
+//! Tests the download of a metadata directory over a real SSH connection, and over one that dies in
+//! the middle.
 
 use std::fs;
 use std::path::Path;
@@ -18,11 +19,19 @@ fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing()
         let server = SshdSandbox::start_default();
         let remote_dir = tempfile::tempdir().unwrap();
         let store_dir = tempfile::tempdir().unwrap();
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata-dirs/m1.crash2");
-        fs::copy(fixture.join("metadata.mfs.back"), remote_dir.path().join("metadata.mfs.back")).unwrap();
-        let log: String = (100..300_000).map(|id| format!("{id}: 1795342930|WRITE({id},0,1,{},0):{id}\n", id * 7)).collect();
+        let fixture =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata-dirs/m1.crash2");
+        fs::copy(fixture.join("metadata.mfs.back"), remote_dir.path().join("metadata.mfs.back"))
+            .unwrap();
+        let log: String = (100..300_000)
+            .map(|id| format!("{id}: 1795342930|WRITE({id},0,1,{},0):{id}\n", id * 7))
+            .collect();
         fs::write(remote_dir.path().join("changelog.0.mfs"), &log).unwrap();
-        let request = DownloadSpec { dir: remote_dir.path().display().to_string(), id: None, min_version: Some(300_000) };
+        let request = DownloadSpec {
+            dir: remote_dir.path().display().to_string(),
+            id: None,
+            min_version: Some(300_000),
+        };
         let store = BackupStore::open(store_dir.path()).unwrap();
         let connector = server.connector();
         let target = server.target();
@@ -34,7 +43,10 @@ fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing()
             Ok(())
         });
         let (partial, download) = download.unwrap();
-        assert_eq!((download.best.next_version, pieces), (300_000, 1 + log.len().div_ceil(8 << 20)));
+        assert_eq!(
+            (download.best.next_version, pieces),
+            (300_000, 1 + log.len().div_ceil(8 << 20))
+        );
         assert!(fs::read(partial.path().join("changelog.0.mfs")).unwrap() == log.as_bytes());
         drop(partial);
 
@@ -44,11 +56,15 @@ fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing()
         let holders = "grep -ls 'metadata_ml[.]mfs[.]back changelog' /proc/[0-9]*/cmdline";
         let died = download_metadata(&mut connect, &request, &store, 1 << 30, &mut |_, _| {
             let matches = other.run(&CommandRequest::script(holders)).unwrap().stdout_text();
-            let pid =
-                matches.lines().find_map(|l| l.strip_prefix("/proc/")?.strip_suffix("/cmdline")).expect("files are held open").to_owned();
+            let pid = matches
+                .lines()
+                .find_map(|l| l.strip_prefix("/proc/")?.strip_suffix("/cmdline"))
+                .expect("files are held open")
+                .to_owned();
             // Walks up the process tree to the session's sshd, which its command line identifies.
             let kill = format!(
-                "at={pid}; until tr '\\0' ' ' </proc/$at/cmdline | grep -q '^sshd: '; do at=$(awk '{{print $4}}' /proc/$at/stat); done; kill -KILL $at"
+                "at={pid}; until tr '\\0' ' ' </proc/$at/cmdline | grep -q '^sshd: '; do at=$(awk \
+                 '{{print $4}}' /proc/$at/stat); done; kill -KILL $at"
             );
             assert!(other.run(&CommandRequest::script(&kill)).unwrap().success());
             Ok(())

@@ -9,7 +9,10 @@ use std::time::{Duration, Instant};
 use remote::ssh::{NoPrompt, SshConnector, SshOptions};
 use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
-use crate::sshd::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, TestNetns, run_tool, run_with_timeout, wait_until};
+use crate::sshd::server::{
+    FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, TestNetns, run_tool, run_with_timeout,
+    wait_until,
+};
 
 /// Returns a command that sends `signal` to the sshd process that serves it.
 fn signal_own_session_request(signal: &str) -> CommandRequest {
@@ -33,7 +36,10 @@ fn a_killed_session_fails_immediately_and_permanently() {
             let started = Instant::now();
             expect_connection_lost(&mut node, &signal_own_session_request(signal));
             assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
-            assert!(matches!(node.run(&CommandRequest::new(["true"])), Err(RemoteError::Lost { .. })));
+            assert!(matches!(
+                node.run(&CommandRequest::new(["true"])),
+                Err(RemoteError::Lost { .. })
+            ));
             assert!(node.keep_alive().is_err() && node.send_line("x").is_err());
             assert!(node.start_held_command(&CommandRequest::new(["cat"])).is_err());
             assert!(node.open_tcp("127.0.0.1", 1, Duration::from_secs(1)).is_err());
@@ -47,9 +53,20 @@ fn a_server_that_hangs_up_after_the_login_is_reported() {
     run_with_timeout(20, || {
         // PAM accepts the password, and then fails to set the credentials.
         let none = "echo 'auth required pam_debug.so cred=cred_err' >>/etc/pam.d/sshd";
-        let server = SshdSandbox::start(&SshdSetup { setup_script: none, config: "PasswordAuthentication no", ..SshdSetup::default() });
-        let target = ConnectionTarget { identities: Vec::new(), password: Some(PASSWORD.into()), ..server.target() };
-        let reason = expect_connection_lost(&mut server.connector().connect(&target).unwrap(), &CommandRequest::new(["true"]));
+        let server = SshdSandbox::start(&SshdSetup {
+            setup_script: none,
+            config: "PasswordAuthentication no",
+            ..SshdSetup::default()
+        });
+        let target = ConnectionTarget {
+            identities: Vec::new(),
+            password: Some(PASSWORD.into()),
+            ..server.target()
+        };
+        let reason = expect_connection_lost(
+            &mut server.connector().connect(&target).unwrap(),
+            &CommandRequest::new(["true"]),
+        );
         assert_eq!(reason, "the server closed the connection");
     });
 }
@@ -60,7 +77,10 @@ fn a_connection_that_ends_while_idle_is_noticed() {
         let server = SshdSandbox::start_default();
         let mut idle = server.connect();
         let mut other = server.connect();
-        let pid = idle.run(&CommandRequest::script(&format!("{FIND_SESSION_SSHD}; echo $p"))).unwrap().stdout_text();
+        let pid = idle
+            .run(&CommandRequest::script(&format!("{FIND_SESSION_SSHD}; echo $p")))
+            .unwrap()
+            .stdout_text();
         idle.keep_alive().unwrap();
         other.run(&CommandRequest::new(["kill", pid.trim()])).unwrap();
         let deadline = Instant::now() + Duration::from_secs(15);
@@ -77,12 +97,17 @@ fn a_command_whose_operator_died_ends_at_its_deadline() {
         let server = SshdSandbox::start_default();
         let mut node = server.connect();
         let request =
-            CommandRequest::script(&format!("{FIND_SESSION_SSHD}; kill -KILL $p; sleep 66")).with_timeout(Duration::from_secs(10));
+            CommandRequest::script(&format!("{FIND_SESSION_SSHD}; kill -KILL $p; sleep 66"))
+                .with_timeout(Duration::from_secs(10));
         let mut other = server.connect();
         expect_connection_lost(&mut node, &request);
         let mut count = || {
             other
-                .run(&CommandRequest::new(["sh", "-c", "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -c 'sleep 6[6]'"]))
+                .run(&CommandRequest::new([
+                    "sh",
+                    "-c",
+                    "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -c 'sleep 6[6]'",
+                ]))
                 .unwrap()
                 .stdout_text()
         };
@@ -91,11 +116,16 @@ fn a_command_whose_operator_died_ends_at_its_deadline() {
     });
 }
 
-/// Returns a connector that sends a keepalive every 2 seconds and gives up after 4 seconds of silence.
+/// Returns a connector that sends a keepalive every 2 seconds and gives up after 4 seconds of
+/// silence.
 fn short_timeout_connector(server: &SshdSandbox) -> SshConnector {
     let keepalive = Duration::from_secs(2);
     let silence = Duration::from_secs(4);
-    SshConnector::new(SshOptions { keepalive_interval: keepalive, silence_timeout: silence, ..server.options() })
+    SshConnector::new(SshOptions {
+        keepalive_interval: keepalive,
+        silence_timeout: silence,
+        ..server.options()
+    })
 }
 
 /// On a single CPU, a server that is scheduled first has replied before the client runs again.
@@ -106,13 +136,23 @@ fn a_server_that_replies_immediately_is_not_considered_silent() {
         single_cpu.set(rustix::thread::sched_getcpu());
         rustix::thread::sched_setaffinity(None, &single_cpu).unwrap();
         let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
-        let schedule = |policy, priority| std::process::Command::new("chrt").args([policy, "--pid", priority, &thread]).status().unwrap();
-        // The server inherits the real-time priority. If a container forbids it, the server runs first only by chance.
+        let schedule = |policy, priority| {
+            std::process::Command::new("chrt")
+                .args([policy, "--pid", priority, &thread])
+                .status()
+                .unwrap()
+        };
+        // The server inherits the real-time priority. If a container forbids it, the server runs
+        // first only by chance.
         schedule("--fifo", "1");
         let server = SshdSandbox::start_default();
         schedule("--other", "0");
         let mut node = short_timeout_connector(&server).connect(&server.target()).unwrap();
-        assert!(node.run(&CommandRequest::new(["sleep", "9"]).with_timeout(Duration::from_secs(60))).unwrap().success());
+        assert!(
+            node.run(&CommandRequest::new(["sleep", "9"]).with_timeout(Duration::from_secs(60)))
+                .unwrap()
+                .success()
+        );
     });
 }
 
@@ -124,7 +164,10 @@ fn a_frozen_server_is_lost_though_tcp_still_answers() {
         // A command that prints nothing for a long time is no fault while the server is alive.
         node.run(&CommandRequest::new(["sleep", "6"])).unwrap();
         let started = Instant::now();
-        assert_eq!(expect_connection_lost(&mut node, &signal_own_session_request("STOP")), "no answer for 4 s");
+        assert_eq!(
+            expect_connection_lost(&mut node, &signal_own_session_request("STOP")),
+            "no answer for 4 s"
+        );
         assert!((4..15).contains(&started.elapsed().as_secs()), "{:?}", started.elapsed());
     });
 }
@@ -133,9 +176,16 @@ fn a_frozen_server_is_lost_though_tcp_still_answers() {
 fn an_interactive_login_survives_a_temporary_outage() {
     run_with_timeout(30, || {
         let server = SshdSandbox::start_default();
-        let away = CommandRequest::script(&format!("{FIND_SESSION_SSHD}; (sleep 8; kill -CONT $p) & kill -STOP $p; wait; echo back"));
+        let away = CommandRequest::script(&format!(
+            "{FIND_SESSION_SSHD}; (sleep 8; kill -CONT $p) & kill -STOP $p; wait; echo back"
+        ));
         assert_eq!(
-            short_timeout_connector(&server).connect_for_terminal(&server.target()).unwrap().run(&away).unwrap().stdout_text(),
+            short_timeout_connector(&server)
+                .connect_for_terminal(&server.target())
+                .unwrap()
+                .run(&away)
+                .unwrap()
+                .stdout_text(),
             "back\n"
         );
     });
@@ -148,11 +198,17 @@ fn a_login_whose_session_opens_slowly_is_waited_for() {
         let slow = "echo 'session optional pam_exec.so /bin/sleep 18' >>/etc/pam.d/sshd";
         let server = SshdSandbox::start(&SshdSetup { setup_script: slow, ..SshdSetup::default() });
         let mut node = short_timeout_connector(&server).connect(&server.target()).unwrap();
-        assert_eq!(node.run(&CommandRequest::new(["echo", "in"]).with_timeout(Duration::from_secs(5))).unwrap().stdout_text(), "in\n");
+        assert_eq!(
+            node.run(&CommandRequest::new(["echo", "in"]).with_timeout(Duration::from_secs(5)))
+                .unwrap()
+                .stdout_text(),
+            "in\n"
+        );
     });
 }
 
-/// This happens on a machine whose disk hangs. The command has a deadline of an hour, but must not run when the machine recovers.
+/// This happens on a machine whose disk hangs. The command has a deadline of an hour, but must not
+/// run when the machine recovers.
 #[test]
 fn a_machine_that_starts_no_command_is_given_up() {
     run_with_timeout(60, || {
@@ -160,9 +216,14 @@ fn a_machine_that_starts_no_command_is_given_up() {
                      sed \"/^root:/s,/bin/sh,$PWD/stuck,\" passwd >changed; cat changed >passwd";
         let server = SshdSandbox::start(&SshdSetup { setup_script: stuck, ..SshdSetup::default() });
         let done = server.home.path().join("done");
-        let request = CommandRequest::new(["touch", &done.display().to_string()]).with_timeout(Duration::from_secs(3600));
+        let request = CommandRequest::new(["touch", &done.display().to_string()])
+            .with_timeout(Duration::from_secs(3600));
         let error = server.connect().run(&request).unwrap_err();
-        assert!(matches!(error, RemoteError::Timeout { .. }) && error.to_string().contains("not even started"), "{error}");
+        assert!(
+            matches!(error, RemoteError::Timeout { .. })
+                && error.to_string().contains("not even started"),
+            "{error}"
+        );
         std::thread::sleep(Duration::from_secs(8));
         assert!(!done.exists(), "it was done later");
     });
@@ -172,12 +233,17 @@ fn a_machine_that_starts_no_command_is_given_up() {
 fn a_cut_network_is_lost_in_mid_command_and_while_idle() {
     run_with_timeout(40, || {
         let inside = TestNetns::new("cut");
-        let server = SshdSandbox::start(&SshdSetup { netns: Some(&inside.0), ..SshdSetup::default() });
+        let server =
+            SshdSandbox::start(&SshdSetup { netns: Some(&inside.0), ..SshdSetup::default() });
         let target = ConnectionTarget { netns: Some(inside.path()), ..server.target() };
         let connector = short_timeout_connector(&server);
         let mut idle = connector.connect(&target).unwrap();
         let mut held = connector.connect(&target).unwrap();
-        assert_eq!(held.start_held_command(&CommandRequest::new(["sh", "-c", "echo ok; cat >/dev/null"])).unwrap(), "ok");
+        assert_eq!(
+            held.start_held_command(&CommandRequest::new(["sh", "-c", "echo ok; cat >/dev/null"]))
+                .unwrap(),
+            "ok"
+        );
         let mut sending = connector.connect(&target).unwrap();
         let name = inside.0.clone();
         let cutter = std::thread::spawn(move || {
@@ -186,18 +252,21 @@ fn a_cut_network_is_lost_in_mid_command_and_while_idle() {
         });
         let started = Instant::now();
         // Input that is never read fills every buffer on the way.
-        let request = CommandRequest { stdin: vec![0; 32 << 20], ..CommandRequest::new(["sleep", "30"]) };
+        let request =
+            CommandRequest { stdin: vec![0; 32 << 20], ..CommandRequest::new(["sleep", "30"]) };
         expect_connection_lost(&mut sending, &request);
         cutter.join().unwrap();
         assert!(started.elapsed() < Duration::from_secs(15), "{:?}", started.elapsed());
         for (node, what) in [(&mut held, "held"), (&mut idle, "idle")] {
-            wait_until(&format!("the end of the {what} one is seen"), || node.keep_alive().is_err());
+            wait_until(&format!("the end of the {what} one is seen"), || {
+                node.keep_alive().is_err()
+            });
         }
     });
 }
 
-/// Newer servers do this for `PerSourcePenalties`, and send the same message when many clients log in at once. So it is retried a few times
-/// and then reported.
+/// Newer servers do this for `PerSourcePenalties`, and send the same message when many clients log
+/// in at once. So it is retried a few times and then reported.
 #[test]
 fn a_server_that_penalises_this_address_is_distinguished_from_a_broken_one() {
     run_with_timeout(40, || {
@@ -228,7 +297,9 @@ fn a_server_that_penalises_this_address_is_distinguished_from_a_broken_one() {
             ..ConnectionTarget::default()
         };
         match SshConnector::new(options).connect(&target).map(drop) {
-            Err(RemoteError::Unreachable { reason, .. }) => assert!(reason.contains("temporarily refuses the control node"), "{reason}"),
+            Err(RemoteError::Unreachable { reason, .. }) => {
+                assert!(reason.contains("temporarily refuses the control node"), "{reason}")
+            }
             other => panic!("{other:?}"),
         }
         assert!((2..10).contains(&tries.load(Ordering::SeqCst)), "{tries:?}");
@@ -240,7 +311,11 @@ fn a_pause_of_the_caller_does_not_count_as_silence_of_the_server() {
     run_with_timeout(20, || {
         let server = SshdSandbox::start_default();
         let mut node = short_timeout_connector(&server).connect(&server.target()).unwrap();
-        assert_eq!(node.start_held_command(&CommandRequest::new(["sh", "-c", "echo ok; cat >/dev/null"])).unwrap(), "ok");
+        assert_eq!(
+            node.start_held_command(&CommandRequest::new(["sh", "-c", "echo ok; cat >/dev/null"]))
+                .unwrap(),
+            "ok"
+        );
         for _ in 0..2 {
             node.keep_alive().unwrap();
             std::thread::sleep(Duration::from_millis(4500));

@@ -1,4 +1,5 @@
-//! Starts a private sshd for a test, and provides the client's settings, keys and agent for it. The entry point is [`SshdSandbox::start`].
+//! Starts a private sshd for a test, and provides the client's settings, keys and agent for it. The
+//! entry point is [`SshdSandbox::start`].
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -22,11 +23,11 @@ pub const PASSWORD: &str = "pass 'word\" 1";
 const PASSWORD_HASH: &str = "$6$mfsctltest$2tIFsdrBnp.FSmnvXiPNBLQk..4c/FLuMVeGt92oRxAy9eysmQH2Bc0ptDWeCx7YKvteQ8CP29MGHjhMBqgvn/";
 /// A second password, for a node that differs from the others.
 pub const OTHER_PASSWORD: &str = "another one";
-pub const OTHER_PASSWORD_HASH: &str =
-    "$6$mfsctltest$G.fvc/Bv1FZfVdLc.4y.gWBqTaSyw00X1Dl42pVkAM4MzgCzYsiN/6/gcN067RmhTrhcDQIWkPtyd.t1f9N4z.";
+pub const OTHER_PASSWORD_HASH: &str = "$6$mfsctltest$G.fvc/Bv1FZfVdLc.4y.gWBqTaSyw00X1Dl42pVkAM4MzgCzYsiN/6/gcN067RmhTrhcDQIWkPtyd.t1f9N4z.";
 /// The passphrase of the encrypted keys.
 pub const PASSPHRASE: &str = "open sesame";
-/// The users besides root. In this order, they may use sudo without a password, with a password, not at all, and only on a terminal.
+/// The users besides root. In this order, they may use sudo without a password, with a password,
+/// not at all, and only on a terminal.
 const USERS: [&str; 4] = ["free", "asks", "denied", "tty"];
 const SUDOERS: &str = "Defaults env_reset, use_pty, !fqdn
 Defaults:tty requiretty
@@ -35,10 +36,13 @@ free ALL=(ALL:ALL) NOPASSWD: ALL
 asks ALL=(ALL:ALL) ALL
 tty ALL=(ALL:ALL) NOPASSWD: ALL
 ";
-const PAM_CONFIG: &str = "auth required pam_unix.so nodelay\naccount required pam_unix.so\nsession required pam_permit.so\n";
+const PAM_CONFIG: &str = "auth required pam_unix.so nodelay\n\
+                          account required pam_unix.so\n\
+                          session required pam_permit.so\n";
 
-/// Runs `test` on another thread, and panics if it does not end in time. The argument is the time in seconds that the test may take on an
-/// idle machine. The limit is four times that, to allow for a busy one.
+/// Runs `test` on another thread, and panics if it does not end in time. The argument is the time
+/// in seconds that the test may take on an idle machine. The limit is four times that, to allow for
+/// a busy one.
 pub fn run_with_timeout(seconds: u64, test: impl FnOnce() + Send + 'static) {
     let seconds = 4 * seconds;
     let (send, receive) = mpsc::channel();
@@ -65,21 +69,29 @@ pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
 fn require_program(program: &str, package: &str) -> PathBuf {
     let search_path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
     let path = search_path.split(':').map(|d| Path::new(d).join(program)).find(|p| p.exists());
-    path.unwrap_or_else(|| panic!("{program} is missing; install it with: apt-get install {package}"))
+    path.unwrap_or_else(|| {
+        panic!("{program} is missing; install it with: apt-get install {package}")
+    })
 }
 
 /// Shell code that sets `$p` to the pid of the sshd process that serves the current session.
-pub const FIND_SESSION_SSHD: &str = "p=$PPID; until grep -q '^[0-9]* (sshd' /proc/$p/stat; do p=$(awk '{print $4}' /proc/$p/stat); done";
+pub const FIND_SESSION_SSHD: &str = "p=$PPID; until grep -q '^[0-9]* (sshd' /proc/$p/stat; do \
+                                     p=$(awk '{print $4}' /proc/$p/stat); done";
 
 /// Runs a helper program and returns its stdout. Panics if it fails.
 pub fn run_tool(argv: &[&str]) -> String {
-    let out = Command::new(argv[0]).args(&argv[1..]).stdin(Stdio::null()).output().unwrap_or_else(|e| panic!("{argv:?}: {e}"));
+    let out = Command::new(argv[0])
+        .args(&argv[1..])
+        .stdin(Stdio::null())
+        .output()
+        .unwrap_or_else(|e| panic!("{argv:?}: {e}"));
     assert!(out.status.success(), "{argv:?}: {}", String::from_utf8_lossy(&out.stderr));
     String::from_utf8(out.stdout).unwrap()
 }
 
-/// Returns the directory of the test keys, which the first call generates: `ed25519`, `ecdsa`, `rsa`, `locked` and `locked_pem` (with a
-/// passphrase), `other` (not authorized), and the host keys.
+/// Returns the directory of the test keys, which the first call generates: `ed25519`, `ecdsa`,
+/// `rsa`, `locked` and `locked_pem` (with a passphrase), `other` (not authorized), and the host
+/// keys.
 pub fn key_dir() -> &'static Path {
     static KEYS: OnceLock<PathBuf> = OnceLock::new();
     KEYS.get_or_init(|| {
@@ -106,7 +118,20 @@ pub fn key_dir() -> &'static Path {
         make("rsa", "rsa", "");
         make("locked", "ed25519", PASSPHRASE);
         let old = dir.join("locked_pem").display().to_string();
-        run_tool(&["ssh-keygen", "-q", "-t", "rsa", "-m", "PEM", "-N", PASSPHRASE, "-C", "locked_pem", "-f", &old]);
+        run_tool(&[
+            "ssh-keygen",
+            "-q",
+            "-t",
+            "rsa",
+            "-m",
+            "PEM",
+            "-N",
+            PASSPHRASE,
+            "-C",
+            "locked_pem",
+            "-f",
+            &old,
+        ]);
         dir
     })
 }
@@ -130,7 +155,8 @@ pub fn known_hosts_line(host: &str, key_name: &str) -> String {
 /// The settings with which [`SshdSandbox::start`] starts a server.
 #[derive(Default)]
 pub struct SshdSetup<'a> {
-    /// Lines that come first in `sshd_config`. They override the defaults, because the first value of a keyword counts.
+    /// Lines that come first in `sshd_config`. They override the defaults, because the first value
+    /// of a keyword counts.
     pub config: &'a str,
     /// Shell commands that run as root in the server's namespaces before it starts.
     pub setup_script: &'a str,
@@ -140,7 +166,8 @@ pub struct SshdSetup<'a> {
     pub netns: Option<&'a str>,
 }
 
-/// A running sshd with its own users and namespaces. Dropping it ends the server and all its sessions.
+/// A running sshd with its own users and namespaces. Dropping it ends the server and all its
+/// sessions.
 pub struct SshdSandbox {
     pub port: u16,
     /// The home directory of the client.
@@ -149,7 +176,8 @@ pub struct SshdSandbox {
     pub log: Arc<Mutex<String>>,
 }
 
-/// Returns an unused port on loopback. It is below the ephemeral range, so that the kernel does not hand it out before it is used.
+/// Returns an unused port on loopback. It is below the ephemeral range, so that the kernel does not
+/// hand it out before it is used.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -162,10 +190,16 @@ pub fn free_port() -> u16 {
 }
 
 impl SshdSandbox {
-    /// Starts an sshd on a free port of loopback, adds its host keys to the client's `known_hosts`, and waits until it listens.
+    /// Starts an sshd on a free port of loopback, adds its host keys to the client's `known_hosts`,
+    /// and waits until it listens.
     pub fn start(setup: &SshdSetup) -> Self {
         let sshd = require_program("sshd", "openssh-server");
-        for (program, package) in [("sudo", "sudo"), ("ssh-agent", "openssh-client"), ("ip", "iproute2"), ("unshare", "util-linux")] {
+        for (program, package) in [
+            ("sudo", "sudo"),
+            ("ssh-agent", "openssh-client"),
+            ("ip", "iproute2"),
+            ("unshare", "util-linux"),
+        ] {
             require_program(program, package);
         }
         let home = TempDir::new().unwrap();
@@ -173,12 +207,28 @@ impl SshdSandbox {
         fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(dir.join(".ssh")).unwrap();
         write_account_files(dir);
-        let authorized: String = ["ed25519", "ecdsa", "rsa", "locked", "locked_pem"].map(read_public_key).concat();
+        let authorized: String =
+            ["ed25519", "ecdsa", "rsa", "locked", "locked_pem"].map(read_public_key).concat();
         fs::write(dir.join("authorized"), authorized).unwrap();
         let port = free_port();
-        let host_keys = if setup.host_keys.is_empty() { &["host_ed25519"] } else { setup.host_keys };
-        let mut config = format!("{}\nPort {port}\nListenAddress 127.0.0.1\nPidFile none\nStrictModes no\nUseDNS no\n", setup.config);
-        config += &format!("PermitRootLogin yes\nUsePAM yes\nLogLevel VERBOSE\nAuthorizedKeysFile {}\n", dir.join("authorized").display());
+        let host_keys =
+            if setup.host_keys.is_empty() { &["host_ed25519"] } else { setup.host_keys };
+        let mut config = format!(
+            "{}\n\
+             Port {port}\n\
+             ListenAddress 127.0.0.1\n\
+             PidFile none\n\
+             StrictModes no\n\
+             UseDNS no\n",
+            setup.config
+        );
+        config += &format!(
+            "PermitRootLogin yes\n\
+             UsePAM yes\n\
+             LogLevel VERBOSE\n\
+             AuthorizedKeysFile {}\n",
+            dir.join("authorized").display()
+        );
         for name in host_keys {
             config += &format!("HostKey {}\n", key_path(name).display());
             let known = known_hosts_line(&format!("[127.0.0.1]:{port}"), name);
@@ -206,7 +256,12 @@ impl SshdSandbox {
             None => Command::new("unshare"),
         };
         command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", &script]);
-        let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
         let log = Arc::new(Mutex::new(String::new()));
         let lines = BufReader::new(child.stderr.take().unwrap());
         let log_writer = Arc::clone(&log);
@@ -232,8 +287,8 @@ impl SshdSandbox {
         self.home.path().join(".ssh")
     }
 
-    /// Returns client options that use this server's home directory, and neither the machine's SSH configuration, nor an agent, nor
-    /// prompts.
+    /// Returns client options that use this server's home directory, and neither the machine's SSH
+    /// configuration, nor an agent, nor prompts.
     pub fn options(&self) -> SshOptions {
         SshOptions {
             home: Some(self.home.path().to_owned()),
@@ -249,7 +304,8 @@ impl SshdSandbox {
         SshConnector::new(self.options())
     }
 
-    /// Returns a connector whose prompts are answered from `answers` in order, and the recorder of those prompts.
+    /// Returns a connector whose prompts are answered from `answers` in order, and the recorder of
+    /// those prompts.
     pub fn connector_with_answers(&self, answers: &[&str]) -> (SshConnector, Arc<ScriptedPrompt>) {
         let prompts = ScriptedPrompt::new(answers);
         (SshConnector::new(SshOptions { prompts: prompts.clone(), ..self.options() }), prompts)
@@ -279,7 +335,9 @@ impl SshdSandbox {
 
     /// Connects as root. Panics with the server's log if that fails.
     pub fn connect(&self) -> Box<dyn Transport> {
-        self.connector().connect(&self.target()).unwrap_or_else(|e| panic!("{e}\n{}", self.log.lock().unwrap()))
+        self.connector()
+            .connect(&self.target())
+            .unwrap_or_else(|e| panic!("{e}\n{}", self.log.lock().unwrap()))
     }
 }
 
@@ -291,12 +349,20 @@ impl Drop for SshdSandbox {
     }
 }
 
-/// Writes `passwd`, `shadow`, `group`, `sudoers` and `pam` with the test users into `dir`. The server mounts them over the system's files.
+/// Writes `passwd`, `shadow`, `group`, `sudoers` and `pam` with the test users into `dir`. The
+/// server mounts them over the system's files.
 fn write_account_files(dir: &Path) {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-    let without_root = |text: String| text.lines().filter(|l| !l.starts_with("root:")).map(|l| format!("{l}\n")).collect::<String>();
-    let mut passwd = format!("root:x:0:0:root:{}:/bin/sh\n", dir.display()) + &without_root(read("/etc/passwd"));
-    let mut shadow = format!("root:{PASSWORD_HASH}:19000:0:99999:7:::\n") + &without_root(read("/etc/shadow"));
+    let without_root = |text: String| {
+        text.lines()
+            .filter(|l| !l.starts_with("root:"))
+            .map(|l| format!("{l}\n"))
+            .collect::<String>()
+    };
+    let mut passwd =
+        format!("root:x:0:0:root:{}:/bin/sh\n", dir.display()) + &without_root(read("/etc/passwd"));
+    let mut shadow =
+        format!("root:{PASSWORD_HASH}:19000:0:99999:7:::\n") + &without_root(read("/etc/shadow"));
     let mut group = read("/etc/group");
     for (uid, user) in (64001..).zip(USERS) {
         passwd += &format!("{user}:x:{uid}:{uid}::/tmp:/bin/sh\n");
@@ -351,12 +417,23 @@ impl TestSshAgent {
     pub fn start_with_keys(names: &[&str]) -> Self {
         let dir = TempDir::new().unwrap();
         let socket = dir.path().join("agent");
-        let child = Command::new("ssh-agent").arg("-D").arg("-a").arg(&socket).stdout(Stdio::null()).spawn().unwrap();
+        let child = Command::new("ssh-agent")
+            .arg("-D")
+            .arg("-a")
+            .arg(&socket)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
         while UnixStream::connect(&socket).is_err() {
             thread::sleep(Duration::from_millis(5));
         }
         for name in names {
-            let added = Command::new("ssh-add").arg("-q").arg(key_path(name)).env("SSH_AUTH_SOCK", &socket).status().unwrap();
+            let added = Command::new("ssh-add")
+                .arg("-q")
+                .arg(key_path(name))
+                .env("SSH_AUTH_SOCK", &socket)
+                .status()
+                .unwrap();
             assert!(added.success());
         }
         Self { socket, child, _dir: dir }
@@ -374,7 +451,8 @@ impl Drop for TestSshAgent {
 pub struct TestNetns(pub String);
 
 impl TestNetns {
-    /// Creates a namespace whose name contains `purpose`, and deletes those that killed test processes left behind.
+    /// Creates a namespace whose name contains `purpose`, and deletes those that killed test
+    /// processes left behind.
     pub fn new(purpose: &str) -> Self {
         // A killed test process leaves its namespaces behind.
         for old in fs::read_dir("/run/netns").into_iter().flatten().flatten() {

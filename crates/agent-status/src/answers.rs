@@ -1,4 +1,5 @@
-//! Answers of the agent that consist of a fixed keyword, and so need no separate code. Every version uses the same keywords.
+//! Answers of the agent that consist of a fixed keyword, and so need no separate code. Every
+//! version uses the same keywords.
 
 use std::fmt;
 
@@ -76,14 +77,20 @@ mod tests {
     #[test]
     fn the_released_keywords_are_written_and_parsed() {
         let not_run = TrialOutcome::NotRun("a takeover is under way".to_owned());
-        for (outcome, text) in
-            [(TrialOutcome::Starts, "starts"), (TrialOutcome::Fails, "fails"), (not_run, "untried a takeover is under way")]
-        {
+        for (outcome, text) in [
+            (TrialOutcome::Starts, "starts"),
+            (TrialOutcome::Fails, "fails"),
+            (not_run, "untried a takeover is under way"),
+        ] {
             assert_eq!(outcome.to_string(), text);
             assert_eq!(TrialOutcome::parse(text), Some(outcome));
         }
         assert_eq!(TrialOutcome::parse("crashes"), None);
-        for (holder, text) in [(VoteHolder::Nobody, "nobody"), (VoteHolder::Master("m1"), "m1"), (VoteHolder::Unknown, "no answer")] {
+        for (holder, text) in [
+            (VoteHolder::Nobody, "nobody"),
+            (VoteHolder::Master("m1"), "m1"),
+            (VoteHolder::Unknown, "no answer"),
+        ] {
             assert_eq!((holder.to_string().as_str(), VoteHolder::parse(text)), (text, holder));
         }
     }

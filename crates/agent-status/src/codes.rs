@@ -1,4 +1,5 @@
-//! The status codes and their tokens. A token is part of the protocol between versions: add new ones, but never change one.
+//! The status codes and their tokens. A token is part of the protocol between versions: add new
+//! ones, but never change one.
 
 /// A machine-readable classification of a message.
 pub trait StatusCode: Copy {
@@ -9,7 +10,8 @@ pub trait StatusCode: Copy {
     fn from_token(token: &str) -> Option<Self>;
 }
 
-/// Implements [`StatusCode`] from one list, so that both directions agree and the compiler finds a missing variant.
+/// Implements [`StatusCode`] from one list, so that both directions agree and the compiler finds a
+/// missing variant.
 macro_rules! tokens {
     ($code:ty { $($variant:ident $(($inner:path))? => $token:literal,)* }) => {
         impl StatusCode for $code {
@@ -38,13 +40,16 @@ pub enum FaultKind {
     PeerLost,
     /// The promotion was refused because the peer's disk is known to have newer data.
     PeerHasNewerData,
-    /// The promotion was refused because the witnesses vote for the peer, which is connected but has lost its disk.
+    /// The promotion was refused because the witnesses vote for the peer, which is connected but
+    /// has lost its disk.
     PeerDiskMissing,
-    /// The promotion was refused for another reason to doubt the local data: the disk state, or the witnesses' votes.
+    /// The promotion was refused for another reason to doubt the local data: the disk state, or the
+    /// witnesses' votes.
     DataMayBeStale,
     /// A step of the promotion failed for any other reason.
     PromotionFailed,
-    /// The fault did not come from a promotion: mfsmaster failed, or an operator declined the election.
+    /// The fault did not come from a promotion: mfsmaster failed, or an operator declined the
+    /// election.
     Other,
 }
 

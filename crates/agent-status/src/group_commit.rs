@@ -1,10 +1,12 @@
-//! The state of group commit on a master, as the HA agent writes it to `/run/mfs-ha/group-commit`. The main type is [`GroupCommitStatus`].
+//! The state of group commit on a master, as the HA agent writes it to `/run/mfs-ha/group-commit`.
+//! The main type is [`GroupCommitStatus`].
 //!
 //! The file has one line `KEY=VALUE` per field. Readers ignore keys that they do not know.
 
 use std::fmt;
 
-/// The age beyond which a status no longer counts, because its writer has died or was replaced by an older release.
+/// The age beyond which a status no longer counts, because its writer has died or was replaced by
+/// an older release.
 const MAX_AGE_SECONDS: u64 = 30;
 
 /// Whether mfsmaster flushes its changes in batches, or else why it does not.
@@ -16,20 +18,29 @@ pub enum GroupCommitState {
     Ready,
     /// The running mfsmaster was started without group commit. The next one will use it.
     RestartPending,
-    /// The running mfsmaster flushes each change, until the peer confirms that it can recover a torn batch.
+    /// The running mfsmaster flushes each change, until the peer confirms that it can recover a
+    /// torn batch.
     WaitingForPeer,
     /// The installed mfsmaster has not been through the trial yet.
     Untested,
     /// The operator's settings rule it out.
     Disabled,
-    /// The installed mfsmaster has failed the trial, or the running one could not be given the library.
+    /// The installed mfsmaster has failed the trial, or the running one could not be given the
+    /// library.
     Unsupported,
 }
 
 impl GroupCommitState {
     /// Every state, for parsing.
-    pub const ALL: [Self; 7] =
-        [Self::Active, Self::Ready, Self::RestartPending, Self::WaitingForPeer, Self::Untested, Self::Disabled, Self::Unsupported];
+    pub const ALL: [Self; 7] = [
+        Self::Active,
+        Self::Ready,
+        Self::RestartPending,
+        Self::WaitingForPeer,
+        Self::Untested,
+        Self::Disabled,
+        Self::Unsupported,
+    ];
 
     /// Returns the keyword of this state in the status file, in JSON and in metrics.
     pub fn as_str(self) -> &'static str {
@@ -77,7 +88,11 @@ impl FlushCounters {
     /// Parses `CHANGES FLUSHES MICROSECONDS`.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split(' ').map(|number| number.parse().ok());
-        Some(Self { changes: numbers.next()??, flushes: numbers.next()??, microseconds: numbers.next()?? })
+        Some(Self {
+            changes: numbers.next()??,
+            flushes: numbers.next()??,
+            microseconds: numbers.next()??,
+        })
     }
 }
 
@@ -95,18 +110,23 @@ pub struct GroupCommitStatus {
     pub reason: String,
     /// When the status was written, in seconds since the boot.
     pub updated_at: u64,
-    /// The library's flushes since the start of the running mfsmaster. They are zero without the library.
+    /// The library's flushes since the start of the running mfsmaster. They are zero without the
+    /// library.
     pub total: FlushCounters,
     /// The library's flushes of the last minute.
     pub recent: FlushCounters,
 }
 
 impl GroupCommitStatus {
-    /// Parses the status file. Returns `None` if it is incomplete, has an unknown state, or is outdated at `uptime_seconds`.
+    /// Parses the status file. Returns `None` if it is incomplete, has an unknown state, or is
+    /// outdated at `uptime_seconds`.
     pub fn parse(text: &str, uptime_seconds: u64) -> Option<Self> {
-        let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+        let value =
+            |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         let status = Self {
-            state: GroupCommitState::ALL.into_iter().find(|known| Some(known.as_str()) == value("state"))?,
+            state: GroupCommitState::ALL
+                .into_iter()
+                .find(|known| Some(known.as_str()) == value("state"))?,
             reason: value("reason")?.to_owned(),
             updated_at: value("updated_at")?.parse().ok()?,
             total: FlushCounters::parse(value("total")?)?,
@@ -116,7 +136,8 @@ impl GroupCommitStatus {
         (uptime_seconds <= status.updated_at.saturating_add(MAX_AGE_SECONDS)).then_some(status)
     }
 
-    /// Returns whether the library flushes for the running mfsmaster, or has done so in the trial if none runs.
+    /// Returns whether the library flushes for the running mfsmaster, or has done so in the trial
+    /// if none runs.
     pub fn proves_flushing(&self) -> bool {
         self.total.flushes > 0 || self.state == GroupCommitState::Ready
     }
@@ -138,7 +159,13 @@ mod tests {
     fn every_state_is_read_back_until_it_is_outdated() {
         let total = FlushCounters { changes: 90, flushes: 4, microseconds: 6000 };
         for state in GroupCommitState::ALL {
-            let status = GroupCommitStatus { state, reason: "a=b".to_owned(), updated_at: 100, total, recent: FlushCounters::default() };
+            let status = GroupCommitStatus {
+                state,
+                reason: "a=b".to_owned(),
+                updated_at: 100,
+                total,
+                recent: FlushCounters::default(),
+            };
             let text = format!("{status}\nlater_key=1\n");
 
             assert_eq!(GroupCommitStatus::parse(&text, 130), Some(status));

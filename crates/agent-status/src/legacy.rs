@@ -1,5 +1,6 @@
-//! Interprets the messages of released versions, which send and store no status codes: the shell scripts of `4ddd1b8` and `83ec65d4`, and the
-//! program of `04b1f27b`. The entry point is [`FromLegacyMessage`].
+//! Interprets the messages of released versions, which send and store no status codes: the shell
+//! scripts of `4ddd1b8` and `83ec65d4`, and the program of `04b1f27b`. The entry point is
+//! [`FromLegacyMessage`].
 //!
 //! The texts here describe those releases, and so do not follow when a current message is reworded.
 
@@ -7,8 +8,9 @@ use std::net::Ipv4Addr;
 
 use crate::{ConfigProblem, FaultKind, UnhealthyReason, VolumeProblem};
 
-/// The whole content of `why` on a standby whose initial sync is still running. `provision` compares it if the node reports no
-/// status code. Released versions of `provision` always compare it, so the current agent has to keep this message too.
+/// The whole content of `why` on a standby whose initial sync is still running. `provision`
+/// compares it if the node reports no status code. Released versions of `provision` always compare
+/// it, so the current agent has to keep this message too.
 pub const INITIAL_SYNC_MESSAGE: &str = "the disk is Inconsistent";
 
 /// A status code that can be derived from the message of a released version.
@@ -26,7 +28,9 @@ impl FromLegacyMessage for FaultKind {
             Self::PeerLost
         } else if is_about_newer_data(cause) {
             Self::PeerHasNewerData
-        } else if cause.starts_with("the witnesses name ") && cause.contains(", which has no disk now") {
+        } else if cause.starts_with("the witnesses name ")
+            && cause.contains(", which has no disk now")
+        {
             Self::PeerDiskMissing
         } else if cause.starts_with("the disk ") || cause.starts_with("the witnesses ") {
             Self::DataMayBeStale
@@ -78,7 +82,8 @@ fn is_about_newer_data(message: &str) -> bool {
     message.starts_with("the disk of ") && message.ends_with(" has newer data than this one")
 }
 
-/// Returns the expiry in the state file `alone` if `4ddd1b8` wrote it, which recorded forced votes nowhere else.
+/// Returns the expiry in the state file `alone` if `4ddd1b8` wrote it, which recorded forced votes
+/// nowhere else.
 pub fn parse_forced_votes_expiry(line: &str) -> Option<&str> {
     line.strip_suffix(" said by hand")
 }
@@ -97,23 +102,39 @@ mod tests {
         // 4ddd1b8
         ("promotion failed: the peer stays primary", FaultKind::PeerStaysPrimary),
         ("promotion failed: resource mfs is not up", FaultKind::PromotionFailed),
-        ("promotion failed: drbdadm primary: 0: State change failed: (-7) Refusing to be Primary", FaultKind::PromotionFailed),
-        ("promotion failed: the address 10.0.0.9 cannot be added to eth0", FaultKind::PromotionFailed),
+        (
+            "promotion failed: drbdadm primary: 0: State change failed: (-7) Refusing to be \
+             Primary",
+            FaultKind::PromotionFailed,
+        ),
+        (
+            "promotion failed: the address 10.0.0.9 cannot be added to eth0",
+            FaultKind::PromotionFailed,
+        ),
         ("declined: by hand", FaultKind::Other),
         // 83ec65d4
-        ("promotion failed: the peer is lost: drbdadm primary: 0: State change failed", FaultKind::PeerLost),
-        ("promotion failed: the witnesses name m2, which may serve already", FaultKind::DataMayBeStale),
         (
-            "promotion failed: the witnesses name m2, which has no disk now: the data here may be older. Repair that disk; if it is lost, \
-             run mfsctl restore-meta --list",
+            "promotion failed: the peer is lost: drbdadm primary: 0: State change failed",
+            FaultKind::PeerLost,
+        ),
+        (
+            "promotion failed: the witnesses name m2, which may serve already",
+            FaultKind::DataMayBeStale,
+        ),
+        (
+            "promotion failed: the witnesses name m2, which has no disk now: the data here may be \
+             older. Repair that disk; if it is lost, run mfsctl restore-meta --list",
             FaultKind::PeerDiskMissing,
         ),
         // 04b1f27b
-        ("promotion failed: the disk of m2 has newer data than this one", FaultKind::PeerHasNewerData),
+        (
+            "promotion failed: the disk of m2 has newer data than this one",
+            FaultKind::PeerHasNewerData,
+        ),
         ("promotion failed: the disk is Diskless", FaultKind::DataMayBeStale),
         (
-            "promotion failed: the witnesses do not answer, and m2 has no disk now: the data here may be older. Repair that disk; if it \
-             is lost, run mfsctl restore-meta --list",
+            "promotion failed: the witnesses do not answer, and m2 has no disk now: the data here \
+             may be older. Repair that disk; if it is lost, run mfsctl restore-meta --list",
             FaultKind::DataMayBeStale,
         ),
         ("mfsmaster stopped unexpectedly (unknown)", FaultKind::Other),
@@ -124,7 +145,11 @@ mod tests {
     fn released_faults_are_classified_alone_and_as_a_health_message() {
         for (message, kind) in FAULTS {
             assert_eq!(FaultKind::from_legacy_message(message), *kind, "{message}");
-            assert_eq!(UnhealthyReason::from_legacy_message(&format!("fault: {message}")), UnhealthyReason::Fault(*kind), "{message}");
+            assert_eq!(
+                UnhealthyReason::from_legacy_message(&format!("fault: {message}")),
+                UnhealthyReason::Fault(*kind),
+                "{message}"
+            );
         }
     }
 
@@ -132,13 +157,22 @@ mod tests {
     fn released_health_messages_are_classified() {
         for (message, reason) in [
             // 4ddd1b8
-            ("stopped on purpose since 2026-03-01T10:00:00Z by ann@desk: new rack", UnhealthyReason::StoppedByOperator),
-            ("neither the peer nor a majority of the witnesses can be seen", UnhealthyReason::NoQuorum),
+            (
+                "stopped on purpose since 2026-03-01T10:00:00Z by ann@desk: new rack",
+                UnhealthyReason::StoppedByOperator,
+            ),
+            (
+                "neither the peer nor a majority of the witnesses can be seen",
+                UnhealthyReason::NoQuorum,
+            ),
             ("replication is StandAlone", UnhealthyReason::Other),
             (INITIAL_SYNC_MESSAGE, UnhealthyReason::DiskInconsistent),
             // 83ec65d4
             ("planned switchover to m2 (run-7)", UnhealthyReason::Switchover),
-            ("neither the peer nor a majority of the witnesses can be reached", UnhealthyReason::NoQuorum),
+            (
+                "neither the peer nor a majority of the witnesses can be reached",
+                UnhealthyReason::NoQuorum,
+            ),
             ("the witnesses name m2: a person let it take over", UnhealthyReason::Other),
             // 04b1f27b
             ("the disk of m2 has newer data than this one", UnhealthyReason::PeerHasNewerData),
@@ -151,8 +185,14 @@ mod tests {
     #[test]
     fn an_operators_own_text_does_not_change_the_classification() {
         let classify = UnhealthyReason::from_legacy_message;
-        assert_eq!(classify("fault: declined: m2 is stopped on purpose"), UnhealthyReason::Fault(FaultKind::Other));
-        assert_eq!(classify("fault: declined: promotion failed: the peer stays primary"), UnhealthyReason::Fault(FaultKind::Other));
+        assert_eq!(
+            classify("fault: declined: m2 is stopped on purpose"),
+            UnhealthyReason::Fault(FaultKind::Other)
+        );
+        assert_eq!(
+            classify("fault: declined: promotion failed: the peer stays primary"),
+            UnhealthyReason::Fault(FaultKind::Other)
+        );
         assert_eq!(
             classify("stopped on purpose since 2026 by ann: after the planned switchover to m2"),
             UnhealthyReason::StoppedByOperator
@@ -164,21 +204,39 @@ mod tests {
         // 83ec65d4 and 04b1f27b
         for (message, problem) in [
             ("tmpfs is mounted at /data/drbd", VolumeProblem::MountPointInUse),
-            ("no file system can be read on /dev/vg/mfs, the disk under DRBD", VolumeProblem::DiskUnreadable),
-            ("there is no directory /data/drbd to mount the volume at", VolumeProblem::Misconfigured),
+            (
+                "no file system can be read on /dev/vg/mfs, the disk under DRBD",
+                VolumeProblem::DiskUnreadable,
+            ),
+            (
+                "there is no directory /data/drbd to mount the volume at",
+                VolumeProblem::Misconfigured,
+            ),
         ] {
             assert_eq!(VolumeProblem::from_legacy_message(message), problem, "{message}");
         }
         // 04b1f27b
-        let export = "the export of /shop to * would be left out: can't find user named 'shop' (line 4 of /etc/mfs/mfsexports.cfg)";
+        let export = "the export of /shop to * would be left out: can't find user named 'shop' \
+                      (line 4 of /etc/mfs/mfsexports.cfg)";
         assert_eq!(ConfigProblem::from_legacy_message(export), ConfigProblem::ExportIgnored);
-        assert_eq!(ConfigProblem::from_legacy_message("mfsmaster would not start: no exports defined !!!"), ConfigProblem::StartFails);
+        assert_eq!(
+            ConfigProblem::from_legacy_message("mfsmaster would not start: no exports defined !!!"),
+            ConfigProblem::StartFails
+        );
     }
 
     #[test]
     fn notes_of_the_first_release_are_recognised() {
-        assert_eq!(["700 said by hand", "700 confirmed by hand"].map(parse_forced_votes_expiry), [Some("700"), None]);
-        let is_mentioned = |last| mentions_chunkserver("chunkserver 10.0.0.31 did not tell", Ipv4Addr::new(10, 0, 0, last));
+        assert_eq!(
+            ["700 said by hand", "700 confirmed by hand"].map(parse_forced_votes_expiry),
+            [Some("700"), None]
+        );
+        let is_mentioned = |last| {
+            mentions_chunkserver(
+                "chunkserver 10.0.0.31 did not tell",
+                Ipv4Addr::new(10, 0, 0, last),
+            )
+        };
         assert_eq!([31, 3].map(is_mentioned), [true, false]);
     }
 }

@@ -1,7 +1,8 @@
-//! The typed status that the HA agent reports and mfsctl reads. The entry point is [`MessageCodes::classify`].
+//! The typed status that the HA agent reports and mfsctl reads. The entry point is
+//! [`MessageCodes::classify`].
 //!
-//! The agent's state files hold messages for people, in a format that released versions share. Programs decide by a [`StatusCode`] instead,
-//! which the agent stores in a second file:
+//! The agent's state files hold messages for people, in a format that released versions share.
+//! Programs decide by a [`StatusCode`] instead, which the agent stores in a second file:
 //!
 //! | messages in `/run/mfs-ha` | codes | type |
 //! |---|---|---|
@@ -23,7 +24,10 @@ pub use answers::{TrialOutcome, VoteHolder};
 pub use codes::{ConfigProblem, FaultKind, StatusCode, UnhealthyReason, VolumeProblem};
 pub use group_commit::{FlushCounters, GroupCommitState, GroupCommitStatus};
 pub use message_codes::{MessageCodes, code_line};
-pub use warm_standby::{WARM_STANDBY_PROTOCOL_VERSION, WARM_STATUS_MAX_AGE_SECONDS, WarmStandbyState, WarmStandbyStatus};
+pub use warm_standby::{
+    WARM_STANDBY_PROTOCOL_VERSION, WARM_STATUS_MAX_AGE_SECONDS, WarmStandbyState, WarmStandbyStatus,
+};
 
 /// Why a master is unhealthy whose HA agent has not renewed its lease.
-pub const LEASE_EXPIRED_MESSAGE: &str = "mfs-ha.service is frozen or stopped: its health lease has expired";
+pub const LEASE_EXPIRED_MESSAGE: &str =
+    "mfs-ha.service is frozen or stopped: its health lease has expired";

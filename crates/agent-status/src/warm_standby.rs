@@ -1,15 +1,16 @@
-//! The state of a master's warm standby, as `mfs-ha warm-standby` writes it to `/run/mfs-ha/warm-standby`. The main type is
-//! [`WarmStandbyStatus`].
+//! The state of a master's warm standby, as `mfs-ha warm-standby` writes it to
+//! `/run/mfs-ha/warm-standby`. The main type is [`WarmStandbyStatus`].
 //!
 //! The file has one line `KEY=VALUE` per field. Readers ignore keys that they do not know.
 
 use std::fmt;
 
-/// The age in seconds beyond which a status no longer counts, because its writer has died or is frozen.
+/// The age in seconds beyond which a status no longer counts, because its writer has died or is
+/// frozen.
 pub const WARM_STATUS_MAX_AGE_SECONDS: u64 = 30;
 
-/// The MooseFS version with which a warm standby registers at the metalogger port. No release has it, so the master's list of metaloggers
-/// tells warm standbys from real metaloggers.
+/// The MooseFS version with which a warm standby registers at the metalogger port. No release has
+/// it, so the master's list of metaloggers tells warm standbys from real metaloggers.
 pub const WARM_STANDBY_PROTOCOL_VERSION: (u16, u8, u8) = (2, 99, 0);
 
 /// Whether a standby has the metadata in memory, or else why it has not.
@@ -29,7 +30,8 @@ pub enum WarmStandbyState {
     LacksResources,
     /// The system, the installed mfsmaster or its configuration does not allow a warm standby.
     Unsupported,
-    /// The active master does not answer, or has not yet made a change that could be compared with the volume.
+    /// The active master does not answer, or has not yet made a change that could be compared with
+    /// the volume.
     WaitingForMaster,
     /// mfsmaster has refused to replay a change.
     ReplayFailed,
@@ -77,7 +79,8 @@ pub struct WarmStandbyStatus {
     pub reason: String,
     /// When the status was written, in seconds since the boot.
     pub updated_at: u64,
-    /// How long mfsmaster took to load the metadata on this node, if that was measured. A cold start takes this much longer than a warm one.
+    /// How long mfsmaster took to load the metadata on this node, if that was measured. A cold
+    /// start takes this much longer than a warm one.
     pub load_ms: Option<u64>,
     /// The ID of the next change that the warm process will get.
     pub next_change: Option<u64>,
@@ -88,7 +91,8 @@ pub struct WarmStandbyStatus {
 impl WarmStandbyStatus {
     /// Parses the status file. Returns `None` without a known state and a time.
     pub fn parse(text: &str) -> Option<Self> {
-        let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+        let value =
+            |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         let state = value("state")?;
         Some(Self {
             state: WarmStandbyState::ALL.into_iter().find(|known| known.as_str() == state)?,
@@ -108,8 +112,18 @@ impl WarmStandbyStatus {
 
 impl fmt::Display for WarmStandbyStatus {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        write!(f, "state={}\nreason={}\nupdated_at={}", self.state.as_str(), self.reason.replace(['\n', '\r'], " "), self.updated_at)?;
-        for (key, value) in [("load_ms", self.load_ms), ("next_change", self.next_change), ("pid", self.pid.map(u64::from))] {
+        write!(
+            f,
+            "state={}\nreason={}\nupdated_at={}",
+            self.state.as_str(),
+            self.reason.replace(['\n', '\r'], " "),
+            self.updated_at
+        )?;
+        for (key, value) in [
+            ("load_ms", self.load_ms),
+            ("next_change", self.next_change),
+            ("pid", self.pid.map(u64::from)),
+        ] {
             if let Some(value) = value {
                 write!(f, "\n{key}={value}")?;
             }
@@ -125,8 +139,14 @@ mod tests {
     #[test]
     fn every_state_is_read_back_as_written() {
         for state in WarmStandbyState::ALL {
-            let status =
-                WarmStandbyStatus { state, reason: "a=b".to_owned(), updated_at: 7, load_ms: Some(2100), next_change: None, pid: Some(9) };
+            let status = WarmStandbyStatus {
+                state,
+                reason: "a=b".to_owned(),
+                updated_at: 7,
+                load_ms: Some(2100),
+                next_change: None,
+                pid: Some(9),
+            };
             assert_eq!(WarmStandbyStatus::parse(&format!("{status}\nlater_key=1\n")), Some(status));
         }
         assert_eq!(WarmStandbyStatus::parse("state=lukewarm\nupdated_at=7"), None);

@@ -5,18 +5,26 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-/// The maximum size of a manifest, a list of checksums or a similar record. Real ones have a few kilobytes.
+/// The maximum size of a manifest, a list of checksums or a similar record. Real ones have a few
+/// kilobytes.
 const MAX_RECORD_MIB: u64 = 8;
 
-/// Opens a regular file. Anything else is refused, because a named pipe would block for ever, and a device may never end.
+/// Opens a regular file. Anything else is refused, because a named pipe would block for ever, and a
+/// device may never end.
 pub fn open_regular_file(path: &Path) -> io::Result<File> {
-    if fs::metadata(path)?.is_file() { File::open(path) } else { Err(io::Error::other("it is not a regular file")) }
+    if fs::metadata(path)?.is_file() {
+        File::open(path)
+    } else {
+        Err(io::Error::other("it is not a regular file"))
+    }
 }
 
 /// Reads a small text file that describes a backup.
 pub fn read_record(path: &Path) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    if open_regular_file(path)?.take((MAX_RECORD_MIB << 20) + 1).read_to_end(&mut content)? as u64 > MAX_RECORD_MIB << 20 {
+    if open_regular_file(path)?.take((MAX_RECORD_MIB << 20) + 1).read_to_end(&mut content)? as u64
+        > MAX_RECORD_MIB << 20
+    {
         return Err(io::Error::other(format!("it exceeds the limit of {MAX_RECORD_MIB} MiB")));
     }
     Ok(content)
@@ -41,7 +49,8 @@ pub enum ArchiveError {
     Damaged { path: PathBuf, reason: String },
 }
 
-/// Returns the number of bytes that an unprivileged user can still write to the file system that holds `path`.
+/// Returns the number of bytes that an unprivileged user can still write to the file system that
+/// holds `path`.
 pub fn available_space(path: &Path) -> io::Result<u64> {
     let space = rustix::fs::statvfs(path)?;
     Ok(space.f_bavail.saturating_mul(space.f_frsize))
@@ -59,7 +68,13 @@ pub fn list_directory(dir: &Path) -> Result<Vec<fs::DirEntry>, ArchiveError> {
 
 /// Creates or truncates a file and opens it for writing. A new file gets mode 0600.
 pub fn create_private_file(path: &Path) -> Result<File, ArchiveError> {
-    OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(path).map_err(io_error_at(path))
+    OpenOptions::new()
+        .create(true)
+        .write(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .map_err(io_error_at(path))
 }
 
 /// Writes `text` to a file, which is created with mode 0600, and syncs it to disk.
@@ -73,8 +88,8 @@ pub fn to_pretty_json(value: &impl serde::Serialize) -> String {
     serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
 }
 
-/// Syncs a directory's entries to disk. `EINVAL` is ignored, because some network file systems cannot sync directories, such as SMB before
-/// Linux 4.17.
+/// Syncs a directory's entries to disk. `EINVAL` is ignored, because some network file systems
+/// cannot sync directories, such as SMB before Linux 4.17.
 pub fn sync_directory(dir: &Path) -> Result<(), ArchiveError> {
     match File::open(dir).and_then(|dir| dir.sync_all()) {
         Err(e) if e.kind() == io::ErrorKind::InvalidInput => Ok(()),
@@ -94,7 +109,10 @@ pub fn damaged_error(path: &Path, reason: impl Into<String>) -> ArchiveError {
 }
 
 /// Writes `value` as JSON to `path` atomically, and creates the parent directory if necessary.
-pub fn write_json_atomically(path: &Path, value: &impl serde::Serialize) -> Result<(), ArchiveError> {
+pub fn write_json_atomically(
+    path: &Path,
+    value: &impl serde::Serialize,
+) -> Result<(), ArchiveError> {
     let parent = path.parent().unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(parent).map_err(io_error_at(parent))?;
     let mut name = path.file_name().unwrap_or_default().to_owned();

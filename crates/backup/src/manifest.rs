@@ -43,7 +43,8 @@ pub struct BackupManifest {
     pub role: BackupSourceRole,
     /// The source directory on that node.
     pub path: String,
-    /// The file system's id as 16 hex digits; `None` in a cluster that has never saved its metadata.
+    /// The file system's id as 16 hex digits; `None` in a cluster that has never saved its
+    /// metadata.
     pub id: Option<String>,
     /// The metadata version that a restore reaches, which is the id of the next change.
     pub version: u64,
@@ -72,7 +73,8 @@ pub struct BackupManifest {
 }
 
 impl BackupManifest {
-    /// Describes a copy that has just been made from the daemon `role` on `node`. `moosefs` is the master's version, if it is known.
+    /// Describes a copy that has just been made from the daemon `role` on `node`. `moosefs` is the
+    /// master's version, if it is known.
     pub fn new(
         cluster: &str,
         node: &str,
@@ -82,7 +84,12 @@ impl BackupManifest {
         moosefs: Option<String>,
     ) -> Self {
         let CopiedMetadata { best, degraded, .. } = copy;
-        let time_of = |seconds: u64| i64::try_from(seconds).ok().and_then(|s| jiff::Timestamp::from_second(s).ok()).map(|t| t.to_string());
+        let time_of = |seconds: u64| {
+            i64::try_from(seconds)
+                .ok()
+                .and_then(|s| jiff::Timestamp::from_second(s).ok())
+                .map(|t| t.to_string())
+        };
         Self {
             format: 1,
             scheduled: false,
@@ -95,7 +102,9 @@ impl BackupManifest {
             version: best.next_version,
             base: best.base,
             base_version: best.version,
-            last_change: best.last.and_then(|last| Some(ChangeTime { id: last.id, time: time_of(last.time)? })),
+            last_change: best
+                .last
+                .and_then(|last| Some(ChangeTime { id: last.id, time: time_of(last.time)? })),
             master_version: spec.min_version,
             moosefs,
             degraded,
@@ -109,21 +118,27 @@ impl BackupManifest {
         Some(self.time.parse::<jiff::Timestamp>().ok()?.as_second())
     }
 
-    /// Returns [`Self::unix_time`] if the backup had all of the master's changes at that time. A backup of a metalogger may lag behind.
+    /// Returns [`Self::unix_time`] if the backup had all of the master's changes at that time. A
+    /// backup of a metalogger may lag behind.
     pub fn up_to_date_time(&self) -> Option<u64> {
         self.master_version.filter(|master_version| self.version >= *master_version)?;
         self.unix_time()?.try_into().ok()
     }
 
-    /// Reads the manifest of a backup. Fails if it is unreadable, is not a manifest, or has an unknown format version.
+    /// Reads the manifest of a backup. Fails if it is unreadable, is not a manifest, or has an
+    /// unknown format version.
     pub fn read(backup_dir: &Path) -> Result<Self, ArchiveError> {
         let path = backup_dir.join(MANIFEST_FILE);
         let text = read_record(&path).map_err(io_error_at(&path))?;
-        let manifest: Self =
-            serde_json::from_slice(&text).map_err(|e| damaged_error(&path, format!("not a backup manifest: {:.300}", e.to_string())))?;
+        let manifest: Self = serde_json::from_slice(&text).map_err(|e| {
+            damaged_error(&path, format!("not a backup manifest: {:.300}", e.to_string()))
+        })?;
         match manifest.format {
             1 => Ok(manifest),
-            other => Err(damaged_error(&path, format!("format {other} is unknown to this version of mfsctl"))),
+            other => Err(damaged_error(
+                &path,
+                format!("format {other} is unknown to this version of mfsctl"),
+            )),
         }
     }
 }
@@ -146,9 +161,11 @@ impl RestoreProof {
         serde_json::from_slice(&read_record(&backup_dir.join(PROOF_FILE)).ok()?).ok()
     }
 
-    /// Returns whether a backup has a proof file, readable or not. Only "not found" counts as having none.
+    /// Returns whether a backup has a proof file, readable or not. Only "not found" counts as
+    /// having none.
     pub fn may_exist(backup_dir: &Path) -> bool {
-        !fs::symlink_metadata(backup_dir.join(PROOF_FILE)).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+        !fs::symlink_metadata(backup_dir.join(PROOF_FILE))
+            .is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
     }
 
     /// Writes the proof into the backup's directory. The backup's checksums do not cover it.
@@ -156,7 +173,8 @@ impl RestoreProof {
         write_json_atomically(&backup_dir.join(PROOF_FILE), self)
     }
 
-    /// Removes the proof of a backup that has been damaged since its test. Errors are ignored, so the proof remains on read-only storage.
+    /// Removes the proof of a backup that has been damaged since its test. Errors are ignored, so
+    /// the proof remains on read-only storage.
     pub fn remove(backup_dir: &Path) {
         let _ = fs::remove_file(backup_dir.join(PROOF_FILE));
     }

@@ -1,5 +1,5 @@
-//! The directory in which backups are kept. It has one writer at a time, contains only complete backups, and prunes the oldest. The entry
-//! point is [`BackupStore`].
+//! The directory in which backups are kept. It has one writer at a time, contains only complete
+//! backups, and prunes the oldest. The entry point is [`BackupStore`].
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -11,10 +11,14 @@ use std::time::Duration;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::checksums::{self, CHECKSUMS_FILE};
-use crate::files::{ArchiveError, create_private_file, io_error_at, list_directory, sync_directory, to_pretty_json, write_private_file};
+use crate::files::{
+    ArchiveError, create_private_file, io_error_at, list_directory, sync_directory, to_pretty_json,
+    write_private_file,
+};
 use crate::manifest::{BackupManifest, MANIFEST_FILE, RestoreProof};
 
-/// Name prefix of directories that are being written or removed. Only an interrupted run leaves one behind.
+/// Name prefix of directories that are being written or removed. Only an interrupted run leaves one
+/// behind.
 const PARTIAL_PREFIX: &str = ".mfsctl-partial-";
 /// The file whose lock keeps a second writer out.
 const LOCK_FILE: &str = ".mfsctl-backup.lock";
@@ -26,7 +30,8 @@ pub struct BackupStore {
     lock: File,
 }
 
-/// Unlocks explicitly: a child process that another thread is spawning shares the lock until it calls `exec`.
+/// Unlocks explicitly: a child process that another thread is spawning shares the lock until it
+/// calls `exec`.
 impl Drop for BackupStore {
     fn drop(&mut self) {
         let _ = flock(&self.lock, FlockOperation::Unlock);
@@ -42,13 +47,15 @@ pub struct StoredBackup {
 }
 
 impl StoredBackup {
-    /// Returns whether the backup was not degraded when it was made, or has since been restored successfully.
+    /// Returns whether the backup was not degraded when it was made, or has since been restored
+    /// successfully.
     pub fn is_sound(&self) -> bool {
         self.manifest.degraded.is_empty() || self.proof.is_some()
     }
 }
 
-/// A backup that is being written. Its directory is removed on drop unless [`BackupStore::finish_backup`] has completed it.
+/// A backup that is being written. Its directory is removed on drop unless
+/// [`BackupStore::finish_backup`] has completed it.
 #[derive(Debug)]
 pub struct PartialBackup {
     path: PathBuf,
@@ -56,20 +63,32 @@ pub struct PartialBackup {
 }
 
 impl BackupStore {
-    /// Locks the directory, creating it if necessary, and removes partial backups that an interrupted run left.
+    /// Locks the directory, creating it if necessary, and removes partial backups that an
+    /// interrupted run left.
     ///
     /// # Errors
     /// Returns [`ArchiveError::Busy`] if another process holds the lock.
     pub fn open(dir: &Path) -> Result<Self, ArchiveError> {
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io_error_at(dir))?;
         let path = dir.join(LOCK_FILE);
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&path).map_err(io_error_at(&path))?;
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .mode(0o600)
+            .open(&path)
+            .map_err(io_error_at(&path))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|e| match e {
             rustix::io::Errno::WOULDBLOCK => ArchiveError::Busy(dir.to_owned()),
             other => io_error_at(&path)(other.into()),
         })?;
-        for stale in list_directory(dir)?.iter().map(fs::DirEntry::path).filter(|path| file_name(path).starts_with(PARTIAL_PREFIX)) {
-            // NFS does not remove a directory while one of its files is open. The next run removes it.
+        for stale in list_directory(dir)?
+            .iter()
+            .map(fs::DirEntry::path)
+            .filter(|path| file_name(path).starts_with(PARTIAL_PREFIX))
+        {
+            // NFS does not remove a directory while one of its files is open. The next run removes
+            // it.
             let _ = fs::remove_dir_all(&stale);
         }
         Ok(Self { dir: dir.to_owned(), lock })
@@ -82,22 +101,34 @@ impl BackupStore {
 
     /// Creates an empty hidden directory for a new backup.
     pub fn begin_backup(&self) -> Result<PartialBackup, ArchiveError> {
-        let path = self.dir.join(format!("{PARTIAL_PREFIX}{:x}", jiff::Timestamp::now().as_nanosecond()));
+        let path =
+            self.dir.join(format!("{PARTIAL_PREFIX}{:x}", jiff::Timestamp::now().as_nanosecond()));
         DirBuilder::new().mode(0o700).create(&path).map_err(io_error_at(&path))?;
         Ok(PartialBackup { path, finished: false })
     }
 
-    /// Completes a backup: writes the manifest and the checksums, syncs them, and renames the directory to `CLUSTER-TIMESTAMP`. Returns
-    /// that path.
+    /// Completes a backup: writes the manifest and the checksums, syncs them, and renames the
+    /// directory to `CLUSTER-TIMESTAMP`. Returns that path.
     ///
     /// # Errors
     /// Fails if something cannot be written. The partial backup is removed in that case.
-    pub fn finish_backup(&self, mut partial: PartialBackup, manifest: &BackupManifest) -> Result<PathBuf, ArchiveError> {
+    pub fn finish_backup(
+        &self,
+        mut partial: PartialBackup,
+        manifest: &BackupManifest,
+    ) -> Result<PathBuf, ArchiveError> {
         write_private_file(&partial.path.join(MANIFEST_FILE), &to_pretty_json(manifest))?;
-        write_private_file(&partial.path.join(CHECKSUMS_FILE), &checksums::build_checksum_list(&partial.path)?)?;
+        write_private_file(
+            &partial.path.join(CHECKSUMS_FILE),
+            &checksums::build_checksum_list(&partial.path)?,
+        )?;
         sync_directory(&partial.path)?;
         loop {
-            let path = self.dir.join(format!("{}-{}", manifest.cluster, jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ")));
+            let path = self.dir.join(format!(
+                "{}-{}",
+                manifest.cluster,
+                jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ")
+            ));
             if path.exists() {
                 thread::sleep(Duration::from_millis(200));
                 continue;
@@ -109,23 +140,32 @@ impl BackupStore {
         }
     }
 
-    /// Removes all but the newest `keep` backups of a cluster, with the exceptions of [`Self::find_expired_backups`]. Returns the
-    /// removed directories.
-    pub fn prune_backups(&self, cluster: &str, keep: usize, just_created: &Path) -> Result<Vec<PathBuf>, ArchiveError> {
-        let expired = self.find_expired_backups(cluster, just_created, |backups| (0..backups.len()).rev().take(keep).collect())?;
+    /// Removes all but the newest `keep` backups of a cluster, with the exceptions of
+    /// [`Self::find_expired_backups`]. Returns the removed directories.
+    pub fn prune_backups(
+        &self,
+        cluster: &str,
+        keep: usize,
+        just_created: &Path,
+    ) -> Result<Vec<PathBuf>, ArchiveError> {
+        let expired = self.find_expired_backups(cluster, just_created, |backups| {
+            (0..backups.len()).rev().take(keep).collect()
+        })?;
         self.remove_backups(&expired)?;
         Ok(expired)
     }
 
-    /// Returns the backups of a cluster that `select` does not choose, with the oldest first. `select` gets the backups with the
-    /// oldest first, and returns the indices of those to keep. The newest one is always kept.
+    /// Returns the backups of a cluster that `select` does not choose, with the oldest first.
+    /// `select` gets the backups with the oldest first, and returns the indices of those to keep.
+    /// The newest one is always kept.
     ///
-    /// The newest sound backup and the newest one that passed a test restore are kept regardless of their age, because a master may save
-    /// damaged metadata for days and only a restore detects it. Backups that are dated after `just_created` are kept and not
-    /// counted, because it is unknown which of the two clocks was wrong.
+    /// The newest sound backup and the newest one that passed a test restore are kept regardless of
+    /// their age, because a master may save damaged metadata for days and only a restore detects
+    /// it. Backups that are dated after `just_created` are kept and not counted, because it is
+    /// unknown which of the two clocks was wrong.
     ///
-    /// Backups of another file system are kept. A new file system that replaces a lost one under the same name must not displace its
-    /// backups.
+    /// Backups of another file system are kept. A new file system that replaces a lost one under
+    /// the same name must not displace its backups.
     pub fn find_expired_backups(
         &self,
         cluster: &str,
@@ -134,7 +174,9 @@ impl BackupStore {
     ) -> Result<Vec<PathBuf>, ArchiveError> {
         let mut backups = list_backups(&self.dir, cluster)?;
         let newest = backups.iter().find(|backup| backup.path == just_created);
-        let (id, scheduled) = newest.map(|backup| (backup.manifest.id.clone(), backup.manifest.scheduled)).unwrap_or_default();
+        let (id, scheduled) = newest
+            .map(|backup| (backup.manifest.id.clone(), backup.manifest.scheduled))
+            .unwrap_or_default();
         backups.retain(|backup| backup.manifest.scheduled == scheduled && !backup.manifest.pinned);
         // A new file system has no id until its metadata is saved.
         backups.retain(|backup| backup.manifest.id.is_none() || backup.manifest.id == id);
@@ -148,11 +190,13 @@ impl BackupStore {
             backups.iter().rposition(|backup| RestoreProof::may_exist(&backup.path)),
         ];
         let selected = select(&backups);
-        let is_expired = |index: &usize| !selected.contains(index) && !protected.contains(&Some(*index));
+        let is_expired =
+            |index: &usize| !selected.contains(index) && !protected.contains(&Some(*index));
         Ok((0..backups.len()).filter(is_expired).map(|index| backups[index].path.clone()).collect())
     }
 
-    /// Removes these backups. Each is renamed first, so that a half-removed directory is never mistaken for a backup.
+    /// Removes these backups. Each is renamed first, so that a half-removed directory is never
+    /// mistaken for a backup.
     pub fn remove_backups(&self, backups: &[PathBuf]) -> Result<(), ArchiveError> {
         for backup in backups {
             let hidden = self.dir.join(format!("{PARTIAL_PREFIX}{}", file_name(backup)));
@@ -185,8 +229,8 @@ impl Drop for PartialBackup {
 
 /// Lists a cluster's complete backups in `dir`, oldest first.
 ///
-/// Only directories that mfsctl created count: they are named after the cluster and a timestamp, and contain checksums and a manifest of
-/// that cluster.
+/// Only directories that mfsctl created count: they are named after the cluster and a timestamp,
+/// and contain checksums and a manifest of that cluster.
 pub fn list_backups(dir: &Path, cluster: &str) -> Result<Vec<StoredBackup>, ArchiveError> {
     let mut backups = Vec::new();
     for entry in list_directory(dir)? {
@@ -230,10 +274,13 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::testing::{create_sample_backup, empty_store, sample_manifest, sample_proof, sorted_file_names};
+    use crate::testing::{
+        create_sample_backup, empty_store, sample_manifest, sample_proof, sorted_file_names,
+    };
     use crate::verify_checksums;
 
-    /// Creates a backup with the given timestamp in its name, so that no test has to wait for the next second.
+    /// Creates a backup with the given timestamp in its name, so that no test has to wait for the
+    /// next second.
     fn create_backup_at(store: &BackupStore, time: &str, manifest: BackupManifest) -> PathBuf {
         let path = store.dir.join(format!("{}-{time}", manifest.cluster));
         fs::rename(create_sample_backup(store, &manifest), &path).unwrap();
@@ -250,27 +297,46 @@ mod tests {
         let store = BackupStore::open(&dir.path().join("a/b")).unwrap();
         let path = create_sample_backup(&store, &sample_manifest());
         assert!(is_backup_timestamp(file_name(&path).strip_prefix("prod-").unwrap()));
-        for (file, mode) in [("", 0o700), ("metadata.mfs.back", 0o600), (MANIFEST_FILE, 0o600), (CHECKSUMS_FILE, 0o600)] {
-            assert_eq!(fs::metadata(path.join(file)).unwrap().permissions().mode() & 0o777, mode, "{file}");
+        for (file, mode) in [
+            ("", 0o700),
+            ("metadata.mfs.back", 0o600),
+            (MANIFEST_FILE, 0o600),
+            (CHECKSUMS_FILE, 0o600),
+        ] {
+            assert_eq!(
+                fs::metadata(path.join(file)).unwrap().permissions().mode() & 0o777,
+                mode,
+                "{file}"
+            );
         }
-        let checked = std::process::Command::new("sha256sum").args(["--quiet", "-c", CHECKSUMS_FILE]).current_dir(&path).status().unwrap();
+        let checked = std::process::Command::new("sha256sum")
+            .args(["--quiet", "-c", CHECKSUMS_FILE])
+            .current_dir(&path)
+            .status()
+            .unwrap();
         assert!(checked.success());
         verify_checksums(&path).unwrap();
         assert_eq!(BackupManifest::read(&path).unwrap(), sample_manifest());
 
-        // The restore proof is not part of the backup, but a foreign changelog would be taken for a part of it.
+        // The restore proof is not part of the backup, but a foreign changelog would be taken for a
+        // part of it.
         sample_proof().write(&path).unwrap();
         verify_checksums(&path).unwrap();
         assert_eq!(list_backups(&store.dir, "prod").unwrap()[0].proof, Some(sample_proof()));
         fs::write(path.join("changelog.9.mfs"), b"").unwrap();
-        assert!(verify_checksums(&path).unwrap_err().to_string().contains("not part of the backup"));
+        assert!(
+            verify_checksums(&path).unwrap_err().to_string().contains("not part of the backup")
+        );
         fs::remove_file(path.join("changelog.9.mfs")).unwrap();
 
         for file in ["metadata.mfs.back", MANIFEST_FILE] {
             let mut bytes = fs::read(path.join(file)).unwrap();
             bytes[5] ^= 1;
             fs::write(path.join(file), &bytes).unwrap();
-            assert!(verify_checksums(&path).unwrap_err().to_string().contains("has changed since"), "{file}");
+            assert!(
+                verify_checksums(&path).unwrap_err().to_string().contains("has changed since"),
+                "{file}"
+            );
             bytes[5] ^= 1;
             fs::write(path.join(file), &bytes).unwrap();
         }
@@ -311,8 +377,16 @@ mod tests {
         let sound = create_backup_at(&store, &day(2), sample_manifest());
         let behind = [3, 4, 5].map(|n| create_backup_at(&store, &day(n), degraded_manifest()));
         // None of these is a backup of that cluster made by mfsctl.
-        create_backup_at(&store, &day(1), BackupManifest { cluster: "prod-2".into(), ..sample_manifest() });
-        create_backup_at(&store, &day(1), BackupManifest { cluster: "test".into(), ..sample_manifest() });
+        create_backup_at(
+            &store,
+            &day(1),
+            BackupManifest { cluster: "prod-2".into(), ..sample_manifest() },
+        );
+        create_backup_at(
+            &store,
+            &day(1),
+            BackupManifest { cluster: "test".into(), ..sample_manifest() },
+        );
         fs::create_dir(dir.path().join(format!("prod-{}", day(6)))).unwrap();
         fs::create_dir(dir.path().join("prod-by-hand")).unwrap();
         fs::write(dir.path().join(format!("prod-{}", day(7))), b"a file").unwrap();
@@ -323,7 +397,10 @@ mod tests {
         assert!(sound.is_dir());
         assert_eq!(list_backups(dir.path(), "prod").unwrap().len(), 3);
         assert_eq!(sorted_file_names(dir.path()).len(), 3 + 6 + 1, "with the others and the lock");
-        assert!(store.prune_backups("prod", 2, &made).unwrap().is_empty() && store.prune_backups("prod", 0, &made).unwrap().len() == 1);
+        assert!(
+            store.prune_backups("prod", 2, &made).unwrap().is_empty()
+                && store.prune_backups("prod", 0, &made).unwrap().len() == 1
+        );
         assert!(sound.is_dir(), "0 keeps the newest and the newest sound one");
         // The others were named by a clock that was ahead.
         let now = create_backup_at(&store, &day(1), sample_manifest());
@@ -334,10 +411,17 @@ mod tests {
     #[test]
     fn pruning_keeps_newest_restored_backup() {
         let (_dir, store) = empty_store();
-        let all: Vec<PathBuf> = (1..=5).map(|day| create_backup_at(&store, &format!("2026110{day}T120000Z"), sample_manifest())).collect();
+        let all: Vec<PathBuf> = (1..=5)
+            .map(|day| {
+                create_backup_at(&store, &format!("2026110{day}T120000Z"), sample_manifest())
+            })
+            .collect();
         sample_proof().write(&all[0]).unwrap();
         sample_proof().write(&all[1]).unwrap();
-        assert_eq!(store.prune_backups("prod", 2, &all[4]).unwrap(), [all[0].clone(), all[2].clone()]);
+        assert_eq!(
+            store.prune_backups("prod", 2, &all[4]).unwrap(),
+            [all[0].clone(), all[2].clone()]
+        );
         assert!(all[1].is_dir());
     }
 
@@ -346,7 +430,11 @@ mod tests {
         let (_dir, store) = empty_store();
         let all: Vec<PathBuf> = (1..=8)
             .map(|day| {
-                create_backup_at(&store, &format!("2026110{day}T120000Z"), BackupManifest { pinned: day % 2 == 0, ..sample_manifest() })
+                create_backup_at(
+                    &store,
+                    &format!("2026110{day}T120000Z"),
+                    BackupManifest { pinned: day % 2 == 0, ..sample_manifest() },
+                )
             })
             .collect();
         assert_eq!(store.prune_backups("prod", 2, &all[4]).unwrap(), all[..1]);
@@ -357,7 +445,11 @@ mod tests {
         let (_dir, store) = empty_store();
         let old = create_backup_at(&store, "20261123T120000Z", sample_manifest());
         let place_new = |time: &str, id: Option<&str>| {
-            create_backup_at(&store, time, BackupManifest { id: id.map(str::to_owned), version: 1, ..sample_manifest() })
+            create_backup_at(
+                &store,
+                time,
+                BackupManifest { id: id.map(str::to_owned), version: 1, ..sample_manifest() },
+            )
         };
         let first = place_new("20261123T130000Z", None);
         assert!(store.prune_backups("prod", 1, &first).unwrap().is_empty());
@@ -369,7 +461,11 @@ mod tests {
     #[test]
     fn a_backup_whose_proof_cannot_be_read_is_not_pruned() {
         let (_dir, store) = empty_store();
-        let all: Vec<PathBuf> = (1..=4).map(|day| create_backup_at(&store, &format!("2026110{day}T120000Z"), sample_manifest())).collect();
+        let all: Vec<PathBuf> = (1..=4)
+            .map(|day| {
+                create_backup_at(&store, &format!("2026110{day}T120000Z"), sample_manifest())
+            })
+            .collect();
         sample_proof().write(&all[0]).unwrap();
         fs::create_dir(all[1].join(crate::manifest::PROOF_FILE)).unwrap();
         assert_eq!(store.prune_backups("prod", 1, &all[3]).unwrap(), [all[2].clone()]);
@@ -378,8 +474,9 @@ mod tests {
     #[test]
     fn scheduled_and_manual_backups_do_not_prune_each_other() {
         let (_dir, store) = empty_store();
-        let [manual, old, new] =
-            [false, true, true].map(|scheduled| create_sample_backup(&store, &BackupManifest { scheduled, ..sample_manifest() }));
+        let [manual, old, new] = [false, true, true].map(|scheduled| {
+            create_sample_backup(&store, &BackupManifest { scheduled, ..sample_manifest() })
+        });
         assert!(store.prune_backups("prod", 1, &manual).unwrap().is_empty());
         assert_eq!(store.prune_backups("prod", 1, &new).unwrap(), [old]);
     }

@@ -1,4 +1,5 @@
-//! Fixtures and inspection helpers for tests of backups. Start with [`empty_store`] and [`create_sample_backup`].
+//! Fixtures and inspection helpers for tests of backups. Start with [`empty_store`] and
+//! [`create_sample_backup`].
 #![allow(clippy::unwrap_used)]
 
 use std::fs;
@@ -45,13 +46,15 @@ pub fn sample_proof() -> RestoreProof {
 /// Creates a backup that holds the metadata of a new file system, and returns its directory.
 pub fn create_sample_backup(store: &BackupStore, manifest: &BackupManifest) -> PathBuf {
     let partial = store.begin_backup().unwrap();
-    crate::files::write_private_file(&partial.path().join("metadata.mfs.back"), "MFSM NEW").unwrap();
+    crate::files::write_private_file(&partial.path().join("metadata.mfs.back"), "MFSM NEW")
+        .unwrap();
     store.finish_backup(partial, manifest).unwrap()
 }
 
 /// Returns the names of the entries of `dir`, sorted.
 pub fn sorted_file_names(dir: &Path) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+    let mut names: Vec<String> =
+        fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }

@@ -1,4 +1,5 @@
-//! Decides whether the changes that a warm standby has applied are a prefix of the volume's history. The main type is [`AppliedChanges`].
+//! Decides whether the changes that a warm standby has applied are a prefix of the volume's
+//! history. The main type is [`AppliedChanges`].
 
 use alloc::collections::VecDeque;
 use core::fmt;
@@ -22,11 +23,21 @@ pub enum HistoryMismatch {
 impl fmt::Display for HistoryMismatch {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
-            Self::Gap { expected, found } => write!(f, "change {expected} is missing: the next one is {found}"),
-            Self::DifferentChange(id) => write!(f, "change {id} on the volume differs from the one in memory"),
-            Self::NotOnVolume(id) => write!(f, "change {id}, the last one in memory, is not on the volume"),
+            Self::Gap { expected, found } => {
+                write!(f, "change {expected} is missing: the next one is {found}")
+            }
+            Self::DifferentChange(id) => {
+                write!(f, "change {id} on the volume differs from the one in memory")
+            }
+            Self::NotOnVolume(id) => {
+                write!(f, "change {id}, the last one in memory, is not on the volume")
+            }
             Self::WrongVersion { reached, on_volume } => {
-                write!(f, "the changelogs lead to version {reached}, and the volume has version {on_volume}")
+                write!(
+                    f,
+                    "the changelogs lead to version {reached}, and the volume has version \
+                     {on_volume}"
+                )
             }
         }
     }
@@ -34,8 +45,8 @@ impl fmt::Display for HistoryMismatch {
 
 impl core::error::Error for HistoryMismatch {}
 
-/// What a warm process has applied: saved metadata, and an unbroken sequence of changes after them. A `Change` is a changelog line on a
-/// node, and a record number in the simulator.
+/// What a warm process has applied: saved metadata, and an unbroken sequence of changes after them.
+/// A `Change` is a changelog line on a node, and a record number in the simulator.
 pub struct AppliedChanges<Change> {
     next_id: u64,
     /// The last changes before `next_id`.
@@ -45,9 +56,14 @@ pub struct AppliedChanges<Change> {
 }
 
 impl<Change> AppliedChanges<Change> {
-    /// Begins with saved metadata of `version`. If the last change in them is known, they can be verified without any later change.
+    /// Begins with saved metadata of `version`. If the last change in them is known, they can be
+    /// verified without any later change.
     pub fn new(version: u64, last_saved_change: Option<Change>) -> Self {
-        Self { next_id: version, recent: last_saved_change.into_iter().collect(), is_on_volume: false }
+        Self {
+            next_id: version,
+            recent: last_saved_change.into_iter().collect(),
+            is_on_volume: false,
+        }
     }
     /// Returns the ID of the next change, which is also the version of the metadata in memory.
     pub fn next_id(&self) -> u64 {
@@ -68,13 +84,19 @@ impl<Change> AppliedChanges<Change> {
         Ok(())
     }
 
-    /// Begins a comparison with the volume, and returns the ID of the first change that [`Self::compare`] needs.
+    /// Begins a comparison with the volume, and returns the ID of the first change that
+    /// [`Self::compare`] needs.
     pub fn begin_comparison(&mut self) -> u64 {
         self.is_on_volume = false;
         self.next_id.saturating_sub(self.recent.len().max(1) as u64)
     }
-    /// Compares the next change on the volume with those in memory. Returns whether it is a new one, which the caller must append.
-    pub fn compare<Other: ?Sized>(&mut self, id: u64, change: &Other) -> Result<bool, HistoryMismatch>
+    /// Compares the next change on the volume with those in memory. Returns whether it is a new
+    /// one, which the caller must append.
+    pub fn compare<Other: ?Sized>(
+        &mut self,
+        id: u64,
+        change: &Other,
+    ) -> Result<bool, HistoryMismatch>
     where
         Change: PartialEq<Other>,
     {
@@ -89,15 +111,21 @@ impl<Change> AppliedChanges<Change> {
         }
         Ok(false)
     }
-    /// Ends a comparison. Succeeds only if the volume has continued this history, to exactly the version that a cold start would reach.
+    /// Ends a comparison. Succeeds only if the volume has continued this history, to exactly the
+    /// version that a cold start would reach.
     pub fn finish_comparison(&self, volume_version: u64) -> Result<(), HistoryMismatch> {
         self.check_is_on_volume()?;
         if self.next_id != volume_version {
-            return Err(HistoryMismatch::WrongVersion { reached: self.next_id, on_volume: volume_version });
+            return Err(HistoryMismatch::WrongVersion {
+                reached: self.next_id,
+                on_volume: volume_version,
+            });
         }
         Ok(())
     }
     fn check_is_on_volume(&self) -> Result<(), HistoryMismatch> {
-        self.is_on_volume.then_some(()).ok_or(HistoryMismatch::NotOnVolume(self.next_id.saturating_sub(1)))
+        self.is_on_volume
+            .then_some(())
+            .ok_or(HistoryMismatch::NotOnVolume(self.next_id.saturating_sub(1)))
     }
 }

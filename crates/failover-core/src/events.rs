@@ -1,6 +1,8 @@
-//! The typed events and causes that the core reports. Callers match on the variants; each `message` is for display only.
+//! The typed events and causes that the core reports. Callers match on the variants; each `message`
+//! is for display only.
 
-/// Something that the core has noticed or completed, reported in [`CoreAction::Report`](crate::CoreAction::Report).
+/// Something that the core has noticed or completed, reported in
+/// [`CoreAction::Report`](crate::CoreAction::Report).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StatusEvent {
     /// A promotion has completed: mfsmaster serves here.
@@ -39,8 +41,13 @@ impl StatusEvent {
             Self::MasterHangs => "mfsmaster hangs",
             Self::VotesWon => "this node has the votes: it goes on without its peer",
             Self::PeerReturned => "the peer is back",
-            Self::DiskRolledBack => "the DRBD disk of this node was rolled back, and lacks changes that it had before",
-            Self::SystemRolledBack => "the system disk of this node was rolled back: it does not serve until the masters are in sync",
+            Self::DiskRolledBack => {
+                "the DRBD disk of this node was rolled back, and lacks changes that it had before"
+            }
+            Self::SystemRolledBack => {
+                "the system disk of this node was rolled back: it does not serve until the masters \
+                 are in sync"
+            }
             Self::CommandRefused(reason) => reason.message(),
         }
     }
@@ -113,7 +120,8 @@ pub enum FaultCause {
     PromotionStepFailed,
     /// The promotion has timed out waiting for the peer's demotion.
     PeerStaysPrimary,
-    /// The promotion was refused because the local disk is missing, or is not known to be up to date.
+    /// The promotion was refused because the local disk is missing, or is not known to be up to
+    /// date.
     LocalDataStale,
     /// The promotion was refused because the witnesses did not vote for this node.
     VotesDenied,
@@ -130,7 +138,9 @@ impl FaultCause {
             Self::PromotionStepFailed => "the promotion failed",
             Self::PeerStaysPrimary => "the peer stays Primary",
             Self::LocalDataStale => "the peer may have newer data",
-            Self::VotesDenied => "the witnesses do not name this node: the peer may have newer data",
+            Self::VotesDenied => {
+                "the witnesses do not name this node: the peer may have newer data"
+            }
         }
     }
 }
@@ -197,7 +207,9 @@ impl HealthProblem {
             Self::RollbackCheckPending => "it is checking whether it was restored from a snapshot",
             Self::DiskRolledBack => "its DRBD disk was rolled back, and must be resynchronised",
             Self::WitnessListOutdated => "its list of witnesses is outdated: run mfsctl provision",
-            Self::VotesContested => "it cannot confirm its quorum, and a witness votes for the peer",
+            Self::VotesContested => {
+                "it cannot confirm its quorum, and a witness votes for the peer"
+            }
         }
     }
 }
@@ -218,7 +230,9 @@ impl RebootCause {
     pub fn message(self) -> &'static str {
         match self {
             Self::PeerHoldsVotes => "Primary without its peer, which has the votes",
-            Self::QuorumTimeout => "Primary without its peer and without a majority of the witnesses",
+            Self::QuorumTimeout => {
+                "Primary without its peer and without a majority of the witnesses"
+            }
             Self::DemotionFailed => "the volume cannot be released",
         }
     }

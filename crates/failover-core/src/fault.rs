@@ -1,5 +1,5 @@
-//! Faults, which keep a node from serving for a while, and the handling of an mfsmaster that exits or hangs. The entry points are
-//! [`FailoverCore::set_fault`] and [`FailoverCore::monitor_master`].
+//! Faults, which keep a node from serving for a while, and the handling of an mfsmaster that exits
+//! or hangs. The entry points are [`FailoverCore::set_fault`] and [`FailoverCore::monitor_master`].
 
 use crate::FailoverCore;
 use crate::events::{FaultCause, StatusEvent};
@@ -29,8 +29,9 @@ const MIN_RESTART_INTERVAL_MS: Millis = 600_000;
 const MIN_RESTART_INTERVAL_ALONE_MS: Millis = 20_000;
 
 impl FailoverCore {
-    /// Reports a fault and makes this node unhealthy for 20 seconds. The time doubles with each further fault, up to 320 seconds, so that
-    /// two failing nodes do not pass the service back and forth quickly.
+    /// Reports a fault and makes this node unhealthy for 20 seconds. The time doubles with each
+    /// further fault, up to 320 seconds, so that two failing nodes do not pass the service back and
+    /// forth quickly.
     pub(crate) fn set_fault(&mut self, reason: FaultCategory, cause: FaultCause) {
         let (count, last_fault_at) = self.runtime.fault_history;
         let count = if self.now < last_fault_at + FAULT_HISTORY_EXPIRY_MS { count } else { 0 };
@@ -43,17 +44,20 @@ impl FailoverCore {
     pub(crate) fn has_active_fault(&self) -> bool {
         self.runtime.fault.is_some_and(|(until, _)| self.now < until)
     }
-    /// Returns whether a fault is so recent that keepalived may not have noticed it. Each promotion that failed in this time would double
-    /// the duration of the fault.
+    /// Returns whether a fault is so recent that keepalived may not have noticed it. Each promotion
+    /// that failed in this time would double the duration of the fault.
     pub(crate) fn has_unpropagated_fault(&self) -> bool {
         self.has_active_fault() && self.now < self.runtime.fault_history.1 + FAULT_PROPAGATION_MS
     }
-    /// Ends a fault early if its cause was the peer. Called while the masters are in sync: a standby whose promotion was refused must be
-    /// available again at once, or the next loss of the active master finds no standby.
+    /// Ends a fault early if its cause was the peer. Called while the masters are in sync: a
+    /// standby whose promotion was refused must be available again at once, or the next loss of the
+    /// active master finds no standby.
     pub(crate) fn clear_peer_related_fault(&mut self) {
         let is_obsolete = match self.runtime.fault {
             Some((_, FaultCategory::PeerLost | FaultCategory::PeerMayHaveNewerData)) => true,
-            Some((_, FaultCategory::PeerStayedPrimary)) => self.observed.peer_role == DrbdRole::Secondary,
+            Some((_, FaultCategory::PeerStayedPrimary)) => {
+                self.observed.peer_role == DrbdRole::Secondary
+            }
             _ => false,
         };
         if is_obsolete {
@@ -61,12 +65,17 @@ impl FailoverCore {
         }
     }
 
-    /// Reacts to an mfsmaster that has exited or hangs on the elected node. Kills it if it hangs, and restarts it in place if that is
-    /// allowed. Otherwise sets a fault, so that the peer takes over.
+    /// Reacts to an mfsmaster that has exited or hangs on the elected node. Kills it if it hangs,
+    /// and restarts it in place if that is allowed. Otherwise sets a fault, so that the peer takes
+    /// over.
     pub(crate) fn monitor_master(&mut self) {
         let exited = self.master_was_running && !self.observed.master_running;
         self.master_was_running = self.observed.master_running;
-        if self.runtime.requested_role != RequestedRole::Master || self.job.is_some() || self.is_paused() || self.persistent.stay_down {
+        if self.runtime.requested_role != RequestedRole::Master
+            || self.job.is_some()
+            || self.is_paused()
+            || self.persistent.stay_down
+        {
             return;
         }
         if exited {
@@ -77,7 +86,10 @@ impl FailoverCore {
             } else if !self.has_active_fault() {
                 self.set_fault(FaultCategory::Other, FaultCause::MasterExited);
             }
-        } else if self.observed.master_running && self.observed.master_hung && !self.has_active_fault() {
+        } else if self.observed.master_running
+            && self.observed.master_hung
+            && !self.has_active_fault()
+        {
             if self.can_restart_master() {
                 self.emit(CoreAction::Report(StatusEvent::MasterHangs));
             } else {
@@ -86,16 +98,25 @@ impl FailoverCore {
             self.emit(CoreAction::RunStep(FailoverStep::KillMaster));
         }
     }
-    /// Returns whether mfsmaster may be restarted in place: the disk and the file system are sound, and the last restart was long enough
-    /// ago. That interval is shorter if the peer could not take over.
+    /// Returns whether mfsmaster may be restarted in place: the disk and the file system are sound,
+    /// and the last restart was long enough ago. That interval is shorter if the peer could not
+    /// take over.
     pub fn can_restart_master(&self) -> bool {
         let observed = self.observed;
-        let min_interval = if observed.has_up_to_date_peer() { MIN_RESTART_INTERVAL_MS } else { MIN_RESTART_INTERVAL_ALONE_MS };
-        let volume_is_sound = observed.is_primary() && observed.disk == DrbdDiskState::UpToDate && observed.mounted && observed.writable;
-        volume_is_sound && self.runtime.master_restarted_at.is_none_or(|at| self.now >= at + min_interval)
+        let min_interval = if observed.has_up_to_date_peer() {
+            MIN_RESTART_INTERVAL_MS
+        } else {
+            MIN_RESTART_INTERVAL_ALONE_MS
+        };
+        let volume_is_sound = observed.is_primary()
+            && observed.disk == DrbdDiskState::UpToDate
+            && observed.mounted
+            && observed.writable;
+        volume_is_sound
+            && self.runtime.master_restarted_at.is_none_or(|at| self.now >= at + min_interval)
     }
-    /// Returns whether a restart of mfsmaster in place was decided within the last five seconds. A busy machine needs more than one tick to
-    /// start it.
+    /// Returns whether a restart of mfsmaster in place was decided within the last five seconds. A
+    /// busy machine needs more than one tick to start it.
     pub(crate) fn is_master_restart_pending(&self) -> bool {
         self.runtime.master_restarted_at.is_some_and(|at| self.now < at + 5_000)
     }

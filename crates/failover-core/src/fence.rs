@@ -1,5 +1,5 @@
-//! Answers DRBD's fence request: may this node stay or become Primary without its peer? The entry point is
-//! [`FailoverCore::on_fence_requested`].
+//! Answers DRBD's fence request: may this node stay or become Primary without its peer? The entry
+//! point is [`FailoverCore::on_fence_requested`].
 
 use crate::FailoverCore;
 use crate::events::{RebootCause, StatusEvent};
@@ -8,10 +8,11 @@ use crate::observation::Millis;
 use crate::votes::QueryPurpose;
 use crate::witness_set::VoteToken;
 
-/// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one promotion, and one refusal answers all of those
-/// calls.
+/// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one
+/// promotion, and one refusal answers all of those calls.
 const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
-/// The shortest time between two claims of a standby for one fence request. A Primary, whose clients are waiting, claims at every tick.
+/// The shortest time between two claims of a standby for one fence request. A Primary, whose
+/// clients are waiting, claims at every tick.
 const STANDBY_CLAIM_INTERVAL_MS: Millis = 3_000;
 
 /// A fence request for whose answer DRBD is waiting.
@@ -21,7 +22,8 @@ pub(crate) struct PendingFence {
     deadline: Millis,
     /// The last claim ended without a decision, and is repeated at the next tick.
     retry_due: bool,
-    /// The deadline has passed, or the disk has failed. The votes that this claim has collected are being released, and must not count any more.
+    /// The deadline has passed, or the disk has failed. The votes that this claim has collected are
+    /// being released, and must not count any more.
     expired: bool,
 }
 
@@ -31,45 +33,62 @@ impl FailoverCore {
         self.pending_fence.is_some()
     }
 
-    /// Handles a fence request from DRBD by claiming the witnesses' votes. A standby delays its claim to give the active master a head
-    /// start.
+    /// Handles a fence request from DRBD by claiming the witnesses' votes. A standby delays its
+    /// claim to give the active master a head start.
     ///
-    /// Answers at once if the cluster has no witnesses or an operator has forced the votes. A standby is refused at once if it cannot read
-    /// its state or was refused a moment ago.
+    /// Answers at once if the cluster has no witnesses or an operator has forced the votes. A
+    /// standby is refused at once if it cannot read its state or was refused a moment ago.
     pub(crate) fn on_fence_requested(&mut self) {
         let is_primary = self.observed.is_primary();
         if !is_primary && self.state_unreadable {
             return self.emit(CoreAction::AnswerFence(false));
         }
-        if self.witnesses.members() == 0 && is_primary && !self.observed.is_connected() && !self.persistent.newest_without_votes {
-            // Nothing else records whose data are newer, and the disk may fail before the next observation.
+        if self.witnesses.members() == 0
+            && is_primary
+            && !self.observed.is_connected()
+            && !self.persistent.newest_without_votes
+        {
+            // Nothing else records whose data are newer, and the disk may fail before the next
+            // observation.
             self.persistent.newest_without_votes = true;
             self.emit(CoreAction::PersistState);
         }
         if self.persistent.votes_forced || self.witnesses.members() == 0 {
-            // Only an operator can decide here. The active master continues, and the standby takes over only with forced votes.
+            // Only an operator can decide here. The active master continues, and the standby takes
+            // over only with forced votes.
             return self.emit(CoreAction::AnswerFence(is_primary || self.persistent.votes_forced));
         }
         if !is_primary && self.now < self.fence_refused_until {
             return self.emit(CoreAction::AnswerFence(false));
         }
         let token = self.token_for_claim();
-        self.pending_fence =
-            Some(PendingFence { token, started_at: self.now, deadline: self.now + self.timeouts.fence, retry_due: false, expired: false });
-        let not_before = if is_primary { 0 } else { *self.runtime.peer_lost_at.get_or_insert(self.now) + self.timeouts.head_start };
+        self.pending_fence = Some(PendingFence {
+            token,
+            started_at: self.now,
+            deadline: self.now + self.timeouts.fence,
+            retry_due: false,
+            expired: false,
+        });
+        let not_before = if is_primary {
+            0
+        } else {
+            *self.runtime.peer_lost_at.get_or_insert(self.now) + self.timeouts.head_start
+        };
         self.claim_votes(QueryPurpose::Fence, token, not_before, self.timeouts.witness);
     }
 
-    /// Extends the deadline of a pending fence request by the time for which the machine was stalled and could not query the witnesses. The
-    /// total is at most twice the fence timeout.
+    /// Extends the deadline of a pending fence request by the time for which the machine was
+    /// stalled and could not query the witnesses. The total is at most twice the fence timeout.
     pub(crate) fn extend_fence_deadline(&mut self, stalled_for: Millis) {
         if let Some(fence) = &mut self.pending_fence {
-            fence.deadline = (fence.deadline + stalled_for).min(fence.started_at + 2 * self.timeouts.fence);
+            fence.deadline =
+                (fence.deadline + stalled_for).min(fence.started_at + 2 * self.timeouts.fence);
         }
     }
 
-    /// Advances a pending fence request at each tick: answers it if the peer is back or the votes were won otherwise, expires it on a
-    /// Primary after its deadline, or repeats an undecided claim.
+    /// Advances a pending fence request at each tick: answers it if the peer is back or the votes
+    /// were won otherwise, expires it on a Primary after its deadline, or repeats an undecided
+    /// claim.
     pub(crate) fn advance_fence(&mut self) {
         let now = self.now;
         let Some(fence) = &mut self.pending_fence else { return };
@@ -77,7 +96,8 @@ impl FailoverCore {
             let token = fence.token;
             return self.cancel_fence(token);
         }
-        // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA agent was stalled.
+        // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA
+        // agent was stalled.
         if self.persistent.held_votes.is_some_and(|votes| votes != fence.token) {
             return self.answer_fence(true);
         }
@@ -85,25 +105,43 @@ impl FailoverCore {
         let retry_due = fence.retry_due;
         let remaining = fence.deadline.saturating_sub(now);
         fence.retry_due = false;
-        let may_repeat = self.observed.is_primary() || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
+        let may_repeat = self.observed.is_primary()
+            || now >= self.votes.last_claim_at + STANDBY_CLAIM_INTERVAL_MS;
         if self.observed.is_primary() && remaining == 0 {
             self.expire_fence();
         } else if retry_due || (may_repeat && self.take_refused_fence_claim()) {
-            self.claim_votes(QueryPurpose::Fence, token, 0, remaining.max(2_000).min(self.timeouts.witness));
+            self.claim_votes(
+                QueryPurpose::Fence,
+                token,
+                0,
+                remaining.max(2_000).min(self.timeouts.witness),
+            );
         }
     }
 
-    /// Handles the result of a claim for a fence request. With a majority the node continues without its peer. Otherwise a standby is
-    /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
-    pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
-        let (granted, refused) = if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
+    /// Handles the result of a claim for a fence request. With a majority the node continues
+    /// without its peer. Otherwise a standby is refused, while a Primary self-fences if the
+    /// witnesses vote for the peer and retries if they reached no decision.
+    pub(crate) fn on_fence_claim_finished(
+        &mut self,
+        token: VoteToken,
+        granted: bool,
+        refused: bool,
+    ) {
+        let (granted, refused) =
+            if self.is_claim_discredited() { (false, true) } else { (granted, refused) };
         let is_failed_disk_redundant = self.is_failed_disk_redundant();
         let is_seizing = self.is_query_pending(QueryPurpose::Seize, token);
-        // Votes that this node holds were not released at the deadline, so their confirmation still counts.
+        // Votes that this node holds were not released at the deadline, so their confirmation still
+        // counts.
         let is_held = self.persistent.held_votes == Some(token);
-        let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && (is_held || !fence.expired)) else {
-            // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that nobody needs could outlive a disk that
-            // fails next.
+        let Some(fence) = self
+            .pending_fence
+            .as_mut()
+            .filter(|fence| fence.token == token && (is_held || !fence.expired))
+        else {
+            // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that
+            // nobody needs could outlive a disk that fails next.
             return self.abandon_claim(token);
         };
         if self.observed.is_connected() {
@@ -113,14 +151,16 @@ impl FailoverCore {
             self.abandon_claim(token);
         } else if granted {
             self.record_votes(token);
-            // An HA agent that restarts before the first quorum check would otherwise give up the priority of the serving master.
+            // An HA agent that restarts before the first quorum check would otherwise give up the
+            // priority of the serving master.
             self.runtime.last_quorum_check = Some((self.now, true));
-            // After this answer DRBD marks the peer as outdated. That looks like a promotion without a fence request, which would claim the
-            // votes again.
+            // After this answer DRBD marks the peer as outdated. That looks like a promotion
+            // without a fence request, which would claim the votes again.
             self.promotion_authorised = true;
             self.emit(CoreAction::Report(StatusEvent::VotesWon));
             self.answer_fence(true);
-            // A tick during the claim has lowered the priority, so the peer would win the election if the partition ended now.
+            // A tick during the claim has lowered the priority, so the peer would win the election
+            // if the partition ended now.
             self.publish_serving();
         } else if is_seizing {
             // An operator is taking the votes, and the result of that counts.
@@ -136,7 +176,8 @@ impl FailoverCore {
             fence.retry_due = true;
         }
     }
-    /// Answers a pending fence request as soon as a majority has granted another claim for `token`, whose replies may be the first ones.
+    /// Answers a pending fence request as soon as a majority has granted another claim for `token`,
+    /// whose replies may be the first ones.
     pub(crate) fn on_other_claim_granted(&mut self, token: VoteToken) {
         match &self.pending_fence {
             Some(fence) if fence.token == token => self.on_fence_claim_finished(token, true, false),
@@ -149,8 +190,8 @@ impl FailoverCore {
         self.abandon_claim(token);
         self.answer_fence(false);
     }
-    /// Handles a Primary that has no majority at its deadline. The first call releases the votes that it has collected. The call at the
-    /// next tick refuses the fence request and self-fences.
+    /// Handles a Primary that has no majority at its deadline. The first call releases the votes
+    /// that it has collected. The call at the next tick refuses the fence request and self-fences.
     fn expire_fence(&mut self) {
         let Some(fence) = &mut self.pending_fence else { return };
         let token = fence.token;
@@ -162,7 +203,8 @@ impl FailoverCore {
             self.abandon_claim(token);
         }
     }
-    /// Ends the pending fence request, and answers DRBD whether this node may continue without its peer.
+    /// Ends the pending fence request, and answers DRBD whether this node may continue without its
+    /// peer.
     pub(crate) fn answer_fence(&mut self, may_continue: bool) {
         self.pending_fence = None;
         self.emit(CoreAction::AnswerFence(may_continue));
@@ -174,12 +216,16 @@ mod tests {
     use alloc::vec::Vec;
 
     use crate::{
-        CoreAction, CoreEvent, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, NodeObservation, PersistentState, RequestedRole,
-        RuntimeState, WitnessReply, WitnessSet,
+        CoreAction, CoreEvent, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep,
+        NodeObservation, PersistentState, RequestedRole, RuntimeState, WitnessReply, WitnessSet,
     };
 
     /// Passes one event to the core at a fixed time, and returns the resulting actions.
-    fn actions_for(core: &mut FailoverCore, observed: &NodeObservation, event: CoreEvent) -> Vec<CoreAction> {
+    fn actions_for(
+        core: &mut FailoverCore,
+        observed: &NodeObservation,
+        event: CoreEvent,
+    ) -> Vec<CoreAction> {
         let mut actions = Vec::new();
         core.handle_event(1_000, observed, event, &mut actions);
         actions
@@ -194,13 +240,22 @@ mod tests {
             PersistentState::default(),
             RuntimeState::default(),
         );
-        let peer_lost = NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() };
+        let peer_lost = NodeObservation {
+            role: DrbdRole::Secondary,
+            disk: DrbdDiskState::UpToDate,
+            ..NodeObservation::default()
+        };
         assert_eq!(
             actions_for(&mut core, &peer_lost, CoreEvent::RoleRequested(RequestedRole::Master)),
             [CoreAction::RunStep(FailoverStep::PromoteDrbd)]
         );
-        let granted =
-            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 1, known_report: Default::default() };
+        let granted = WitnessReply::Answered {
+            granted: true,
+            own_token: None,
+            held_by_other: false,
+            revision: 1,
+            known_report: Default::default(),
+        };
         let mut resulting_actions = Vec::new();
         for action in actions_for(&mut core, &peer_lost, CoreEvent::FenceRequested) {
             if let CoreAction::QueryWitness { query_id, witness, .. } = action {
@@ -212,14 +267,22 @@ mod tests {
             }
         }
         assert_eq!(resulting_actions.last(), Some(&CoreAction::AnswerFence(true)));
-        let primary = NodeObservation { role: DrbdRole::Primary, peer_disk: DrbdDiskState::Outdated, ..peer_lost };
+        let primary = NodeObservation {
+            role: DrbdRole::Primary,
+            peer_disk: DrbdDiskState::Outdated,
+            ..peer_lost
+        };
         for (done, next) in [
             (FailoverStep::PromoteDrbd, FailoverStep::AddVip),
             (FailoverStep::AddVip, FailoverStep::MountVolume),
             (FailoverStep::MountVolume, FailoverStep::StartMaster),
         ] {
             assert_eq!(
-                actions_for(&mut core, &primary, CoreEvent::StepFinished { step: done, succeeded: true }),
+                actions_for(
+                    &mut core,
+                    &primary,
+                    CoreEvent::StepFinished { step: done, succeeded: true }
+                ),
                 [CoreAction::RunStep(next)]
             );
         }
@@ -231,18 +294,37 @@ mod tests {
         core.witnesses.current = 1;
         core.runtime.requested_role = RequestedRole::Master;
         core.runtime.serving = true;
-        let frozen =
-            NodeObservation { role: DrbdRole::Primary, disk: DrbdDiskState::UpToDate, mounted: true, ..NodeObservation::default() };
+        let frozen = NodeObservation {
+            role: DrbdRole::Primary,
+            disk: DrbdDiskState::UpToDate,
+            mounted: true,
+            ..NodeObservation::default()
+        };
 
         let claim = actions_for(&mut core, &frozen, CoreEvent::FenceRequested);
-        assert!(actions_for(&mut core, &frozen, CoreEvent::Tick).contains(&CoreAction::SetServing(false)));
+        assert!(
+            actions_for(&mut core, &frozen, CoreEvent::Tick)
+                .contains(&CoreAction::SetServing(false))
+        );
 
-        let reply =
-            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 1, known_report: Default::default() };
+        let reply = WitnessReply::Answered {
+            granted: true,
+            own_token: None,
+            held_by_other: false,
+            revision: 1,
+            known_report: Default::default(),
+        };
         let mut actions = Vec::new();
         if let [CoreAction::QueryWitness { query_id, witness, .. }] = claim[..] {
-            actions = actions_for(&mut core, &frozen, CoreEvent::WitnessReplied { query_id, witness, reply });
+            actions = actions_for(
+                &mut core,
+                &frozen,
+                CoreEvent::WitnessReplied { query_id, witness, reply },
+            );
         }
-        assert!(actions.ends_with(&[CoreAction::AnswerFence(true), CoreAction::SetServing(true)]), "{actions:?}");
+        assert!(
+            actions.ends_with(&[CoreAction::AnswerFence(true), CoreAction::SetServing(true)]),
+            "{actions:?}"
+        );
     }
 }

@@ -1,7 +1,13 @@
 #![doc = include_str!("../README.md")]
 #![no_std]
 #![forbid(unsafe_code)]
-#![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::unreachable)]
+#![deny(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::unreachable
+)]
 
 extern crate alloc;
 
@@ -32,9 +38,12 @@ pub use events::{FaultCause, HealthProblem, RebootCause, RefusalReason, StatusEv
 pub use fault::FaultCategory;
 pub use masks::ObservationMasks;
 pub use messages::{
-    CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext, RequestedRole, WitnessReply, WitnessVerb,
+    CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, PeerReply, RequestContext,
+    RequestedRole, WitnessReply, WitnessVerb,
 };
-pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause};
+pub use observation::{
+    DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation, StandAloneCause,
+};
 pub use peer::LocalDataState;
 pub use rollback::{FINAL_CHECKPOINT_TIMEOUT_MS, RollbackCheck};
 pub use timeouts::{DEFAULT_ADVERT_INTERVAL_MS, FailoverTimeouts};
@@ -44,14 +53,16 @@ pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 /// The state of the failover core that survives a reboot. The caller keeps it on the system disk.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct PersistentState {
-    /// The token of the witnesses' votes, if this node holds them. It keeps them until both masters are in sync.
+    /// The token of the witnesses' votes, if this node holds them. It keeps them until both masters
+    /// are in sync.
     pub held_votes: Option<VoteToken>,
     /// An operator has forced these votes, and the witnesses have not confirmed them yet.
     pub votes_forced: bool,
     /// The peer's disk has changes that the local disk lacks.
     pub data_outdated: bool,
-    /// The peer may have continued without this node's knowledge, because the local disk failed while the HA agent was not running, or the
-    /// system disk was rolled back. This node does not serve before the masters have reconnected.
+    /// The peer may have continued without this node's knowledge, because the local disk failed
+    /// while the HA agent was not running, or the system disk was rolled back. This node does not
+    /// serve before the masters have reconnected.
     pub data_uncertain: bool,
     /// This node continued while its peer was outdated, and no witness has recorded that.
     pub newest_without_votes: bool,
@@ -65,7 +76,8 @@ pub struct PersistentState {
     pub witness_revisions: Vec<u64>,
 }
 
-/// The state of the failover core that survives a restart of the HA agent, but not a reboot. All times are uptimes.
+/// The state of the failover core that survives a restart of the HA agent, but not a reboot. All
+/// times are uptimes.
 #[derive(Clone, Default, Debug)]
 pub struct RuntimeState {
     pub requested_role: RequestedRole,
@@ -77,7 +89,8 @@ pub struct RuntimeState {
     pub peer_lost_at: Option<Millis>,
     /// When the witnesses were last queried without the peer, and whether a majority answered.
     pub last_quorum_check: Option<(Millis, bool)>,
-    /// The peer may still hold the votes although both are in sync again. If the peer were lost now, the witnesses would refuse this node.
+    /// The peer may still hold the votes although both are in sync again. If the peer were lost
+    /// now, the witnesses would refuse this node.
     pub peer_may_hold_votes: bool,
     /// A majority of the witnesses now votes for the peer, although this node held the votes.
     pub votes_lost_to_peer: bool,
@@ -104,18 +117,21 @@ pub struct RuntimeState {
     pub drbd_was_up: bool,
 }
 
-/// The state machine that decides whether this master serves. It does no I/O and reads no clock. The entry point is [`Self::handle_event`].
+/// The state machine that decides whether this master serves. It does no I/O and reads no clock.
+/// The entry point is [`Self::handle_event`].
 #[derive(Default)]
 pub struct FailoverCore {
     pub persistent: PersistentState,
     pub runtime: RuntimeState,
     pub timeouts: FailoverTimeouts,
-    /// Another process is promoting or demoting this node, or this core exists only for one request about votes. The core then behaves as
-    /// if it were paused.
+    /// Another process is promoting or demoting this node, or this core exists only for one request
+    /// about votes. The core then behaves as if it were paused.
     pub externally_controlled: bool,
-    /// A state file cannot be read, so the state may lack a reason not to serve. A standby is then unhealthy, and claims no votes.
+    /// A state file cannot be read, so the state may lack a reason not to serve. A standby is then
+    /// unhealthy, and claims no votes.
     pub state_unreadable: bool,
-    /// The checkpoint could not be read when the HA agent started, so the disk is compared only with those that others know.
+    /// The checkpoint could not be read when the HA agent started, so the disk is compared only
+    /// with those that others know.
     pub checkpoint_unreadable: bool,
     witnesses: WitnessSet,
     // The inputs and outputs of the current call.
@@ -154,26 +170,47 @@ pub struct FailoverCore {
 const VIP_WITHDRAWAL_DELAY_MS: Millis = 3_000;
 
 impl FailoverCore {
-    /// Creates a core from its saved state. `node_id` and `start_count` make its vote tokens unique: `node_id` differs between the masters,
-    /// and `start_count` grows with each start of the HA agent, at least within one boot.
-    pub fn new(node_id: u8, start_count: u32, witnesses: WitnessSet, persistent: PersistentState, runtime: RuntimeState) -> FailoverCore {
-        FailoverCore { persistent, runtime, witnesses, votes: votes::VoteTracker::new(node_id, start_count), ..FailoverCore::default() }
+    /// Creates a core from its saved state. `node_id` and `start_count` make its vote tokens
+    /// unique: `node_id` differs between the masters, and `start_count` grows with each start of
+    /// the HA agent, at least within one boot.
+    pub fn new(
+        node_id: u8,
+        start_count: u32,
+        witnesses: WitnessSet,
+        persistent: PersistentState,
+        runtime: RuntimeState,
+    ) -> FailoverCore {
+        FailoverCore {
+            persistent,
+            runtime,
+            witnesses,
+            votes: votes::VoteTracker::new(node_id, start_count),
+            ..FailoverCore::default()
+        }
     }
 
-    /// Sets the time and the observation to which queries such as [`Self::health_problem`], [`Self::is_serving`] and
-    /// [`Self::has_right_to_serve`] refer. Decides nothing.
+    /// Sets the time and the observation to which queries such as [`Self::health_problem`],
+    /// [`Self::is_serving`] and [`Self::has_right_to_serve`] refer. Decides nothing.
     pub fn set_observation(&mut self, now: Millis, observed: &NodeObservation) {
         self.now = now;
         self.observed = *observed;
     }
 
-    /// Processes one event, given the current uptime and observation of the node, and appends the resulting actions to `actions`.
-    pub fn handle_event(&mut self, now: Millis, observed: &NodeObservation, event: CoreEvent, actions: &mut Vec<CoreAction>) {
+    /// Processes one event, given the current uptime and observation of the node, and appends the
+    /// resulting actions to `actions`.
+    pub fn handle_event(
+        &mut self,
+        now: Millis,
+        observed: &NodeObservation,
+        event: CoreEvent,
+        actions: &mut Vec<CoreAction>,
+    ) {
         // Ticks arrive once a second, so a longer interval means that this machine was stalled.
         let stalled_for = now.saturating_sub(self.now + 2_000);
         self.extend_fence_deadline(stalled_for);
         self.set_observation(now, observed);
-        let in_sync_since = self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
+        let in_sync_since =
+            self.witness_memory.in_sync_since.filter(|_| stalled_for == 0).unwrap_or(now);
         self.witness_memory.in_sync_since = observed.is_in_sync().then_some(in_sync_since);
         if self.initialise_checkpoints() {
             // A slow witness may still be writing a claim of the previous process.
@@ -190,7 +227,9 @@ impl FailoverCore {
             CoreEvent::Notified(notification) => self.on_notification(notification),
             CoreEvent::RoleRequested(role) => self.on_role_requested(role),
             CoreEvent::FenceRequested => self.on_fence_requested(),
-            CoreEvent::WitnessReplied { query_id, witness, reply } => self.on_witness_reply(query_id, witness, reply),
+            CoreEvent::WitnessReplied { query_id, witness, reply } => {
+                self.on_witness_reply(query_id, witness, reply)
+            }
             CoreEvent::PeerReplied(reply) => self.on_peer_reply(reply),
             CoreEvent::DiskPositionRead(position) => self.on_disk_position_read(position),
             CoreEvent::StandAloneCauseRead(cause) => self.on_standalone_cause_read(cause),
@@ -200,12 +239,13 @@ impl FailoverCore {
         actions.append(&mut self.pending_actions);
     }
 
-    /// Runs all periodic checks: of the checkpoint, the peer, a pending fence request, mfsmaster, the virtual IP, the role, the node's health and
-    /// keepalived.
+    /// Runs all periodic checks: of the checkpoint, the peer, a pending fence request, mfsmaster,
+    /// the virtual IP, the role, the node's health and keepalived.
     fn on_tick(&mut self) {
         self.expire_yield();
         self.publish_serving();
-        // This comes before the checks of the peer, some of which query the witnesses at every tick and would never let it have its turn.
+        // This comes before the checks of the peer, some of which query the witnesses at every tick
+        // and would never let it have its turn.
         self.advance_checkpoint();
         if self.observed.role == DrbdRole::Unknown {
             self.peer.was_drbd_down = true;
@@ -223,7 +263,8 @@ impl FailoverCore {
         self.monitor_keepalived();
     }
 
-    /// Continues a waiting promotion, aborts an unwanted start of mfsmaster, and reconciles the node if it lacks its requested role.
+    /// Continues a waiting promotion, aborts an unwanted start of mfsmaster, and reconciles the
+    /// node if it lacks its requested role.
     fn on_wakeup(&mut self) {
         self.advance_promotion();
         self.abort_unwanted_start();
@@ -233,11 +274,13 @@ impl FailoverCore {
         }
     }
 
-    /// Updates the state with a fact that no observation shows, and reacts to an unexpected exit of mfsmaster.
+    /// Updates the state with a fact that no observation shows, and reacts to an unexpected exit of
+    /// mfsmaster.
     fn on_notification(&mut self, notification: Notification) {
         match notification {
             Notification::MasterExited => {
-                // A tick may have seen the exit first. If that set a fault, the exit is not handled again.
+                // A tick may have seen the exit first. If that set a fault, the exit is not handled
+                // again.
                 self.master_was_running |= !self.has_active_fault();
                 self.monitor_master();
             }
@@ -246,16 +289,20 @@ impl FailoverCore {
             Notification::SelfFenceSkipped => self.abandon_demotion(),
             Notification::CheckpointSaved(sequence) => self.on_checkpoint_saved(sequence),
             Notification::ShuttingDown => self.begin_final_checkpoint(),
-            Notification::CopiesDiffer { is_peer_trusted } => self.on_copies_differ(is_peer_trusted),
+            Notification::CopiesDiffer { is_peer_trusted } => {
+                self.on_copies_differ(is_peer_trusted)
+            }
         }
     }
 
-    /// Corrects the placement of the virtual IP, which somebody may have removed from the active master or added to the standby. Also
-    /// removes it from a node that has lost its peer and has no right to serve.
+    /// Corrects the placement of the virtual IP, which somebody may have removed from the active
+    /// master or added to the standby. Also removes it from a node that has lost its peer and has
+    /// no right to serve.
     fn monitor_vip(&mut self) {
-        // This node is cut off from its peer and the witnesses. When the network returns, clients must not find two masters with the
-        // virtual IP.
-        let cut_off = !self.has_right_to_serve() && self.runtime.peer_lost_at.is_some_and(|at| self.now >= at + VIP_WITHDRAWAL_DELAY_MS);
+        // This node is cut off from its peer and the witnesses. When the network returns, clients
+        // must not find two masters with the virtual IP.
+        let cut_off = !self.has_right_to_serve()
+            && self.runtime.peer_lost_at.is_some_and(|at| self.now >= at + VIP_WITHDRAWAL_DELAY_MS);
         if cut_off && self.observed.has_vip {
             return self.emit(CoreAction::RunStep(FailoverStep::RemoveVip));
         }
@@ -269,10 +316,14 @@ impl FailoverCore {
             && self.has_right_to_serve()
             && self.is_data_known_newest();
         match self.observed.role {
-            DrbdRole::Primary if should_have_vip && !self.observed.has_vip => self.emit(CoreAction::RunStep(FailoverStep::AddVip)),
+            DrbdRole::Primary if should_have_vip && !self.observed.has_vip => {
+                self.emit(CoreAction::RunStep(FailoverStep::AddVip))
+            }
             // A node with the volume mounted is Primary, even if DRBD's state could not be read.
             DrbdRole::Unknown if self.observed.mounted => {}
-            DrbdRole::Secondary | DrbdRole::Unknown if self.observed.has_vip => self.emit(CoreAction::RunStep(FailoverStep::RemoveVip)),
+            DrbdRole::Secondary | DrbdRole::Unknown if self.observed.has_vip => {
+                self.emit(CoreAction::RunStep(FailoverStep::RemoveVip))
+            }
             _ => {}
         }
     }

@@ -1,24 +1,35 @@
-//! Hides the parts of an observation to which the core must not react. The entry point is [`ObservationMasks::apply`].
+//! Hides the parts of an observation to which the core must not react. The entry point is
+//! [`ObservationMasks::apply`].
 
 use crate::FailoverCore;
 use crate::messages::RequestedRole;
 use crate::observation::{DrbdLinkState, Millis, NodeObservation};
 
-/// How long to wait for systemd's report of an exit of mfsmaster. It is shorter than the interval between two ticks.
+/// How long to wait for systemd's report of an exit of mfsmaster. It is shorter than the interval
+/// between two ticks.
 const EXIT_REPORT_WAIT_MS: Millis = 900;
 
-/// The filter through which the HA agent and the simulator pass each observation before the core receives it.
+/// The filter through which the HA agent and the simulator pass each observation before the core
+/// receives it.
 #[derive(Default)]
 pub struct ObservationMasks {
-    /// Whether the node's own address was missing when DRBD became `StandAlone`. `None` while DRBD is in another state.
+    /// Whether the node's own address was missing when DRBD became `StandAlone`. `None` while DRBD
+    /// is in another state.
     lacked_address: Option<bool>,
     master_was_running: bool,
     exit_report_deadline: Option<Millis>,
 }
 
 impl ObservationMasks {
-    /// Changes `observed` into what `core` may see. `has_own_address` is called only while DRBD is `StandAlone`.
-    pub fn apply(&mut self, now: Millis, core: &FailoverCore, observed: &mut NodeObservation, has_own_address: impl FnOnce() -> bool) {
+    /// Changes `observed` into what `core` may see. `has_own_address` is called only while DRBD is
+    /// `StandAlone`.
+    pub fn apply(
+        &mut self,
+        now: Millis,
+        core: &FailoverCore,
+        observed: &mut NodeObservation,
+        has_own_address: impl FnOnce() -> bool,
+    ) {
         self.mask_standalone_without_address(observed, has_own_address);
         self.mask_unreported_master_exit(now, core, observed);
 
@@ -29,16 +40,23 @@ impl ObservationMasks {
         }
     }
 
-    /// Notes that the cause of mfsmaster's exit is known, so that the exit is no longer hidden from the core.
+    /// Notes that the cause of mfsmaster's exit is known, so that the exit is no longer hidden from
+    /// the core.
     pub fn mark_master_exit_reported(&mut self) {
         self.master_was_running = false;
     }
 
-    /// Shows a `StandAlone` resource as `Connecting` for as long as the node's own address has been missing since it entered that state.
+    /// Shows a `StandAlone` resource as `Connecting` for as long as the node's own address has been
+    /// missing since it entered that state.
     ///
-    /// DRBD 8 gives up at once without that address, which a switch that is off may take away. That is neither a refusal nor an operator's
-    /// decision, so the node keeps waiting for its peer and reconnects when the address is back.
-    fn mask_standalone_without_address(&mut self, observed: &mut NodeObservation, has_own_address: impl FnOnce() -> bool) {
+    /// DRBD 8 gives up at once without that address, which a switch that is off may take away. That
+    /// is neither a refusal nor an operator's decision, so the node keeps waiting for its peer and
+    /// reconnects when the address is back.
+    fn mask_standalone_without_address(
+        &mut self,
+        observed: &mut NodeObservation,
+        has_own_address: impl FnOnce() -> bool,
+    ) {
         if observed.link != DrbdLinkState::StandAlone {
             self.lacked_address = None;
         } else if !has_own_address() && *self.lacked_address.get_or_insert(true) {
@@ -48,14 +66,23 @@ impl ObservationMasks {
         }
     }
 
-    /// Shows an mfsmaster that has just exited as still running, for at most [`EXIT_REPORT_WAIT_MS`]. systemd reports only a moment after
-    /// the exit how it ended and whether the system is shutting down.
-    fn mask_unreported_master_exit(&mut self, now: Millis, core: &FailoverCore, observed: &mut NodeObservation) {
-        let master_expected = core.runtime.requested_role == RequestedRole::Master && !core.has_job() && !core.externally_controlled;
+    /// Shows an mfsmaster that has just exited as still running, for at most
+    /// [`EXIT_REPORT_WAIT_MS`]. systemd reports only a moment after the exit how it ended and
+    /// whether the system is shutting down.
+    fn mask_unreported_master_exit(
+        &mut self,
+        now: Millis,
+        core: &FailoverCore,
+        observed: &mut NodeObservation,
+    ) {
+        let master_expected = core.runtime.requested_role == RequestedRole::Master
+            && !core.has_job()
+            && !core.externally_controlled;
         if observed.master_running || !self.master_was_running || !master_expected {
             self.exit_report_deadline = None;
         } else {
-            observed.master_running = now < *self.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
+            observed.master_running =
+                now < *self.exit_report_deadline.get_or_insert(now + EXIT_REPORT_WAIT_MS);
         }
         self.master_was_running = observed.master_running;
     }
@@ -70,7 +97,10 @@ mod tests {
         let is_hidden = |addresses: [bool; 2]| {
             let mut masks = ObservationMasks::default();
             addresses.map(|has_address| {
-                let mut observed = NodeObservation { link: DrbdLinkState::StandAlone, ..NodeObservation::default() };
+                let mut observed = NodeObservation {
+                    link: DrbdLinkState::StandAlone,
+                    ..NodeObservation::default()
+                };
                 masks.apply(0, &FailoverCore::default(), &mut observed, || has_address);
                 observed.link == DrbdLinkState::Connecting
             })

@@ -1,6 +1,8 @@
-//! The state of a node at one moment, as the failover core receives it. The main type is [`NodeObservation`].
+//! The state of a node at one moment, as the failover core receives it. The main type is
+//! [`NodeObservation`].
 
-/// A duration or an uptime in milliseconds. Uptime never jumps, and cannot be compared between nodes.
+/// A duration or an uptime in milliseconds. Uptime never jumps, and cannot be compared between
+/// nodes.
 pub type Millis = u64;
 
 /// The role of a DRBD resource on one node.
@@ -43,11 +45,13 @@ pub enum DrbdLinkState {
 /// Why a DRBD resource is `StandAlone`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StandAloneCause {
-    /// One of the masters refused the connection, for example because both were Primary or after a split brain.
+    /// One of the masters refused the connection, for example because both were Primary or after a
+    /// split brain.
     Refused,
     /// DRBD could not bind to the node's address.
     BindFailed,
-    /// Nothing shows that DRBD gave up by itself, so an operator is assumed to have disconnected it.
+    /// Nothing shows that DRBD gave up by itself, so an operator is assumed to have disconnected
+    /// it.
     Disconnected,
 }
 
@@ -71,7 +75,8 @@ pub struct NodeObservation {
     pub master_listening: bool,
     /// How long mfsmaster has neither answered nor done any work.
     pub master_unresponsive_for: Millis,
-    /// Whether mfsmaster was not even scheduled while a request was waiting, which means that it hangs.
+    /// Whether mfsmaster was not even scheduled while a request was waiting, which means that it
+    /// hangs.
     pub master_hung: bool,
 }
 
@@ -85,7 +90,8 @@ impl NodeObservation {
     }
     /// Returns whether DRBD is connected and both disks are `UpToDate`.
     pub fn is_in_sync(&self) -> bool {
-        (self.link, self.disk, self.peer_disk) == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
+        (self.link, self.disk, self.peer_disk)
+            == (DrbdLinkState::Connected, DrbdDiskState::UpToDate, DrbdDiskState::UpToDate)
     }
     /// Returns whether this node is in sync with a peer that is Primary.
     pub fn is_standby_in_sync(&self) -> bool {
@@ -99,8 +105,8 @@ impl NodeObservation {
     pub fn is_resync_target(&self) -> bool {
         self.role != DrbdRole::Unknown && self.disk == DrbdDiskState::Inconsistent
     }
-    /// Returns whether DRBD knows that the peer's disk is `Inconsistent` or `Outdated`. If such a peer is lost, DRBD does not call its
-    /// fence-peer handler.
+    /// Returns whether DRBD knows that the peer's disk is `Inconsistent` or `Outdated`. If such a
+    /// peer is lost, DRBD does not call its fence-peer handler.
     pub fn is_peer_known_stale(&self) -> bool {
         matches!(self.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated)
     }
@@ -108,8 +114,11 @@ impl NodeObservation {
     pub fn has_up_to_date_peer(&self) -> bool {
         self.is_connected() && self.peer_disk == DrbdDiskState::UpToDate
     }
-    /// Returns whether the peer is connected but has no disk, while the local disk is `UpToDate`. Changes then reach the local disk only.
+    /// Returns whether the peer is connected but has no disk, while the local disk is `UpToDate`.
+    /// Changes then reach the local disk only.
     pub fn has_diskless_peer(&self) -> bool {
-        self.is_connected() && self.disk == DrbdDiskState::UpToDate && self.peer_disk == DrbdDiskState::Diskless
+        self.is_connected()
+            && self.disk == DrbdDiskState::UpToDate
+            && self.peer_disk == DrbdDiskState::Diskless
     }
 }

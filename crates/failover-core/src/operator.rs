@@ -1,5 +1,5 @@
-//! Handles operator commands: holds, switchovers, planned stops and forced failovers. The entry point is
-//! [`FailoverCore::on_operator_command`].
+//! Handles operator commands: holds, switchovers, planned stops and forced failovers. The entry
+//! point is [`FailoverCore::on_operator_command`].
 
 use crate::FailoverCore;
 use crate::events::{FaultCause, RefusalReason, StatusEvent};
@@ -13,8 +13,8 @@ use crate::votes::QueryPurpose;
 const FORCED_VOTES_VALIDITY_MS: Millis = 600_000;
 
 impl FailoverCore {
-    /// Returns whether automatic failover is paused: by a hold, by a requested restart of mfsmaster, or because the node is controlled
-    /// externally.
+    /// Returns whether automatic failover is paused: by a hold, by a requested restart of
+    /// mfsmaster, or because the node is controlled externally.
     pub fn is_paused(&self) -> bool {
         self.externally_controlled || self.has_pause_timer(self.now)
     }
@@ -23,13 +23,19 @@ impl FailoverCore {
         now < self.runtime.hold_until || now < self.runtime.restarting_until
     }
 
-    /// Checks whether the node's state allows an operator's command, and changes nothing. A caller that has to write to a disk before the
-    /// command may take effect asks this first.
+    /// Checks whether the node's state allows an operator's command, and changes nothing. A caller
+    /// that has to write to a disk before the command may take effect asks this first.
     ///
     /// # Errors
     /// The first reason for which the core would refuse the command.
-    pub fn check_operator_command(&self, now: Millis, observed: &NodeObservation, command: OperatorCommand) -> Result<(), RefusalReason> {
-        let require = |condition: bool, reason: RefusalReason| if condition { Ok(()) } else { Err(reason) };
+    pub fn check_operator_command(
+        &self,
+        now: Millis,
+        observed: &NodeObservation,
+        command: OperatorCommand,
+    ) -> Result<(), RefusalReason> {
+        let require =
+            |condition: bool, reason: RefusalReason| if condition { Ok(()) } else { Err(reason) };
         let primary = require(observed.is_primary(), RefusalReason::NotPrimary);
         let in_sync = require(observed.is_in_sync(), RefusalReason::NotInSync);
         let not_paused = require(!self.has_pause_timer(now), RefusalReason::Paused);
@@ -44,33 +50,52 @@ impl FailoverCore {
                 require(observed.has_up_to_date_peer(), RefusalReason::PeerNotUpToDate)?;
                 require(now < self.runtime.yield_until, RefusalReason::NoSwitchover)
             }
-            OperatorCommand::DeclineElection => require(!observed.is_primary(), RefusalReason::IsPrimary),
-            OperatorCommand::RestartMaster => primary.and(require(self.job.is_none(), RefusalReason::Busy)),
+            OperatorCommand::DeclineElection => {
+                require(!observed.is_primary(), RefusalReason::IsPrimary)
+            }
+            OperatorCommand::RestartMaster => {
+                primary.and(require(self.job.is_none(), RefusalReason::Busy))
+            }
             OperatorCommand::StayDown => not_paused,
             // The state that cannot be read may be the record of the stop.
-            OperatorCommand::ClearStayDown => require(self.persistent.stay_down || self.state_unreadable, RefusalReason::NotStopped),
+            OperatorCommand::ClearStayDown => require(
+                self.persistent.stay_down || self.state_unreadable,
+                RefusalReason::NotStopped,
+            ),
             // A connected peer without a disk cannot serve, but may still hold the votes.
             OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses => {
-                let cannot_serve = !observed.is_connected() || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer());
+                let cannot_serve = !observed.is_connected()
+                    || (observed.peer_role != DrbdRole::Primary && observed.has_diskless_peer());
                 require(cannot_serve, RefusalReason::PeerConnected)?;
-                // The votes of an earlier list would not keep the peer from winning those of the current one when it returns.
-                let is_pointless = command == OperatorCommand::SeizeVotes && self.is_witness_list_outdated();
+                // The votes of an earlier list would not keep the peer from winning those of the
+                // current one when it returns.
+                let is_pointless =
+                    command == OperatorCommand::SeizeVotes && self.is_witness_list_outdated();
                 require(!is_pointless, RefusalReason::WitnessListOutdated)
             }
-            OperatorCommand::AcceptDataLoss => require(!observed.is_connected(), RefusalReason::PeerConnected),
-            OperatorCommand::MetadataRestored => require(observed.disk == DrbdDiskState::UpToDate, RefusalReason::DiskNotUpToDate),
+            OperatorCommand::AcceptDataLoss => {
+                require(!observed.is_connected(), RefusalReason::PeerConnected)
+            }
+            OperatorCommand::MetadataRestored => {
+                require(observed.disk == DrbdDiskState::UpToDate, RefusalReason::DiskNotUpToDate)
+            }
             OperatorCommand::ReleaseVotes => in_sync,
             OperatorCommand::DiscardRolledBackDisk | OperatorCommand::KeepRolledBackDisk => {
-                require(self.persistent.rolled_back_offset.is_some(), RefusalReason::NotRolledBack)?;
+                require(
+                    self.persistent.rolled_back_offset.is_some(),
+                    RefusalReason::NotRolledBack,
+                )?;
                 require(self.can_repair_rollback(observed), RefusalReason::Busy)
             }
-            OperatorCommand::EndSwitchover | OperatorCommand::Hold(_) | OperatorCommand::ReleaseHold | OperatorCommand::ClearFault => {
-                Ok(())
-            }
+            OperatorCommand::EndSwitchover
+            | OperatorCommand::Hold(_)
+            | OperatorCommand::ReleaseHold
+            | OperatorCommand::ClearFault => Ok(()),
         }
     }
 
-    /// Executes an operator's command if the node's state allows it. Otherwise reports a refusal and changes nothing.
+    /// Executes an operator's command if the node's state allows it. Otherwise reports a refusal
+    /// and changes nothing.
     pub(crate) fn on_operator_command(&mut self, command: OperatorCommand) {
         let now = self.now;
         let observed = self.observed;
@@ -80,7 +105,8 @@ impl FailoverCore {
         match command {
             OperatorCommand::BeginSwitchover(duration) => {
                 self.runtime.yield_until = now + duration;
-                self.runtime.keep_serving_until = now + duration + self.timeouts.reelection_timeout();
+                self.runtime.keep_serving_until =
+                    now + duration + self.timeouts.reelection_timeout();
                 self.set_healthy(false);
             }
             OperatorCommand::CommitSwitchover => {
@@ -89,11 +115,17 @@ impl FailoverCore {
             }
             OperatorCommand::EndSwitchover => {
                 self.runtime.yield_until = 0;
-                // If the peer was not elected, this node keeps serving until keepalived has elected it again.
-                self.runtime.keep_serving_until =
-                    if now < self.runtime.keep_serving_until { now + self.timeouts.reelection_timeout() } else { 0 };
+                // If the peer was not elected, this node keeps serving until keepalived has elected
+                // it again.
+                self.runtime.keep_serving_until = if now < self.runtime.keep_serving_until {
+                    now + self.timeouts.reelection_timeout()
+                } else {
+                    0
+                };
             }
-            OperatorCommand::DeclineElection => self.set_fault(FaultCategory::Other, FaultCause::Declined),
+            OperatorCommand::DeclineElection => {
+                self.set_fault(FaultCategory::Other, FaultCause::Declined)
+            }
             OperatorCommand::ClearFault => self.clear_faults(),
             OperatorCommand::Hold(duration) => self.runtime.hold_until = now + duration,
             OperatorCommand::ReleaseHold => {
@@ -119,8 +151,12 @@ impl FailoverCore {
             }
             OperatorCommand::SeizeVotes => self.seize_votes(),
             OperatorCommand::ReleaseVotes => self.release_held_votes(),
-            OperatorCommand::DiscardRolledBackDisk => self.start_rollback_repair(FailoverStep::FullResync, 0),
-            OperatorCommand::KeepRolledBackDisk => self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0),
+            OperatorCommand::DiscardRolledBackDisk => {
+                self.start_rollback_repair(FailoverStep::FullResync, 0)
+            }
+            OperatorCommand::KeepRolledBackDisk => {
+                self.start_rollback_repair(FailoverStep::KeepRolledBackDisk, 0)
+            }
             OperatorCommand::ForceWithoutWitnesses => {
                 self.fence_refused_until = 0;
                 self.runtime.fault = None;
@@ -143,16 +179,21 @@ impl FailoverCore {
             }
         }
     }
-    /// Reconciles the node at the first tick after a hold, so that one that expires has the same effect as one that is released.
+    /// Reconciles the node at the first tick after a hold, so that one that expires has the same
+    /// effect as one that is released.
     pub(crate) fn reconcile_after_hold(&mut self) {
         let is_on_hold = self.now < self.runtime.hold_until;
         if core::mem::replace(&mut self.was_on_hold, is_on_hold) && !is_on_hold {
             self.reconcile();
         }
     }
-    /// Withdraws an operator's confirmation from a standby after a reboot, or after its time. The witnesses may vote for the peer by then.
+    /// Withdraws an operator's confirmation from a standby after a reboot, or after its time. The
+    /// witnesses may vote for the peer by then.
     pub(crate) fn expire_forced_votes(&mut self) {
-        if self.persistent.votes_forced && !self.observed.is_primary() && self.now >= self.runtime.forced_votes_until {
+        if self.persistent.votes_forced
+            && !self.observed.is_primary()
+            && self.now >= self.runtime.forced_votes_until
+        {
             self.persistent.votes_forced = false;
             self.emit(CoreAction::PersistState);
         }
@@ -162,15 +203,23 @@ impl FailoverCore {
         self.runtime.fault = None;
         self.runtime.fault_history = (0, 0);
     }
-    /// Clears any fault or cached refusal, and takes the witnesses' votes even if the peer holds them.
+    /// Clears any fault or cached refusal, and takes the witnesses' votes even if the peer holds
+    /// them.
     fn seize_votes(&mut self) {
         self.fence_refused_until = 0;
         self.runtime.fault = None;
         let token = self.token_for_claim();
         self.schedule_vote_cleanup();
-        self.query_witnesses(QueryPurpose::Seize, WitnessVerb::Seize, token, 0, self.timeouts.witness);
+        self.query_witnesses(
+            QueryPurpose::Seize,
+            WitnessVerb::Seize,
+            token,
+            0,
+            self.timeouts.witness,
+        );
     }
-    /// Handles the witnesses' answer to a seizure. With votes that an operator has granted, this node serves the data that it has.
+    /// Handles the witnesses' answer to a seizure. With votes that an operator has granted, this
+    /// node serves the data that it has.
     pub(crate) fn on_seize_finished(&mut self, granted: bool) {
         if !granted {
             return;
@@ -182,13 +231,16 @@ impl FailoverCore {
         }
     }
 
-    /// Returns whether this node still reports itself unhealthy for a switchover. Once the peer is Primary, lost or behind, this node must
-    /// be healthy again: it is the standby, or the only node that can serve.
+    /// Returns whether this node still reports itself unhealthy for a switchover. Once the peer is
+    /// Primary, lost or behind, this node must be healthy again: it is the standby, or the only
+    /// node that can serve.
     pub(crate) fn is_yielding(&self) -> bool {
-        let peer_can_take_over = self.observed.has_up_to_date_peer() && self.observed.peer_role != DrbdRole::Primary;
+        let peer_can_take_over =
+            self.observed.has_up_to_date_peer() && self.observed.peer_role != DrbdRole::Primary;
         self.now < self.runtime.yield_until && peer_can_take_over
     }
-    /// Clears the switchover's timer once this node no longer yields, so that it cannot take effect again.
+    /// Clears the switchover's timer once this node no longer yields, so that it cannot take effect
+    /// again.
     pub(crate) fn expire_yield(&mut self) {
         if !self.is_yielding() {
             self.runtime.yield_until = 0;
@@ -201,7 +253,9 @@ mod tests {
     use alloc::vec::Vec;
 
     use super::*;
-    use crate::{CoreEvent, DrbdLinkState, PersistentState, RuntimeState, WitnessReply, WitnessSet};
+    use crate::{
+        CoreEvent, DrbdLinkState, PersistentState, RuntimeState, WitnessReply, WitnessSet,
+    };
 
     const NOW: Millis = 100_000;
     const BEGIN_SWITCHOVER: OperatorCommand = OperatorCommand::BeginSwitchover(60_000);
@@ -209,7 +263,13 @@ mod tests {
     /// Returns the observation of a node in `role` that is in sync with its peer.
     fn in_sync(role: DrbdRole) -> NodeObservation {
         let disk = DrbdDiskState::UpToDate;
-        NodeObservation { role, link: DrbdLinkState::Connected, disk, peer_disk: disk, ..NodeObservation::default() }
+        NodeObservation {
+            role,
+            link: DrbdLinkState::Connected,
+            disk,
+            peer_disk: disk,
+            ..NodeObservation::default()
+        }
     }
 
     /// Returns the observation of a node in `role` that has lost its peer.
@@ -218,7 +278,11 @@ mod tests {
     }
 
     /// Passes `event` to `core`, and returns the actions.
-    fn send(core: &mut FailoverCore, observed: NodeObservation, event: CoreEvent) -> Vec<CoreAction> {
+    fn send(
+        core: &mut FailoverCore,
+        observed: NodeObservation,
+        event: CoreEvent,
+    ) -> Vec<CoreAction> {
         let mut actions = Vec::new();
         core.handle_event(NOW, &observed, event, &mut actions);
         actions
@@ -226,10 +290,19 @@ mod tests {
 
     /// Asserts that `command` is refused for `reason`, and has no other effect.
     #[track_caller]
-    fn assert_refused(core: &mut FailoverCore, observed: NodeObservation, command: OperatorCommand, reason: RefusalReason) {
-        let state = |core: &FailoverCore| alloc::format!("{:?} {:?}", core.persistent, core.runtime);
+    fn assert_refused(
+        core: &mut FailoverCore,
+        observed: NodeObservation,
+        command: OperatorCommand,
+        reason: RefusalReason,
+    ) {
+        let state =
+            |core: &FailoverCore| alloc::format!("{:?} {:?}", core.persistent, core.runtime);
         let before = state(core);
-        assert_eq!(send(core, observed, CoreEvent::Operator(command)), [CoreAction::Report(StatusEvent::CommandRefused(reason))]);
+        assert_eq!(
+            send(core, observed, CoreEvent::Operator(command)),
+            [CoreAction::Report(StatusEvent::CommandRefused(reason))]
+        );
         assert_eq!(state(core), before);
     }
 
@@ -248,7 +321,11 @@ mod tests {
             (standby, OperatorCommand::SeizeVotes, RefusalReason::PeerConnected),
             (standby, OperatorCommand::ForceWithoutWitnesses, RefusalReason::PeerConnected),
             (alone, OperatorCommand::ReleaseVotes, RefusalReason::NotInSync),
-            (NodeObservation::default(), OperatorCommand::MetadataRestored, RefusalReason::DiskNotUpToDate),
+            (
+                NodeObservation::default(),
+                OperatorCommand::MetadataRestored,
+                RefusalReason::DiskNotUpToDate,
+            ),
         ] {
             assert_refused(&mut FailoverCore::default(), observed, command, reason);
         }
@@ -264,7 +341,10 @@ mod tests {
         core.runtime.hold_until = NOW;
         core.externally_controlled = true;
         assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::Busy);
-        assert_eq!(send(&mut core, active, CoreEvent::Operator(OperatorCommand::StayDown)), [CoreAction::PersistState]);
+        assert_eq!(
+            send(&mut core, active, CoreEvent::Operator(OperatorCommand::StayDown)),
+            [CoreAction::PersistState]
+        );
         core.externally_controlled = false;
         assert_refused(&mut core, active, BEGIN_SWITCHOVER, RefusalReason::StoppedByOperator);
     }
@@ -286,11 +366,18 @@ mod tests {
         let standby = without_peer(DrbdRole::Secondary);
         let uncertain_core = || {
             let persistent = PersistentState { data_uncertain: true, ..PersistentState::default() };
-            FailoverCore::new(1, 1, WitnessSet { current: 1, ..WitnessSet::default() }, persistent, RuntimeState::default())
+            FailoverCore::new(
+                1,
+                1,
+                WitnessSet { current: 1, ..WitnessSet::default() },
+                persistent,
+                RuntimeState::default(),
+            )
         };
         for granted in [false, true] {
             let mut core = uncertain_core();
-            for action in send(&mut core, standby, CoreEvent::Operator(OperatorCommand::SeizeVotes)) {
+            for action in send(&mut core, standby, CoreEvent::Operator(OperatorCommand::SeizeVotes))
+            {
                 if let CoreAction::QueryWitness { query_id, witness, .. } = action {
                     assert!(core.persistent.data_uncertain);
                     let answer = WitnessReply::Answered {
@@ -300,7 +387,11 @@ mod tests {
                         revision: 1,
                         known_report: Default::default(),
                     };
-                    send(&mut core, standby, CoreEvent::WitnessReplied { query_id, witness, reply: answer });
+                    send(
+                        &mut core,
+                        standby,
+                        CoreEvent::WitnessReplied { query_id, witness, reply: answer },
+                    );
                 }
             }
             assert_eq!(core.persistent.data_uncertain, !granted);

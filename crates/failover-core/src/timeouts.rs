@@ -12,9 +12,11 @@ pub struct FailoverTimeouts {
     pub promote: Millis,
     /// How long mfsmaster may take to stop.
     pub stop: Millis,
-    /// How long a Primary whose I/O is frozen tries to get the votes before it self-fences. Its clients wait meanwhile.
+    /// How long a Primary whose I/O is frozen tries to get the votes before it self-fences. Its
+    /// clients wait meanwhile.
     pub fence: Millis,
-    /// How long the standby waits after the loss of its peer before it claims the votes, so that the active master claims them first.
+    /// How long the standby waits after the loss of its peer before it claims the votes, so that
+    /// the active master claims them first.
     pub head_start: Millis,
     /// The longest time that an election by keepalived takes.
     pub election: Millis,
@@ -26,13 +28,21 @@ impl Default for FailoverTimeouts {
     fn default() -> Self {
         // Three missed adverts, the skew, and some slack for slow machines.
         let election = 4 * DEFAULT_ADVERT_INTERVAL_MS + 4_000;
-        FailoverTimeouts { promote: 30_000, stop: 45_000, fence: 10_000, head_start: 500, election, witness: 8_000 }
+        FailoverTimeouts {
+            promote: 30_000,
+            stop: 45_000,
+            fence: 10_000,
+            head_start: 500,
+            election,
+            witness: 8_000,
+        }
     }
 }
 
 impl FailoverTimeouts {
-    /// Returns how long keepalived may take to elect this node again. Before version 2, keepalived checks only once per election period
-    /// whether a fault is over, and then waits for a whole election.
+    /// Returns how long keepalived may take to elect this node again. Before version 2, keepalived
+    /// checks only once per election period whether a fault is over, and then waits for a whole
+    /// election.
     pub fn reelection_timeout(&self) -> Millis {
         (2 * self.election).max(15_000)
     }

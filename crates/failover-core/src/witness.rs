@@ -1,10 +1,12 @@
-//! The decision of a witness, which `mfs-witness` and the simulator share. The entry point is [`decide_vote`].
+//! The decision of a witness, which `mfs-witness` and the simulator share. The entry point is
+//! [`decide_vote`].
 
 use crate::checkpoint::MasterReport;
 use crate::messages::{RequestContext, WitnessVerb};
 
-/// How far a witness raises its revision when it has lost its state. The other master may remember a higher revision than the one that
-/// revealed the loss, and must not find the witness rolled back again after its recovery.
+/// How far a witness raises its revision when it has lost its state. The other master may remember
+/// a higher revision than the one that revealed the loss, and must not find the witness rolled back
+/// again after its recovery.
 const REVISION_GAP_AFTER_LOSS: u64 = 1 << 20;
 
 /// What a witness keeps on its disk. `Node` identifies a master, and `Token` one of its claims.
@@ -12,9 +14,11 @@ const REVISION_GAP_AFTER_LOSS: u64 = 1 << 20;
 pub struct WitnessRecord<Node, Token> {
     /// The master that holds the vote, and the token of its claim.
     pub vote: Option<(Node, Token)>,
-    /// Grows with every change of this record. The masters remember it, so they notice a witness that was restored from a snapshot.
+    /// Grows with every change of this record. The masters remember it, so they notice a witness
+    /// that was restored from a snapshot.
     pub revision: u64,
-    /// The witness may have forgotten a vote, and gives none until a master has brought it up to date.
+    /// The witness may have forgotten a vote, and gives none until a master has brought it up to
+    /// date.
     pub abstains: bool,
 }
 
@@ -54,9 +58,11 @@ pub struct WitnessDecision<Node, Token> {
     pub must_write: bool,
 }
 
-/// Decides a request, given the witness's `stored` record, if it has one, and the last report that it knows of the requesting master.
+/// Decides a request, given the witness's `stored` record, if it has one, and the last report that
+/// it knows of the requesting master.
 ///
-/// `is_newer_token(a, b)` tells whether the claim `a` is known to be later than the claim `b` of the same master.
+/// `is_newer_token(a, b)` tells whether the claim `a` is known to be later than the claim `b` of
+/// the same master.
 pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
     stored: Option<WitnessRecord<Node, Token>>,
     known_report: MasterReport,
@@ -64,38 +70,58 @@ pub fn decide_vote<Node: Copy + Eq, Token: Copy + Eq>(
     is_newer_token: impl Fn(Token, Token) -> bool,
 ) -> WitnessDecision<Node, Token> {
     let VoteRequest { node, verb, token, context } = request;
-    // A master of an older release cannot bring a witness up to date, so for it a missing record still means that nobody has the vote.
+    // A master of an older release cannot bring a witness up to date, so for it a missing record
+    // still means that nobody has the vote.
     let before = stored.unwrap_or(WitnessRecord::UNUSED);
     let mut record = before;
     if let Some(context) = context
-        && (stored.is_none() || record == WitnessRecord::DAMAGED || record.revision < context.known_revision)
+        && (stored.is_none()
+            || record == WitnessRecord::DAMAGED
+            || record.revision < context.known_revision)
     {
-        let revision = record.revision.max(context.known_revision).saturating_add(REVISION_GAP_AFTER_LOSS);
+        let revision =
+            record.revision.max(context.known_revision).saturating_add(REVISION_GAP_AFTER_LOSS);
         record = WitnessRecord { vote: None, revision, abstains: true };
     }
-    // A second loss can lead to the same revision as the first, so the request that reveals a loss never ends it.
+    // A second loss can lead to the same revision as the first, so the request that reveals a loss
+    // never ends it.
     let is_recovered = verb == WitnessVerb::Seize
-        || (record == before && context.is_some_and(|context| context.recovers_revision == Some(record.revision)));
+        || (record == before
+            && context.is_some_and(|context| context.recovers_revision == Some(record.revision)));
     if record.abstains && !is_recovered {
-        return WitnessDecision { verdict: WitnessVerdict::Abstained, record, must_write: record != before };
+        return WitnessDecision {
+            verdict: WitnessVerdict::Abstained,
+            record,
+            must_write: record != before,
+        };
     }
     let own_token = record.vote.filter(|(holder, _)| *holder == node).map(|(_, token)| token);
     // A request that a slow network delivers late must not replace the token of a newer claim.
-    let claimed_vote = Some((node, own_token.filter(|held| is_newer_token(*held, token)).unwrap_or(token)));
-    let is_rolled_back = context.and_then(|context| context.report).is_some_and(|report| known_report.contradicts(report));
+    let claimed_vote =
+        Some((node, own_token.filter(|held| is_newer_token(*held, token)).unwrap_or(token)));
+    let is_rolled_back = context
+        .and_then(|context| context.report)
+        .is_some_and(|report| known_report.contradicts(report));
     let (granted, vote) = match verb {
         WitnessVerb::Get | WitnessVerb::ReportInSync => (true, record.vote),
         WitnessVerb::Seize => (true, claimed_vote),
-        WitnessVerb::Claim | WitnessVerb::Hold if own_token.is_some() || (record.vote.is_none() && !is_rolled_back) => (true, claimed_vote),
+        WitnessVerb::Claim | WitnessVerb::Hold
+            if own_token.is_some() || (record.vote.is_none() && !is_rolled_back) =>
+        {
+            (true, claimed_vote)
+        }
         WitnessVerb::Claim | WitnessVerb::Hold => (false, record.vote),
         WitnessVerb::Release if own_token == Some(token) => (true, None),
         WitnessVerb::Release => (own_token.is_none(), record.vote),
     };
     if record.abstains || vote != record.vote {
-        record = WitnessRecord { vote, revision: record.revision.saturating_add(1), abstains: false };
+        record =
+            WitnessRecord { vote, revision: record.revision.saturating_add(1), abstains: false };
     }
-    // A repeated claim is written again, because the process that wrote it first may have ended before the record was durable.
-    let is_promise = granted && matches!(verb, WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize);
+    // A repeated claim is written again, because the process that wrote it first may have ended
+    // before the record was durable.
+    let is_promise =
+        granted && matches!(verb, WitnessVerb::Claim | WitnessVerb::Hold | WitnessVerb::Seize);
     let verdict = if granted { WitnessVerdict::Granted } else { WitnessVerdict::Refused };
     WitnessDecision { verdict, record, must_write: is_promise || record != before }
 }
@@ -108,9 +134,19 @@ mod tests {
     type Record = WitnessRecord<char, u8>;
 
     /// Decides one request, stores the result in `record`, and returns the verdict.
-    fn ask(record: &mut Option<Record>, node: char, verb: WitnessVerb, context: Option<RequestContext>) -> WitnessVerdict {
+    fn ask(
+        record: &mut Option<Record>,
+        node: char,
+        verb: WitnessVerb,
+        context: Option<RequestContext>,
+    ) -> WitnessVerdict {
         let known_report = MasterReport { witness_epoch: 1, ..MasterReport::default() };
-        let decision = decide_vote(*record, known_report, VoteRequest { node, verb, token: 1, context }, |a, b| a > b);
+        let decision = decide_vote(
+            *record,
+            known_report,
+            VoteRequest { node, verb, token: 1, context },
+            |a, b| a > b,
+        );
         if decision.must_write {
             *record = Some(decision.record);
         }
@@ -122,9 +158,16 @@ mod tests {
         for mut record in [None, Some(Record::DAMAGED)] {
             let plain = RequestContext::default();
             assert_eq!(ask(&mut record, 'a', WitnessVerb::Claim, Some(plain)), Abstained);
-            assert_eq!(ask(&mut record, 'b', WitnessVerb::Claim, None), Abstained, "it abstains for older masters too from now on");
+            assert_eq!(
+                ask(&mut record, 'b', WitnessVerb::Claim, None),
+                Abstained,
+                "it abstains for older masters too from now on"
+            );
             let recovers = |revision| Some(RequestContext { recovers_revision: revision, ..plain });
-            assert_eq!(ask(&mut record, 'a', WitnessVerb::ReportInSync, recovers(Some(0))), Abstained);
+            assert_eq!(
+                ask(&mut record, 'a', WitnessVerb::ReportInSync, recovers(Some(0))),
+                Abstained
+            );
             let revision = record.map(|record| record.revision);
             assert_eq!(ask(&mut record, 'a', WitnessVerb::Hold, recovers(revision)), Granted);
             assert_eq!(ask(&mut record, 'b', WitnessVerb::Claim, recovers(revision)), Refused);
@@ -134,15 +177,22 @@ mod tests {
     #[test]
     fn the_recovery_from_one_loss_does_not_end_the_next() {
         let mut record = None;
-        assert_eq!(ask(&mut record, 'a', WitnessVerb::Get, Some(RequestContext::default())), Abstained);
-        let recovery = RequestContext { recovers_revision: record.map(|record| record.revision), ..RequestContext::default() };
+        assert_eq!(
+            ask(&mut record, 'a', WitnessVerb::Get, Some(RequestContext::default())),
+            Abstained
+        );
+        let recovery = RequestContext {
+            recovers_revision: record.map(|record| record.revision),
+            ..RequestContext::default()
+        };
         assert_eq!(ask(&mut None, 'a', WitnessVerb::ReportInSync, Some(recovery)), Abstained);
     }
 
     #[test]
     fn a_restored_witness_abstains_for_both_masters_once_one_remembers_a_newer_vote() {
         let mut record = Some(Record { vote: None, revision: 4, abstains: false });
-        let remembering = |known_revision| Some(RequestContext { known_revision, ..RequestContext::default() });
+        let remembering =
+            |known_revision| Some(RequestContext { known_revision, ..RequestContext::default() });
         assert_eq!(ask(&mut record, 'a', WitnessVerb::Get, remembering(4)), Granted);
         assert_eq!(ask(&mut record, 'a', WitnessVerb::Get, remembering(5)), Abstained);
         assert_eq!(ask(&mut record, 'b', WitnessVerb::Claim, remembering(0)), Abstained);
@@ -153,7 +203,10 @@ mod tests {
     fn a_master_with_an_older_list_of_witnesses_gets_no_vote() {
         let mut record = Some(Record::UNUSED);
         let with_epoch = |witness_epoch| {
-            Some(RequestContext { report: Some(MasterReport { witness_epoch, ..MasterReport::default() }), ..RequestContext::default() })
+            Some(RequestContext {
+                report: Some(MasterReport { witness_epoch, ..MasterReport::default() }),
+                ..RequestContext::default()
+            })
         };
         assert_eq!(ask(&mut record, 'a', WitnessVerb::Claim, with_epoch(0)), Refused);
         assert_eq!(ask(&mut record, 'a', WitnessVerb::Claim, with_epoch(1)), Granted);

@@ -1,5 +1,6 @@
-//! Remembers what the witnesses have promised, and brings those that have lost their state up to date. The entry points are
-//! [`FailoverCore::note_witness_reply`] and [`FailoverCore::request_context`].
+//! Remembers what the witnesses have promised, and brings those that have lost their state up to
+//! date. The entry points are [`FailoverCore::note_witness_reply`] and
+//! [`FailoverCore::request_context`].
 
 use alloc::vec::Vec;
 
@@ -8,8 +9,9 @@ use crate::messages::{CoreAction, RequestContext, WitnessReply};
 use crate::observation::Millis;
 use crate::votes::QueryPurpose;
 
-/// How long the masters must stay in sync after a witness was seen abstaining. DRBD notices a lost peer sooner, so they really were in
-/// sync after the witness lost its state, and any vote that it has forgotten is not needed.
+/// How long the masters must stay in sync after a witness was seen abstaining. DRBD notices a lost
+/// peer sooner, so they really were in sync after the witness lost its state, and any vote that it
+/// has forgotten is not needed.
 const IN_SYNC_PROOF_MS: Millis = 5_000;
 /// The shortest time between two writes of the persistent state for new revisions alone.
 const REVISION_SAVE_INTERVAL_MS: Millis = 10_000;
@@ -46,18 +48,26 @@ impl FailoverCore {
 
     /// Returns what accompanies a request to one witness.
     ///
-    /// Only a master that knows who is entitled to the votes may end an abstention: one that is in sync with its peer, or one that serves
-    /// with the votes and has proved that it was not rolled back.
+    /// Only a master that knows who is entitled to the votes may end an abstention: one that is in
+    /// sync with its peer, or one that serves with the votes and has proved that it was not rolled
+    /// back.
     pub(crate) fn request_context(&self, purpose: QueryPurpose, witness: u8) -> RequestContext {
         let memory = &self.witness_memory;
         let may_recover = |abstains_since: Millis| match purpose {
-            QueryPurpose::Cleanup => memory.in_sync_since.is_some_and(|since| self.now >= since.max(abstains_since) + IN_SYNC_PROOF_MS),
+            QueryPurpose::Cleanup => memory
+                .in_sync_since
+                .is_some_and(|since| self.now >= since.max(abstains_since) + IN_SYNC_PROOF_MS),
             QueryPurpose::RefreshVotes => {
-                self.runtime.rollback_check.confirmed && self.pending_fence.is_none() && !self.runtime.votes_lost_to_peer
+                self.runtime.rollback_check.confirmed
+                    && self.pending_fence.is_none()
+                    && !self.runtime.votes_lost_to_peer
             }
             _ => false,
         };
-        let recovered = memory.abstentions.iter().find(|(abstaining, _, since)| *abstaining == witness && may_recover(*since));
+        let recovered = memory
+            .abstentions
+            .iter()
+            .find(|(abstaining, _, since)| *abstaining == witness && may_recover(*since));
         RequestContext {
             known_revision: self.known_revision(witness),
             recovers_revision: recovered.map(|(_, revision, _)| *revision),
@@ -67,15 +77,22 @@ impl FailoverCore {
 
     /// Learns from a witness's reply, whether or not its query is still pending.
     pub(crate) fn note_witness_reply(&mut self, witness: u8, reply: WitnessReply) {
-        let has_no_vote =
-            matches!(reply, WitnessReply::Abstained { .. } | WitnessReply::Answered { own_token: None, held_by_other: false, .. });
+        let has_no_vote = matches!(
+            reply,
+            WitnessReply::Abstained { .. }
+                | WitnessReply::Answered { own_token: None, held_by_other: false, .. }
+        );
         let memory = &mut self.witness_memory;
-        memory.is_held_vote_missing = self.persistent.held_votes.is_some() && (memory.is_held_vote_missing || has_no_vote);
+        memory.is_held_vote_missing =
+            self.persistent.held_votes.is_some() && (memory.is_held_vote_missing || has_no_vote);
         match reply {
             WitnessReply::Silent => {}
             WitnessReply::Abstained { revision } => {
                 let abstentions = &mut self.witness_memory.abstentions;
-                if !abstentions.iter().any(|(abstaining, known, _)| (*abstaining, *known) == (witness, revision)) {
+                if !abstentions
+                    .iter()
+                    .any(|(abstaining, known, _)| (*abstaining, *known) == (witness, revision))
+                {
                     abstentions.retain(|(abstaining, ..)| *abstaining != witness);
                     abstentions.push((witness, revision, self.now));
                 }
@@ -84,9 +101,15 @@ impl FailoverCore {
             }
             WitnessReply::Answered { own_token, held_by_other, revision, known_report, .. } => {
                 self.witness_memory.abstentions.retain(|(abstaining, ..)| *abstaining != witness);
-                // A witness that forgets a release only keeps a vote too long, which its holder cleans up.
-                if (own_token.is_some() || held_by_other) && revision > self.known_revision(witness) {
-                    raise_revision(&mut self.witness_memory.revisions, usize::from(witness), revision);
+                // A witness that forgets a release only keeps a vote too long, which its holder
+                // cleans up.
+                if (own_token.is_some() || held_by_other) && revision > self.known_revision(witness)
+                {
+                    raise_revision(
+                        &mut self.witness_memory.revisions,
+                        usize::from(witness),
+                        revision,
+                    );
                     self.witness_memory.has_unsaved_revisions = true;
                 }
                 self.compare_with_known_report(known_report);
@@ -96,7 +119,8 @@ impl FailoverCore {
 
     /// Persists new revisions, so that they survive a reboot. Called at each tick.
     pub(crate) fn save_witness_revisions(&mut self) {
-        if self.witness_memory.has_unsaved_revisions && self.now >= self.witness_memory.next_save_at {
+        if self.witness_memory.has_unsaved_revisions && self.now >= self.witness_memory.next_save_at
+        {
             self.copy_revisions_to_persistent_state();
             self.emit(CoreAction::PersistState);
         }

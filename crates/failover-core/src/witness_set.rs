@@ -5,7 +5,8 @@ pub type VoteToken = u64;
 /// A bit mask of witnesses, in which bit N stands for witness N.
 pub type WitnessMask = u128;
 
-/// The witnesses that a master queries. While the set is being changed it has several lists, and a decision needs a majority of each.
+/// The witnesses that a master queries. While the set is being changed it has several lists, and a
+/// decision needs a majority of each.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct WitnessSet {
     /// The configured witnesses.
@@ -14,7 +15,8 @@ pub struct WitnessSet {
     pub previous: Option<WitnessMask>,
     /// Further old lists, which exist if a change was interrupted and another one followed.
     pub older: &'static [WitnessMask],
-    /// Grows with every change of the configured witnesses, so that a master with an outdated list can be recognised.
+    /// Grows with every change of the configured witnesses, so that a master with an outdated list
+    /// can be recognised.
     pub epoch: u64,
 }
 
@@ -30,7 +32,8 @@ pub struct VoteTally {
 }
 
 impl WitnessSet {
-    /// Returns the witnesses that are in any of the lists. 0 means that the cluster has no witnesses.
+    /// Returns the witnesses that are in any of the lists. 0 means that the cluster has no
+    /// witnesses.
     pub fn members(self) -> WitnessMask {
         self.lists().fold(0, |all, list| all | list)
     }
@@ -38,18 +41,26 @@ impl WitnessSet {
     fn lists(self) -> impl Iterator<Item = WitnessMask> {
         [self.current].into_iter().chain(self.previous).chain(self.older.iter().copied())
     }
-    /// Counts the replies to a query, separately for each list. An empty list grants the request only if this node `is_primary`. Without
-    /// any witness nothing is granted.
-    pub fn tally(self, granted_by: WitnessMask, refused_by: WitnessMask, is_primary: bool) -> VoteTally {
+    /// Counts the replies to a query, separately for each list. An empty list grants the request
+    /// only if this node `is_primary`. Without any witness nothing is granted.
+    pub fn tally(
+        self,
+        granted_by: WitnessMask,
+        refused_by: WitnessMask,
+        is_primary: bool,
+    ) -> VoteTally {
         let has_witnesses = self.members() != 0;
-        let mut tally = VoteTally { granted: has_witnesses, refused: false, quorate: has_witnesses };
+        let mut tally =
+            VoteTally { granted: has_witnesses, refused: false, quorate: has_witnesses };
         for list in self.lists() {
             if list == 0 {
-                // With an empty list the active master may continue, and the standby may not take over.
+                // With an empty list the active master may continue, and the standby may not take
+                // over.
                 tally.granted &= is_primary;
                 continue;
             }
-            let is_majority = |votes: WitnessMask| (list & votes).count_ones() * 2 > list.count_ones();
+            let is_majority =
+                |votes: WitnessMask| (list & votes).count_ones() * 2 > list.count_ones();
             tally.granted &= is_majority(granted_by);
             tally.refused |= is_majority(refused_by);
             tally.quorate &= is_majority(granted_by | refused_by);

@@ -1,6 +1,8 @@
-//! Tracks the changes that mfsmaster has written but not flushed, and flushes them. The main function is [`commit`].
+//! Tracks the changes that mfsmaster has written but not flushed, and flushes them. The main
+//! function is [`commit`].
 //!
-//! mfsmaster has one thread, and its signal handlers change nothing here. The state is atomic only so that it can be static.
+//! mfsmaster has one thread, and its signal handlers change nothing here. The state is atomic only
+//! so that it can be static.
 
 use core::ffi::c_int;
 use core::sync::atomic::Ordering::Relaxed;
@@ -52,7 +54,8 @@ pub fn on_line_written() {
     }
 }
 
-/// Adds the line that mfsmaster has just written to the batch. Flushes it if the batch is full, or if batching is not allowed.
+/// Adds the line that mfsmaster has just written to the batch. Flushes it if the batch is full, or
+/// if batching is not allowed.
 pub fn add_change() {
     let pending = PENDING_CHANGES.load(Relaxed) + 1;
     PENDING_CHANGES.store(pending, Relaxed);
@@ -80,9 +83,12 @@ pub fn commit() {
     let changelog = CHANGELOG.load(Relaxed);
     let started_at = system::uptime_microseconds();
     if let Err(errno) = system::flush(changelog) {
-        // The kernel has marked the pages as clean, so a second attempt would succeed without writing them.
+        // The kernel has marked the pages as clean, so a second attempt would succeed without
+        // writing them.
         increase(ControlField::FlushError, errno.unsigned_abs().into());
-        system::exit_with_message(c"group commit: the changelog cannot be flushed, so mfsmaster exits without replying");
+        system::exit_with_message(
+            c"group commit: the changelog cannot be flushed, so mfsmaster exits without replying",
+        );
     }
     let finished_at = system::uptime_microseconds();
     system::mark_flushed_length(changelog);

@@ -1,23 +1,29 @@
-//! The interface between the library and the node program: the control file, and the mark on the changelog.
+//! The interface between the library and the node program: the control file, and the mark on the
+//! changelog.
 //!
-//! A running mfsmaster keeps its library when the node program is replaced, so fields may be appended, but never changed.
+//! A running mfsmaster keeps its library when the node program is replaced, so fields may be
+//! appended, but never changed.
 
 use core::ffi::CStr;
 
-/// The environment variable with the path of the control file. Without that file, the library changes nothing.
+/// The environment variable with the path of the control file. Without that file, the library
+/// changes nothing.
 ///
 /// The library maps the file, and holds a POSIX lock on it for as long as mfsmaster runs.
 pub const CONTROL_FILE_VARIABLE: &CStr = c"MFS_GROUP_COMMIT";
 
-/// The number of 64-bit words in the control file, including spare ones. They are in the machine's byte order.
+/// The number of 64-bit words in the control file, including spare ones. They are in the machine's
+/// byte order.
 pub const CONTROL_WORDS: usize = 32;
 
-/// The words of the control file, in their order. The node program writes the first two, and the library the others.
+/// The words of the control file, in their order. The node program writes the first two, and the
+/// library the others.
 #[derive(Clone, Copy)]
 pub enum ControlField {
     /// 1 if this mfsmaster never calls `fsync`, so that `fflush` completes a change.
     LacksFsync,
-    /// The uptime in milliseconds until which changes may be batched. After that, each change is flushed at once.
+    /// The uptime in milliseconds until which changes may be batched. After that, each change is
+    /// flushed at once.
     BatchUntil,
     /// The number of changes that were flushed.
     Changes,
@@ -30,7 +36,8 @@ pub enum ControlField {
     FlushError,
 }
 
-/// The extended attribute of a changelog that holds its length at the last flush, as 8 bytes in big-endian order.
+/// The extended attribute of a changelog that holds its length at the last flush, as 8 bytes in
+/// big-endian order.
 pub const FLUSHED_LENGTH_ATTRIBUTE: &CStr = c"user.mfs-ha.flushed";
 
 /// The most changes that wait for one flush.

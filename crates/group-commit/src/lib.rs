@@ -1,10 +1,12 @@
 //! Group commit for the unmodified mfsmaster. `docs/develop/group-commit.md` describes the design.
 //!
-//! The library is loaded with `LD_PRELOAD`. It postpones the flush of the changelog until mfsmaster is about to send something, so one flush
-//! covers all changes that mfsmaster has made in the meantime. Start with the module `batch`.
+//! The library is loaded with `LD_PRELOAD`. It postpones the flush of the changelog until mfsmaster
+//! is about to send something, so one flush covers all changes that mfsmaster has made in the
+//! meantime. Start with the module `batch`.
 //!
-//! The crate is compiled twice. `build.rs` makes the shared library, with `--cfg preload`. The ordinary build replaces no function: it gives
-//! the node program that library as [`LIBRARY`], and the definitions that both sides share.
+//! The crate is compiled twice. `build.rs` makes the shared library, with `--cfg preload`. The
+//! ordinary build replaces no function: it gives the node program that library as [`LIBRARY`], and
+//! the definitions that both sides share.
 
 #![no_std]
 #![cfg_attr(not(preload), allow(dead_code))]

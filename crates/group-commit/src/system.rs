@@ -1,13 +1,16 @@
 //! Safe access to the C library and to the control file.
 //!
-//! The crate `libc` would link a C library, so the few declarations are here. They are the same on x86-64 and ARM 64.
+//! The crate `libc` would link a C library, so the few declarations are here. They are the same on
+//! x86-64 and ARM 64.
 
 use core::ffi::{CStr, c_char, c_int, c_void};
 use core::ptr::null_mut;
 use core::sync::atomic::Ordering::Relaxed;
 use core::sync::atomic::{AtomicPtr, AtomicU64};
 
-use crate::control::{CONTROL_FILE_VARIABLE, CONTROL_WORDS, ControlField, FLUSHED_LENGTH_ATTRIBUTE};
+use crate::control::{
+    CONTROL_FILE_VARIABLE, CONTROL_WORDS, ControlField, FLUSHED_LENGTH_ATTRIBUTE,
+};
 
 const CLOCK_BOOTTIME: c_int = 7;
 const EX_IOERR: c_int = 74;
@@ -28,7 +31,8 @@ struct Timespec {
     nanoseconds: u64,
 }
 
-// SAFETY: The signatures are those of glibc on 64-bit Linux. The functions that are marked as safe take no raw pointer.
+// SAFETY: The signatures are those of glibc on 64-bit Linux. The functions that are marked as safe
+// take no raw pointer.
 unsafe extern "C" {
     safe fn __errno_location() -> *mut c_int;
     safe fn _exit(status: c_int) -> !;
@@ -39,14 +43,28 @@ unsafe extern "C" {
     fn dprintf(fd: c_int, format: *const c_char, ...) -> c_int;
     fn fcntl(fd: c_int, command: c_int, ...) -> c_int;
     pub fn fileno(stream: *mut c_void) -> c_int;
-    fn fsetxattr(fd: c_int, name: *const c_char, value: *const u8, size: usize, flags: c_int) -> c_int;
+    fn fsetxattr(
+        fd: c_int,
+        name: *const c_char,
+        value: *const u8,
+        size: usize,
+        flags: c_int,
+    ) -> c_int;
     fn getenv(name: *const c_char) -> *const c_char;
-    fn mmap(address: *mut c_void, length: usize, protection: c_int, flags: c_int, fd: c_int, offset: i64) -> *mut c_void;
+    fn mmap(
+        address: *mut c_void,
+        length: usize,
+        protection: c_int,
+        flags: c_int,
+        fd: c_int,
+        offset: i64,
+    ) -> *mut c_void;
     fn open(path: *const c_char, flags: c_int, ...) -> c_int;
     fn unsetenv(name: *const c_char) -> c_int;
 }
 
-/// Returns the C library's function `$name`, which this library hides. The caller must give its correct signature.
+/// Returns the C library's function `$name`, which this library hides. The caller must give its
+/// correct signature.
 macro_rules! original {
     ($name:ident: fn($($parameter:ty),*) -> $result:ty) => {{
         static ADDRESS: core::sync::atomic::AtomicPtr<core::ffi::c_void> = core::sync::atomic::AtomicPtr::new(core::ptr::null_mut());
@@ -56,7 +74,8 @@ macro_rules! original {
 }
 pub(crate) use original;
 
-/// Returns the address of the next definition of the function `name`, which ends with a NUL, and keeps it in `cache`.
+/// Returns the address of the next definition of the function `name`, which ends with a NUL, and
+/// keeps it in `cache`.
 pub fn resolve_once(cache: &AtomicPtr<c_void>, name: &str) -> *mut c_void {
     if cache.load(Relaxed).is_null() && name.ends_with('\0') {
         // SAFETY: The name is terminated.
@@ -97,25 +116,35 @@ pub fn attach_control_file() {
 
 /// Returns a word of the control file, or `None` if the library is inactive.
 pub fn control_word(field: ControlField) -> Option<&'static AtomicU64> {
-    // SAFETY: The pointer is null, or points to a page-aligned mapping that is never removed. Every bit pattern is a valid word.
+    // SAFETY: The pointer is null, or points to a page-aligned mapping that is never removed. Every
+    // bit pattern is a valid word.
     unsafe { CONTROL_BLOCK.load(Relaxed).as_ref() }?.get(field as usize)
 }
 
 /// Removes the library's variables from the environment, so that no other program inherits them.
 pub fn clear_environment() {
     for name in [c"LD_PRELOAD", CONTROL_FILE_VARIABLE] {
-        // SAFETY: The name is terminated, and the process has no other thread that could read the environment.
+        // SAFETY: The name is terminated, and the process has no other thread that could read the
+        // environment.
         unsafe { unsetenv(name.as_ptr()) };
     }
 }
 
 /// Calls the original `fsync`. The error is its `errno`.
 pub fn flush(fd: c_int) -> Result<(), c_int> {
-    // SAFETY: This is the signature of `fsync`, which accepts any number. The location of `errno` is always valid.
-    unsafe { if original!(fsync: fn(c_int) -> c_int)(fd) == 0 { Ok(()) } else { Err(*__errno_location()) } }
+    // SAFETY: This is the signature of `fsync`, which accepts any number. The location of `errno`
+    // is always valid.
+    unsafe {
+        if original!(fsync: fn(c_int) -> c_int)(fd) == 0 {
+            Ok(())
+        } else {
+            Err(*__errno_location())
+        }
+    }
 }
 
-/// Records the current length of a changelog as flushed. That fails on a full volume, where mfsmaster must continue.
+/// Records the current length of a changelog as flushed. That fails on a full volume, where
+/// mfsmaster must continue.
 pub fn mark_flushed_length(fd: c_int) {
     let length = lseek(fd, 0, SEEK_END).to_be_bytes();
     // SAFETY: The name is terminated, and the value has the given size.

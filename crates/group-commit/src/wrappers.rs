@@ -1,7 +1,8 @@
-//! The functions of the C library that this library replaces in mfsmaster. Each has the contract of its original.
+//! The functions of the C library that this library replaces in mfsmaster. Each has the contract of
+//! its original.
 //!
-//! stdio does not call `write` through the symbol table, so the changelog's own writes do not arrive here. `pwrite` needs no wrapper,
-//! because it fails on sockets and pipes.
+//! stdio does not call `write` through the symbol table, so the changelog's own writes do not
+//! arrive here. `pwrite` needs no wrapper, because it fails on sockets and pipes.
 
 use core::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 
@@ -11,7 +12,8 @@ use crate::system::{self, fileno, original};
 /// A `FILE` of stdio.
 type Stream = *mut c_void;
 
-// SAFETY: The loader calls the entries of this section before `main`, and they may ignore its arguments.
+// SAFETY: The loader calls the entries of this section before `main`, and they may ignore its
+// arguments.
 #[cfg_attr(preload, used, unsafe(link_section = ".init_array"))]
 static ON_LOAD: extern "C" fn() = on_load;
 
@@ -34,7 +36,8 @@ extern "C" fn on_exit() {
 /// Exports functions under their C names, so that they take the place of the originals.
 macro_rules! export {
     ($($function:item)*) => {$(
-        // SAFETY: Hiding the original is the purpose, and each function has the signature of its original.
+        // SAFETY: Hiding the original is the purpose, and each function has the signature of its
+        // original.
         #[cfg_attr(preload, unsafe(no_mangle))]
         $function
     )*};
@@ -60,7 +63,8 @@ commit_before! { batch::commit_before_send:
     fn sendmsg(fd: c_int, message: *const c_void, flags: c_int) -> isize;
 }
 
-// No change stays unflushed while mfsmaster is idle, and the child that saves the metadata inherits none.
+// No change stays unflushed while mfsmaster is idle, and the child that saves the metadata inherits
+// none.
 commit_before! { batch::commit:
     fn poll(fds: *mut c_void, count: c_ulong, timeout: c_int) -> c_int;
     fn __poll_chk(fds: *mut c_void, count: c_ulong, timeout: c_int, capacity: usize) -> c_int;
@@ -69,7 +73,8 @@ commit_before! { batch::commit:
 
 export! {
     unsafe extern "C" fn write(fd: c_int, data: *const c_void, size: usize) -> isize {
-        // A signal handler wakes the main loop with one byte. It may have interrupted a line or a flush, so it must leave the batch alone.
+        // A signal handler wakes the main loop with one byte. It may have interrupted a line or a
+        // flush, so it must leave the batch alone.
         let is_wakeup = size == 1 && system::is_pipe(fd);
         if !is_wakeup {
             batch::commit_before_send();
@@ -85,7 +90,8 @@ export! {
     }
 
     unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> Stream {
-        // SAFETY: The original has this signature, and gets the caller's arguments. If it succeeds, both strings and the stream are valid.
+        // SAFETY: The original has this signature, and gets the caller's arguments. If it succeeds,
+        // both strings and the stream are valid.
         unsafe {
             let stream = original!(fopen64: fn(*const c_char, *const c_char) -> Stream)(path, mode);
             if !stream.is_null() && CStr::from_ptr(path) == c"changelog.0.mfs" && CStr::from_ptr(mode) == c"a" {

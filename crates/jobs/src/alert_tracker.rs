@@ -1,7 +1,8 @@
 //! Turns a series of health checks into alerts and resolutions. The main type is [`AlertTracker`].
 //!
-//! It counts checks instead of reading a clock, so neither a clock that jumps nor the time of an outage triggers a first alert. A critical
-//! alert is repeated after a promotion, when it gets much worse, and daily.
+//! It counts checks instead of reading a clock, so neither a clock that jumps nor the time of an
+//! outage triggers a first alert. A critical alert is repeated after a promotion, when it gets much
+//! worse, and daily.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,14 @@ use crate::schedule::DAY;
 
 /// The timer starts a check every 15 seconds.
 const CHECKS_PER_MINUTE: u32 = 4;
-/// How many checks in a row must find a problem before it is reported, and must not find it before it is resolved.
+/// How many checks in a row must find a problem before it is reported, and must not find it before
+/// it is resolved.
 const CONFIRMATION_CHECKS: u32 = CHECKS_PER_MINUTE;
-/// How long a problem may last after the end of what explained it, such as while chunks are replicated after a reboot.
+/// How long a problem may last after the end of what explained it, such as while chunks are
+/// replicated after a reboot.
 const RECOVERY_CHECKS: u32 = 15 * CHECKS_PER_MINUTE;
-/// A problem that returns this soon is flapping. It is reported once more, and is then resolved only after it was absent for this long.
+/// A problem that returns this soon is flapping. It is reported once more, and is then resolved
+/// only after it was absent for this long.
 const FLAPPING_CHECKS: u32 = 60 * CHECKS_PER_MINUTE;
 /// A problem is much worse when its magnitude has grown by this factor.
 const ESCALATION_FACTOR: u64 = 10;
@@ -24,11 +28,13 @@ const ESCALATION_FACTOR: u64 = 10;
 /// The result of one health check. A subject is the name of a node, or `cluster`.
 #[derive(Debug, Default)]
 pub struct HealthObservation {
-    /// Identifies the master and its boot. An alert that another observer has queued may never have been delivered.
+    /// Identifies the master and its boot. An alert that another observer has queued may never have
+    /// been delivered.
     pub observer: String,
     /// The problems that were found, each with its subject.
     pub problems: Vec<(String, DataHealthProblem)>,
-    /// The subjects and kinds for which it proves nothing that no problem was found, such as the disks of an absent chunkserver.
+    /// The subjects and kinds for which it proves nothing that no problem was found, such as the
+    /// disks of an absent chunkserver.
     pub unknown: BTreeSet<(String, ProblemKind)>,
     /// The subjects and kinds of problems that planned work or another alert explains.
     pub explained: BTreeSet<(String, ProblemKind)>,
@@ -53,7 +59,8 @@ pub struct HealthNotification {
     pub lines: Vec<String>,
 }
 
-/// The problems that are pending, reported or recently resolved. The standby keeps a copy, so that a failover repeats no warning.
+/// The problems that are pending, reported or recently resolved. The standby keeps a copy, so that
+/// a failover repeats no warning.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AlertTracker {
@@ -82,12 +89,22 @@ struct TrackedProblem {
 
 impl TrackedProblem {
     /// Counts a check that has found the problem, and returns whether it is to be reported now.
-    fn count_presence(&mut self, problem: DataHealthProblem, is_explained: bool, observer: &str, now: i64) -> bool {
+    fn count_presence(
+        &mut self,
+        problem: DataHealthProblem,
+        is_explained: bool,
+        observer: &str,
+        now: i64,
+    ) -> bool {
         self.clean_checks = 0;
         let is_due = if self.is_reported {
             self.needs_repetition(&problem, observer, now)
         } else {
-            self.checks_until_alert = if is_explained { RECOVERY_CHECKS } else { self.checks_until_alert.saturating_sub(1) };
+            self.checks_until_alert = if is_explained {
+                RECOVERY_CHECKS
+            } else {
+                self.checks_until_alert.saturating_sub(1)
+            };
             self.checks_until_alert == 0
         };
 
@@ -103,14 +120,17 @@ impl TrackedProblem {
     fn needs_repetition(&self, current: &DataHealthProblem, observer: &str, now: i64) -> bool {
         let is_much_worse = current.magnitude / ESCALATION_FACTOR >= self.problem.magnitude.max(1);
         let is_a_day_old = now.abs_diff(self.reported_at) >= DAY.unsigned_abs();
-        current.kind.is_critical() && (observer != self.reported_by || is_much_worse || is_a_day_old)
+        current.kind.is_critical()
+            && (observer != self.reported_by || is_much_worse || is_a_day_old)
     }
 
     /// Counts a check that has not found the problem, and returns whether it is resolved now.
     fn count_absence(&mut self) -> bool {
         self.checks_until_alert = CONFIRMATION_CHECKS;
         self.clean_checks = self.clean_checks.saturating_add(1);
-        let is_resolved = self.is_reported && self.clean_checks >= if self.was_resolved { FLAPPING_CHECKS } else { CONFIRMATION_CHECKS };
+        let is_resolved = self.is_reported
+            && self.clean_checks
+                >= if self.was_resolved { FLAPPING_CHECKS } else { CONFIRMATION_CHECKS };
         if is_resolved {
             self.is_reported = false;
             self.was_resolved = true;
@@ -119,7 +139,8 @@ impl TrackedProblem {
     }
 
     fn can_be_forgotten(&self) -> bool {
-        !self.is_reported && self.clean_checks >= if self.was_resolved { FLAPPING_CHECKS } else { 1 }
+        !self.is_reported
+            && self.clean_checks >= if self.was_resolved { FLAPPING_CHECKS } else { 1 }
     }
 }
 
@@ -147,7 +168,12 @@ impl AlertTracker {
         for (key, tracked) in &mut self.problems {
             let scope = (tracked.subject.clone(), tracked.problem.kind);
             let has_changed = match found.remove(key) {
-                Some(problem) => tracked.count_presence(problem, observation.explained.contains(&scope), &observation.observer, now),
+                Some(problem) => tracked.count_presence(
+                    problem,
+                    observation.explained.contains(&scope),
+                    &observation.observer,
+                    now,
+                ),
                 None => !observation.unknown.contains(&scope) && tracked.count_absence(),
             };
             if has_changed {
@@ -159,7 +185,10 @@ impl AlertTracker {
         if self.problems != before {
             self.revision = now.max(self.revision.saturating_add(1));
         }
-        changes.into_iter().map(|((is_resolved, kind), lines)| HealthNotification { kind, is_resolved, lines }).collect()
+        changes
+            .into_iter()
+            .map(|((is_resolved, kind), lines)| HealthNotification { kind, is_resolved, lines })
+            .collect()
     }
 }
 
@@ -168,8 +197,9 @@ mod tests {
     use super::*;
     use crate::problems::metalogger_away;
 
-    /// Plays one check for each character: `x` finds a problem on two nodes, `e` finds it explained, `?` cannot tell, and `.` finds none.
-    /// Returns the number of each check that sends something, negative for a resolution.
+    /// Plays one check for each character: `x` finds a problem on two nodes, `e` finds it
+    /// explained, `?` cannot tell, and `.` finds none. Returns the number of each check that sends
+    /// something, negative for a resolution.
     fn play(checks: &str) -> Vec<i64> {
         let mut tracker = AlertTracker::default();
         let mut sent = Vec::new();
@@ -197,13 +227,28 @@ mod tests {
 
     #[test]
     fn only_a_critical_alert_is_repeated_after_a_promotion_an_escalation_or_a_day() {
-        let checks = [("a", 1, 0), ("a", 9, 0), ("b", 9, 0), ("b", 89, 0), ("b", 90, 0), ("b", 1, DAY - 1), ("b", 1, DAY), ("b", 1, DAY)];
-        for (kind, expected) in [(ProblemKind::ChunksMissing, [1, 0, 1, 0, 1, 0, 1, 0]), (ProblemKind::SpaceLow, [1, 0, 0, 0, 0, 0, 0, 0])]
-        {
+        let checks = [
+            ("a", 1, 0),
+            ("a", 9, 0),
+            ("b", 9, 0),
+            ("b", 89, 0),
+            ("b", 90, 0),
+            ("b", 1, DAY - 1),
+            ("b", 1, DAY),
+            ("b", 1, DAY),
+        ];
+        for (kind, expected) in [
+            (ProblemKind::ChunksMissing, [1, 0, 1, 0, 1, 0, 1, 0]),
+            (ProblemKind::SpaceLow, [1, 0, 0, 0, 0, 0, 0, 0]),
+        ] {
             let mut tracker = AlertTracker::default();
             let mut count_alerts = |(observer, magnitude, now): (&str, u64, i64)| {
-                let mut observation = HealthObservation { observer: observer.to_owned(), ..HealthObservation::default() };
-                observation.add("cluster", [DataHealthProblem { kind, magnitude, ..metalogger_away() }]);
+                let mut observation = HealthObservation {
+                    observer: observer.to_owned(),
+                    ..HealthObservation::default()
+                };
+                observation
+                    .add("cluster", [DataHealthProblem { kind, magnitude, ..metalogger_away() }]);
                 tracker.update(observation, now).len()
             };
 
@@ -225,6 +270,9 @@ mod tests {
 
     #[test]
     fn a_flapping_node_sends_two_alerts_and_is_forgotten_after_a_quiet_hour() {
-        assert_eq!(play(&("xxxxx.....".repeat(100) + &".".repeat(300) + "xxxx....")), [4, -9, 14, -1235, 1304, -1308]);
+        assert_eq!(
+            play(&("xxxxx.....".repeat(100) + &".".repeat(300) + "xxxx....")),
+            [4, -9, 14, -1235, 1304, -1308]
+        );
     }
 }

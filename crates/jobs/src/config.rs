@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::retention::Retention;
 use crate::schedule::Schedule;
 
-/// Everything that a node needs to run its jobs. It does not implement `Debug`, because it holds secrets.
+/// Everything that a node needs to run its jobs. It does not implement `Debug`, because it holds
+/// secrets.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct JobsConfig {
     /// Says who has written the file. JSON has no comments.
@@ -80,7 +81,8 @@ pub enum JobTask {
     BackupCheck(PathBuf),
     /// Restores the newest backup in this directory, or a temporary backup if the node keeps none.
     TestRestore(PathBuf),
-    /// Runs DRBD's online verification. `rate` is the limit of its average, and `resync_rate` is DRBD's own rate, both in bytes per second.
+    /// Runs DRBD's online verification. `rate` is the limit of its average, and `resync_rate` is
+    /// DRBD's own rate, both in bytes per second.
     Verify {
         rate: u64,
         resync_rate: u64,

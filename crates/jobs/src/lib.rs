@@ -1,6 +1,8 @@
-//! What mfsctl and the nodes share about scheduled jobs and the health of the data. Nothing here reads a clock or a file.
+//! What mfsctl and the nodes share about scheduled jobs and the health of the data. Nothing here
+//! reads a clock or a file.
 //!
-//! mfsctl writes a [`JobsConfig`], and the nodes keep a [`JobsState`]. Both `mfsctl status` and the alerts use the rules in [`problems`].
+//! mfsctl writes a [`JobsConfig`], and the nodes keep a [`JobsState`]. Both `mfsctl status` and the
+//! alerts use the rules in [`problems`].
 
 mod alert_tracker;
 mod config;

@@ -1,6 +1,9 @@
-//! The health rules that both `mfsctl status` and the alerts of the active master apply. Each returns a [`DataHealthProblem`].
+//! The health rules that both `mfsctl status` and the alerts of the active master apply. Each
+//! returns a [`DataHealthProblem`].
 
-use moosefs::protocol::{ChunkHealthSummary, ChunkserverDisk, ChunkserverInfo, MaintenanceMode, MasterInfo};
+use moosefs::protocol::{
+    ChunkHealthSummary, ChunkserverDisk, ChunkserverInfo, MaintenanceMode, MasterInfo,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::config::{Job, JobTask};
@@ -10,13 +13,15 @@ use crate::schedule::DAY;
 
 /// The subject of problems that concern the whole cluster instead of one node.
 pub const CLUSTER: &str = "cluster";
-/// The share of used space at which a warning starts. Chunkservers refuse new chunks shortly before they are full.
+/// The share of used space at which a warning starts. Chunkservers refuse new chunks shortly before
+/// they are full.
 pub const SPACE_WARNING_PERCENT: u32 = 90;
 /// The share of used space at which the problem becomes critical.
 pub const SPACE_CRITICAL_PERCENT: u32 = 95;
 /// A job is overdue when it is late by a quarter of its period, and by at least this many seconds.
 const MIN_LATENESS_SECONDS: i64 = 1800;
-/// A single failure is not reported, because a failover breaks a running job, and the retry follows within seconds.
+/// A single failure is not reported, because a failover breaks a running job, and the retry follows
+/// within seconds.
 const MIN_REPORTED_FAILURES: u32 = 2;
 
 macro_rules! problem_kinds {
@@ -64,7 +69,14 @@ problem_kinds! {
 impl ProblemKind {
     /// Returns whether the problem is critical. All others are warnings.
     pub fn is_critical(self) -> bool {
-        matches!(self, Self::ChunkserverAway | Self::ChunkserverNeverSeen | Self::DiskDamaged | Self::ChunksMissing | Self::SpaceFull)
+        matches!(
+            self,
+            Self::ChunkserverAway
+                | Self::ChunkserverNeverSeen
+                | Self::DiskDamaged
+                | Self::ChunksMissing
+                | Self::SpaceFull
+        )
     }
 
     fn with(self, message: impl Into<String>) -> DataHealthProblem {
@@ -72,7 +84,12 @@ impl ProblemKind {
     }
 
     fn for_item(self, item: &str, message: impl Into<String>) -> DataHealthProblem {
-        DataHealthProblem { kind: self, item: item.to_owned(), message: message.into(), magnitude: 0 }
+        DataHealthProblem {
+            kind: self,
+            item: item.to_owned(),
+            message: message.into(),
+            magnitude: 0,
+        }
     }
 }
 
@@ -80,7 +97,8 @@ impl ProblemKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataHealthProblem {
     pub kind: ProblemKind,
-    /// The disk or the job, which distinguishes problems of one kind on one node. Otherwise it is empty.
+    /// The disk or the job, which distinguishes problems of one kind on one node. Otherwise it is
+    /// empty.
     pub item: String,
     pub message: String,
     /// A number that is proportional to the seriousness of the problem, or 0 if there is none.
@@ -91,7 +109,8 @@ pub struct DataHealthProblem {
 /// Reports a chunkserver that is disconnected, although it is not in maintenance mode.
 pub fn check_chunkserver(server: &ChunkserverInfo) -> Option<DataHealthProblem> {
     let is_lost = !server.connected && server.maintenance == MaintenanceMode::Off;
-    is_lost.then(|| ProblemKind::ChunkserverAway.with(format!("chunkserver {} is offline", server.id)))
+    is_lost
+        .then(|| ProblemKind::ChunkserverAway.with(format!("chunkserver {} is offline", server.id)))
 }
 
 /// Describes a chunkserver of the inventory that is not in the master's list.
@@ -101,7 +120,8 @@ pub fn chunkserver_never_seen() -> DataHealthProblem {
 
 /// Describes a metalogger that is not in the master's list.
 pub fn metalogger_away() -> DataHealthProblem {
-    ProblemKind::MetaloggerAway.with("its metalogger is not connected: its copy of the metadata is falling behind")
+    ProblemKind::MetaloggerAway
+        .with("its metalogger is not connected: its copy of the metadata is falling behind")
 }
 
 /// Describes a connected chunkserver that does not answer the query for its disks.
@@ -117,13 +137,17 @@ pub fn check_disk(disk: &ChunkserverDisk) -> Option<DataHealthProblem> {
 
 pub fn check_missing_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
     let count = chunks.missing;
-    let problem = ProblemKind::ChunksMissing.with(format!("{count} chunks are missing: the affected files cannot be read"));
+    let problem = ProblemKind::ChunksMissing
+        .with(format!("{count} chunks are missing: the affected files cannot be read"));
     (count > 0).then_some(DataHealthProblem { magnitude: count, ..problem })
 }
 
 pub fn check_endangered_chunks(chunks: &ChunkHealthSummary) -> Option<DataHealthProblem> {
     let count = chunks.endangered;
-    (count > 0).then(|| ProblemKind::ChunksEndangered.with(format!("{count} chunks are endangered: only one replica of each is left")))
+    (count > 0).then(|| {
+        ProblemKind::ChunksEndangered
+            .with(format!("{count} chunks are endangered: only one replica of each is left"))
+    })
 }
 
 /// Returns the used share of the connected chunkservers' space, or `None` if they have no space.
@@ -134,22 +158,35 @@ pub fn used_space_percent(master: &MasterInfo) -> Option<f64> {
 
 /// Reports that the space of the whole cluster is nearly used up.
 pub fn check_space(used_percent: f64) -> Option<DataHealthProblem> {
-    let limits = [(SPACE_CRITICAL_PERCENT, ProblemKind::SpaceFull), (SPACE_WARNING_PERCENT, ProblemKind::SpaceLow)];
+    let limits = [
+        (SPACE_CRITICAL_PERCENT, ProblemKind::SpaceFull),
+        (SPACE_WARNING_PERCENT, ProblemKind::SpaceLow),
+    ];
     let (_, kind) = limits.into_iter().find(|(limit, _)| used_percent >= f64::from(*limit))?;
     let total_per_free_space = (100.0 / (100.0 - used_percent).max(0.01)) as u64;
-    Some(DataHealthProblem { magnitude: total_per_free_space, ..kind.with(format!("{used_percent:.0} % of the space is used")) })
+    Some(DataHealthProblem {
+        magnitude: total_per_free_space,
+        ..kind.with(format!("{used_percent:.0} % of the space is used"))
+    })
 }
 
 /// Reports a full chunkserver, unless the whole cluster is full, which [`check_space`] reports.
-pub fn check_chunkserver_space(server: &ChunkserverInfo, cluster_used_percent: f64) -> Option<DataHealthProblem> {
+pub fn check_chunkserver_space(
+    server: &ChunkserverInfo,
+    cluster_used_percent: f64,
+) -> Option<DataHealthProblem> {
     let is_full = server.connected && server.total > 0 && !server.accepts_copies();
     (is_full && cluster_used_percent < f64::from(SPACE_CRITICAL_PERCENT))
         .then(|| ProblemKind::ChunkserverFull.with("its chunkserver is full, others are not"))
 }
 
-/// Reports the blocks that DRBD counts as out of sync although it is connected and both disks are up to date.
+/// Reports the blocks that DRBD counts as out of sync although it is connected and both disks are
+/// up to date.
 pub fn check_volume_copies(out_of_sync_kib: u64) -> Option<DataHealthProblem> {
-    let message = format!("both copies are marked UpToDate, but {out_of_sync_kib} KiB differ (found by `drbdadm verify`)");
+    let message = format!(
+        "both copies are marked UpToDate, but {out_of_sync_kib} KiB differ (found by `drbdadm \
+         verify`)"
+    );
     (out_of_sync_kib > 0).then(|| ProblemKind::VolumeCopiesDiffer.with(message))
 }
 
@@ -159,24 +196,45 @@ pub fn check_job(job: &Job, record: &JobRecord, now: i64) -> Option<DataHealthPr
         JobTask::Backup(_) => (ProblemKind::BackupFailed, ProblemKind::BackupOverdue),
         _ => (ProblemKind::JobFailed, ProblemKind::JobOverdue),
     };
-    let problem = |kind: ProblemKind, predicate: String| kind.for_item(&job.name, format!("the {} {predicate}", job.description()));
-    if let Some(error) = record.error.as_ref().filter(|_| record.failures >= MIN_REPORTED_FAILURES) {
+    let problem = |kind: ProblemKind, predicate: String| {
+        kind.for_item(&job.name, format!("the {} {predicate}", job.description()))
+    };
+    if let Some(error) = record.error.as_ref().filter(|_| record.failures >= MIN_REPORTED_FAILURES)
+    {
         return Some(problem(failed, format!("has failed: {error}")));
     }
-    let age = now.saturating_sub(record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time));
+    let age = now.saturating_sub(
+        record.last_success.as_ref().map_or(record.scheduled_since, |result| result.time),
+    );
     let period = job.schedule.period();
     let is_late = age > period + (period / 4).max(MIN_LATENESS_SECONDS);
-    is_late.then(|| problem(overdue, format!("({}) has not succeeded for {:.1} hours", job.schedule, age as f64 / 3600.0)))
+    is_late.then(|| {
+        problem(
+            overdue,
+            format!("({}) has not succeeded for {:.1} hours", job.schedule, age as f64 / 3600.0),
+        )
+    })
 }
 
-/// Reports that a job's retention does not work as configured, because the disk is full or copies are dated in the future.
+/// Reports that a job's retention does not work as configured, because the disk is full or copies
+/// are dated in the future.
 pub fn check_retention(job: &Job, record: &JobRecord, now: i64) -> Vec<DataHealthProblem> {
     let mut problems = Vec::new();
-    if record.made_room_at.is_some_and(|time| now.saturating_sub(time) < DAY + job.schedule.period()) {
-        problems.push(ProblemKind::BackupDiskFull.for_item(&job.name, "the backup disk is full, so the oldest backups were removed early"));
+    if record
+        .made_room_at
+        .is_some_and(|time| now.saturating_sub(time) < DAY + job.schedule.period())
+    {
+        problems.push(ProblemKind::BackupDiskFull.for_item(
+            &job.name,
+            "the backup disk is full, so the oldest backups were removed early",
+        ));
     }
     if record.future_copies > 0 {
-        let message = format!("the {} has {} copies that are dated in the future", job.description(), record.future_copies);
+        let message = format!(
+            "the {} has {} copies that are dated in the future",
+            job.description(),
+            record.future_copies
+        );
         problems.push(ProblemKind::CopiesInFuture.for_item(&job.name, message));
     }
     problems
@@ -184,7 +242,13 @@ pub fn check_retention(job: &Job, record: &JobRecord, now: i64) -> Vec<DataHealt
 
 /// Reports a pause of expiry, so that it is not forgotten.
 pub fn check_pause(pause: &ExpiryPause) -> Option<DataHealthProblem> {
-    let since = jiff::Timestamp::from_second(pause.since?).unwrap_or_default().strftime("%F %R UTC");
-    let reason = if pause.reason.is_empty() { String::new() } else { format!(": {}", pause.reason) };
-    Some(ProblemKind::ExpiryPaused.with(format!("the expiry of backups and snapshots has been paused since {since}{reason}")))
+    let since =
+        jiff::Timestamp::from_second(pause.since?).unwrap_or_default().strftime("%F %R UTC");
+    let reason =
+        if pause.reason.is_empty() { String::new() } else { format!(": {}", pause.reason) };
+    Some(
+        ProblemKind::ExpiryPaused.with(format!(
+            "the expiry of backups and snapshots has been paused since {since}{reason}"
+        )),
+    )
 }

@@ -1,4 +1,5 @@
-//! The history of one job, which decides when it runs next. The main type is [`JobRecord`]. Times are in seconds since 1970.
+//! The history of one job, which decides when it runs next. The main type is [`JobRecord`]. Times
+//! are in seconds since 1970.
 
 use std::path::PathBuf;
 
@@ -8,14 +9,16 @@ use crate::schedule::HOUR;
 
 /// The delay before the first retry. It doubles with each further attempt, up to an hour.
 const FIRST_RETRY_SECONDS: i64 = 10;
-/// A result or a copy counts as dated in the future only beyond this difference, because the masters' clocks are never exactly equal.
+/// A result or a copy counts as dated in the future only beyond this difference, because the
+/// masters' clocks are never exactly equal.
 pub const CLOCK_TOLERANCE_SECONDS: i64 = 60;
 
 /// The history of one job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobRecord {
-    /// The time of the last change, raised if necessary so that it always grows. Of two copies the one with the higher revision is valid.
+    /// The time of the last change, raised if necessary so that it always grows. Of two copies the
+    /// one with the higher revision is valid.
     pub revision: i64,
     /// When the job was first seen in the configuration.
     pub scheduled_since: i64,
@@ -53,13 +56,17 @@ pub struct JobResult {
 }
 
 impl JobRecord {
-    /// Returns whether the job should start now, given its latest scheduled time. A run that was missed, interrupted or failed is made up.
+    /// Returns whether the job should start now, given its latest scheduled time. A run that was
+    /// missed, interrupted or failed is made up.
     pub fn is_due(&self, scheduled_at: i64, now: i64) -> bool {
         let is_current = |time: i64| (scheduled_at..=now + CLOCK_TOLERANCE_SECONDS).contains(&time);
         if self.attempts > 0 && is_current(self.last_attempt_at) {
-            return now - self.last_attempt_at >= (FIRST_RETRY_SECONDS << (self.attempts - 1).min(10)).min(HOUR);
+            return now - self.last_attempt_at
+                >= (FIRST_RETRY_SECONDS << (self.attempts - 1).min(10)).min(HOUR);
         }
-        self.resume_at > 0 || self.failures > 0 || !self.last_success.as_ref().is_some_and(|result| is_current(result.time))
+        self.resume_at > 0
+            || self.failures > 0
+            || !self.last_success.as_ref().is_some_and(|result| is_current(result.time))
     }
 }
 
@@ -69,11 +76,17 @@ mod tests {
 
     #[test]
     fn a_job_is_due_until_it_has_succeeded_since_its_scheduled_time() {
-        let succeeded_at = |time| JobRecord { last_success: Some(JobResult { time, ..JobResult::default() }), ..JobRecord::default() };
+        let succeeded_at = |time| JobRecord {
+            last_success: Some(JobResult { time, ..JobResult::default() }),
+            ..JobRecord::default()
+        };
         assert!(JobRecord::default().is_due(1000, 1500));
         assert!(succeeded_at(999).is_due(1000, 1500));
         assert!(!succeeded_at(1000).is_due(1000, 1500));
-        assert!(succeeded_at(900_000).is_due(1000, 1500), "a clock that was ahead must not suspend the job");
+        assert!(
+            succeeded_at(900_000).is_due(1000, 1500),
+            "a clock that was ahead must not suspend the job"
+        );
         assert!(JobRecord { resume_at: 4096, ..succeeded_at(1000) }.is_due(1000, 1500));
     }
 
@@ -81,7 +94,10 @@ mod tests {
     fn retries_slow_down_but_never_skip_a_scheduled_time() {
         for (attempts, delay) in [(1, 10), (3, 40), (u32::MAX, HOUR)] {
             let record = JobRecord { attempts, last_attempt_at: 1000, ..JobRecord::default() };
-            assert_eq!([delay - 1, delay].map(|elapsed| record.is_due(1000, 1000 + elapsed)), [false, true]);
+            assert_eq!(
+                [delay - 1, delay].map(|elapsed| record.is_due(1000, 1000 + elapsed)),
+                [false, true]
+            );
             assert!(record.is_due(1001, 1001));
         }
     }

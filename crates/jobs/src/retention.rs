@@ -10,7 +10,8 @@ use crate::schedule::{DAY, FIRST_MONDAY, HOUR, WEEK};
 const MIN_UTC_OFFSET: i64 = -12 * HOUR;
 const MAX_UTC_OFFSET: i64 = 14 * HOUR;
 
-/// For how many hours, days and weeks the last copy is kept. Periods without a copy do not count, so an outage deletes nothing.
+/// For how many hours, days and weeks the last copy is kept. Periods without a copy do not count,
+/// so an outage deletes nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     /// The number of newest copies that are kept whatever their times are.
@@ -30,7 +31,8 @@ pub struct CopyTime {
 }
 
 impl CopyTime {
-    /// Describes a known instant, at which the node's local time was `utc_offset` seconds ahead of UTC.
+    /// Describes a known instant, at which the node's local time was `utc_offset` seconds ahead of
+    /// UTC.
     pub fn exact(utc: i64, utc_offset: i64) -> Self {
         Self { utc, local: utc + utc_offset, has_zone: true }
     }
@@ -50,36 +52,51 @@ impl CopyTime {
 }
 
 impl Retention {
-    /// Returns the keys of the copies to keep, which always include the newest. `copies` has the oldest first, and none from the future.
+    /// Returns the keys of the copies to keep, which always include the newest. `copies` has the
+    /// oldest first, and none from the future.
     ///
-    /// A copy without a zone never displaces one with a zone, and is kept as long as it may be among the newest.
+    /// A copy without a zone never displaces one with a zone, and is kept as long as it may be
+    /// among the newest.
     pub fn select<K: Ord + Copy>(self, copies: &[(K, CopyTime)]) -> BTreeSet<K> {
-        let (exact, doubtful): (Vec<_>, Vec<_>) = copies.iter().copied().partition(|(_, time)| time.has_zone);
+        let (exact, doubtful): (Vec<_>, Vec<_>) =
+            copies.iter().copied().partition(|(_, time)| time.has_zone);
         let mut kept = self.select_in_order(copies);
         kept.extend(self.select_in_order(&exact));
 
         let mut earliest_times: Vec<i64> = copies.iter().map(|(_, time)| time.earliest()).collect();
         earliest_times.sort_unstable();
-        let superseded_before = earliest_times.iter().nth_back(self.newest_count() - 1).copied().unwrap_or(i64::MIN);
-        kept.extend(doubtful.iter().filter(|(_, time)| time.latest() >= superseded_before).map(|(key, _)| *key));
+        let superseded_before =
+            earliest_times.iter().nth_back(self.newest_count() - 1).copied().unwrap_or(i64::MIN);
+        kept.extend(
+            doubtful
+                .iter()
+                .filter(|(_, time)| time.latest() >= superseded_before)
+                .map(|(key, _)| *key),
+        );
         kept
     }
 
     /// Returns how many consecutive copies this retention is meant to keep.
     fn newest_count(self) -> usize {
-        let of_shortest_period = [self.hourly, self.daily, self.weekly].into_iter().find(|count| *count > 0);
+        let of_shortest_period =
+            [self.hourly, self.daily, self.weekly].into_iter().find(|count| *count > 0);
         of_shortest_period.unwrap_or(1).max(self.last)
     }
 
     /// Applies the retention to `copies`, and trusts their order.
     fn select_in_order<K: Ord + Copy>(self, copies: &[(K, CopyTime)]) -> BTreeSet<K> {
-        let mut kept: BTreeSet<K> = copies.iter().rev().take(self.last.max(1)).map(|(key, _)| *key).collect();
+        let mut kept: BTreeSet<K> =
+            copies.iter().rev().take(self.last.max(1)).map(|(key, _)| *key).collect();
 
         for (count, period) in [(self.hourly, HOUR), (self.daily, DAY), (self.weekly, WEEK)] {
             // A local hour repeats when daylight saving time ends.
-            let period_of = |time: &CopyTime| (if period == HOUR { time.utc } else { time.local } - FIRST_MONDAY).div_euclid(period);
+            let period_of = |time: &CopyTime| {
+                (if period == HOUR { time.utc } else { time.local } - FIRST_MONDAY)
+                    .div_euclid(period)
+            };
             let mut periods = BTreeSet::new();
-            let last_of_each_period = copies.iter().rev().filter(|(_, time)| periods.insert(period_of(time)));
+            let last_of_each_period =
+                copies.iter().rev().filter(|(_, time)| periods.insert(period_of(time)));
             kept.extend(last_of_each_period.take(count).map(|(key, _)| *key));
         }
         kept
@@ -90,10 +107,15 @@ impl Retention {
 mod tests {
     use super::*;
 
-    /// Makes a copy at each of `hours` after a Monday's midnight, prunes after each, and returns the hours that remain.
+    /// Makes a copy at each of `hours` after a Monday's midnight, prunes after each, and returns
+    /// the hours that remain.
     fn remaining(retention: Retention, hours: impl IntoIterator<Item = i64>) -> Vec<i64> {
         hours.into_iter().fold(Vec::new(), |kept, new| {
-            let copies: Vec<_> = kept.into_iter().chain([new]).map(|hour| (hour, CopyTime::exact(FIRST_MONDAY + hour * HOUR, 0))).collect();
+            let copies: Vec<_> = kept
+                .into_iter()
+                .chain([new])
+                .map(|hour| (hour, CopyTime::exact(FIRST_MONDAY + hour * HOUR, 0)))
+                .collect();
             retention.select(&copies).into_iter().collect()
         })
     }
@@ -101,7 +123,10 @@ mod tests {
     #[test]
     fn the_last_copy_of_each_period_survives_repeated_pruning() {
         let retention = Retention { last: 0, hourly: 2, daily: 3, weekly: 3 };
-        assert_eq!(remaining(retention, 0..=610), [2 * 168 - 1, 3 * 168 - 1, 24 * 24 - 1, 25 * 24 - 1, 609, 610]);
+        assert_eq!(
+            remaining(retention, 0..=610),
+            [2 * 168 - 1, 3 * 168 - 1, 24 * 24 - 1, 25 * 24 - 1, 609, 610]
+        );
     }
 
     #[test]
@@ -109,7 +134,9 @@ mod tests {
         let retention = Retention { hourly: 8, ..Retention::default() };
         let offsets = [MIN_UTC_OFFSET, 0, HOUR, 8 * HOUR, MAX_UTC_OFFSET];
 
-        for (old_offset, new_offset) in offsets.into_iter().flat_map(|old| offsets.map(|new| (old, new))) {
+        for (old_offset, new_offset) in
+            offsets.into_iter().flat_map(|old| offsets.map(|new| (old, new)))
+        {
             // The zone changes at hour 40, and the names have no zone until hour 45.
             let time_of = |hour: i64| match hour {
                 ..40 => CopyTime::without_zone(hour * HOUR + old_offset, new_offset),
@@ -118,10 +145,14 @@ mod tests {
             };
             let mut kept = BTreeSet::new();
             for hour in 0..100 {
-                let mut copies: Vec<_> = kept.iter().chain([&hour]).map(|hour| (*hour, time_of(*hour))).collect();
+                let mut copies: Vec<_> =
+                    kept.iter().chain([&hour]).map(|hour| (*hour, time_of(*hour))).collect();
                 copies.sort_by_key(|(_, time)| time.utc);
                 kept = retention.select(&copies);
-                assert!((0..=hour).rev().take(8).all(|recent| kept.contains(&recent)), "{old_offset} to {new_offset}: {kept:?}");
+                assert!(
+                    (0..=hour).rev().take(8).all(|recent| kept.contains(&recent)),
+                    "{old_offset} to {new_offset}: {kept:?}"
+                );
             }
             assert_eq!(kept, (92..100).collect());
         }
@@ -135,7 +166,10 @@ mod tests {
 
     #[test]
     fn an_outage_expires_nothing_and_the_newest_copy_is_always_kept() {
-        assert_eq!(remaining(Retention { hourly: 3, ..Retention::default() }, [1, 2, 9000]), [1, 2, 9000]);
+        assert_eq!(
+            remaining(Retention { hourly: 3, ..Retention::default() }, [1, 2, 9000]),
+            [1, 2, 9000]
+        );
         assert_eq!(remaining(Retention::default(), [1, 2]), [2]);
     }
 }

@@ -16,8 +16,10 @@ pub const FIRST_MONDAY: i64 = 4 * DAY;
 /// Jobs avoid the full hour, at which mfsmaster saves its metadata.
 const DEFAULT_MINUTE: i64 = 20 * MINUTE;
 const DEFAULT_TIME: i64 = 2 * HOUR + 40 * MINUTE;
-const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
-const EXAMPLES: &str = "write `hourly`, `every 6h`, `daily 02:30`, `weekly sun 02:30` or `monthly 15 02:30`";
+const WEEKDAYS: [&str; 7] =
+    ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+const EXAMPLES: &str = "write `hourly`, `every 6h`, `daily 02:30`, `weekly sun 02:30` or `monthly \
+                        15 02:30`";
 
 /// The recurring local times at which a job becomes due. Intervals and times of day are in seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,8 +57,8 @@ impl Schedule {
         }
     }
 
-    /// Returns the latest scheduled time that is not after `now`. Both are in seconds since 1970, and the local time is `utc_offset` seconds
-    /// ahead of UTC.
+    /// Returns the latest scheduled time that is not after `now`. Both are in seconds since 1970,
+    /// and the local time is `utc_offset` seconds ahead of UTC.
     pub fn latest_due_time(self, now: i64, utc_offset: i64) -> i64 {
         let local = now + utc_offset;
         let first = match self {
@@ -64,9 +66,17 @@ impl Schedule {
             Self::Daily { time } => time,
             Self::Weekly { weekday, time } => FIRST_MONDAY + i64::from(weekday) * DAY + time,
             Self::Monthly { day, time } => {
-                let date = Offset::UTC.to_datetime(Timestamp::from_second(local - time).unwrap_or_default()).date();
-                let borrowed_days = if date.day() < day { date.saturating_sub(1.month()).days_in_month() } else { 0 };
-                return now - (local - time).rem_euclid(DAY) - i64::from(date.day() + borrowed_days - day) * DAY;
+                let date = Offset::UTC
+                    .to_datetime(Timestamp::from_second(local - time).unwrap_or_default())
+                    .date();
+                let borrowed_days = if date.day() < day {
+                    date.saturating_sub(1.month()).days_in_month()
+                } else {
+                    0
+                };
+                return now
+                    - (local - time).rem_euclid(DAY)
+                    - i64::from(date.day() + borrowed_days - day) * DAY;
             }
         };
         now - (local - first).rem_euclid(self.period())
@@ -83,18 +93,23 @@ impl FromStr for Schedule {
         match words[..] {
             ["hourly"] => return Ok(Self::HOURLY),
             ["every", interval] => {
-                let interval = parse_interval(interval).ok_or("use an interval that divides a day, as in `every 15m` or `every 6h`")?;
+                let interval = parse_interval(interval)
+                    .ok_or("use an interval that divides a day, as in `every 15m` or `every 6h`")?;
                 return Ok(Self::Every { interval });
             }
             _ => {}
         }
-        let time = words.pop_if(|word| word.contains(':')).map_or(Some(DEFAULT_TIME), parse_time_of_day);
+        let time =
+            words.pop_if(|word| word.contains(':')).map_or(Some(DEFAULT_TIME), parse_time_of_day);
         let time = time.ok_or("use a time from 00:00 to 23:59, as in `daily 02:30`")?;
         match words[..] {
             ["daily"] => Ok(Self::Daily { time }),
             ["weekly"] => Ok(Self::Weekly { weekday: 6, time }),
             ["weekly", day] => {
-                let (weekday, _) = (0..).zip(WEEKDAYS).find(|(_, name)| day.len() >= 3 && name.starts_with(day)).ok_or(EXAMPLES)?;
+                let (weekday, _) = (0..)
+                    .zip(WEEKDAYS)
+                    .find(|(_, name)| day.len() >= 3 && name.starts_with(day))
+                    .ok_or(EXAMPLES)?;
                 Ok(Self::Weekly { weekday, time })
             }
             ["monthly"] => Ok(Self::Monthly { day: 1, time }),
@@ -108,8 +123,11 @@ impl FromStr for Schedule {
 }
 
 fn parse_interval(text: &str) -> Option<i64> {
-    let (count, unit) = [('m', MINUTE), ('h', HOUR)].into_iter().find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?, unit)))?;
-    Some(i64::from(count.parse::<u16>().ok()?) * unit).filter(|interval| DAY.checked_rem(*interval) == Some(0))
+    let (count, unit) = [('m', MINUTE), ('h', HOUR)]
+        .into_iter()
+        .find_map(|(suffix, unit)| Some((text.strip_suffix(suffix)?, unit)))?;
+    Some(i64::from(count.parse::<u16>().ok()?) * unit)
+        .filter(|interval| DAY.checked_rem(*interval) == Some(0))
 }
 
 fn parse_time_of_day(text: &str) -> Option<i64> {
@@ -124,10 +142,14 @@ impl fmt::Display for Schedule {
         let clock = |time: i64| format!("{:02}:{:02}", time / HOUR, time % HOUR / MINUTE);
         match *self {
             Self::HOURLY => f.write_str("hourly"),
-            Self::Every { interval } if interval % HOUR == 0 => write!(f, "every {}h", interval / HOUR),
+            Self::Every { interval } if interval % HOUR == 0 => {
+                write!(f, "every {}h", interval / HOUR)
+            }
             Self::Every { interval } => write!(f, "every {}m", interval / MINUTE),
             Self::Daily { time } => write!(f, "daily {}", clock(time)),
-            Self::Weekly { weekday, time } => write!(f, "weekly {:.3} {}", WEEKDAYS[usize::from(weekday)], clock(time)),
+            Self::Weekly { weekday, time } => {
+                write!(f, "weekly {:.3} {}", WEEKDAYS[usize::from(weekday)], clock(time))
+            }
             Self::Monthly { day, time } => write!(f, "monthly {day} {}", clock(time)),
         }
     }
@@ -153,7 +175,8 @@ mod tests {
 
     #[test]
     fn the_latest_due_time_follows_the_local_calendar() {
-        let seconds = |local: &str| format!("{local}+08:00").parse::<Timestamp>().unwrap().as_second();
+        let seconds =
+            |local: &str| format!("{local}+08:00").parse::<Timestamp>().unwrap().as_second();
         for (text, now, expected) in [
             ("hourly", "2027-01-01T00:19", "2026-12-31T23:20"),
             ("hourly", "2027-01-01T00:20", "2027-01-01T00:20"),
@@ -167,19 +190,37 @@ mod tests {
             ("monthly 28 23:59", "2028-03-28T12:00", "2028-02-28T23:59"),
         ] {
             let schedule: Schedule = text.parse().unwrap();
-            assert_eq!(schedule.latest_due_time(seconds(now), 8 * HOUR), seconds(expected), "{text} at {now}");
+            assert_eq!(
+                schedule.latest_due_time(seconds(now), 8 * HOUR),
+                seconds(expected),
+                "{text} at {now}"
+            );
             assert_eq!(schedule.to_string().parse(), Ok(schedule));
         }
     }
 
     #[test]
     fn a_wrong_schedule_gets_a_valid_example() {
-        for text in
-            ["", "20 * * * *", "every 0m", "every 7h", "every 5", "daily 24:00", "daily 2:5", "hourly 00:10", "weekly t", "monthly 31"]
-        {
+        for text in [
+            "",
+            "20 * * * *",
+            "every 0m",
+            "every 7h",
+            "every 5",
+            "daily 24:00",
+            "daily 2:5",
+            "hourly 00:10",
+            "weekly t",
+            "monthly 31",
+        ] {
             let advice = text.parse::<Schedule>().unwrap_err();
             assert!(
-                advice.contains('`') && advice.split('`').skip(1).step_by(2).all(|example| example.parse::<Schedule>().is_ok()),
+                advice.contains('`')
+                    && advice
+                        .split('`')
+                        .skip(1)
+                        .step_by(2)
+                        .all(|example| example.parse::<Schedule>().is_ok()),
                 "{text}"
             );
         }

@@ -1,4 +1,5 @@
-//! The results of the jobs, which the masters copy from all nodes. The main type is [`JobsState`]. Times are in seconds since 1970.
+//! The results of the jobs, which the masters copy from all nodes. The main type is [`JobsState`].
+//! Times are in seconds since 1970.
 
 use std::collections::BTreeMap;
 
@@ -33,18 +34,24 @@ impl JobsState {
         self.pause.merge(other.pause);
     }
 
-    /// Gives each of `jobs` a record, and drops all other records. A job whose node never answers can then become overdue too.
+    /// Gives each of `jobs` a record, and drops all other records. A job whose node never answers
+    /// can then become overdue too.
     pub fn register_jobs(&mut self, jobs: &[Job], now: i64) {
         let mut known = std::mem::take(&mut self.records);
         for key in jobs.iter().map(Job::key) {
-            let record = known.remove(&key).unwrap_or(JobRecord { scheduled_since: now, ..JobRecord::default() });
+            let record = known
+                .remove(&key)
+                .unwrap_or(JobRecord { scheduled_since: now, ..JobRecord::default() });
             self.records.insert(key, record);
         }
     }
 
     /// Returns the record of `job` for a change, and raises its revision.
     pub fn edit_record(&mut self, job: &Job, now: i64) -> &mut JobRecord {
-        let record = self.records.entry(job.key()).or_insert(JobRecord { scheduled_since: now, ..JobRecord::default() });
+        let record = self
+            .records
+            .entry(job.key())
+            .or_insert(JobRecord { scheduled_since: now, ..JobRecord::default() });
         record.revision = now.max(record.revision.saturating_add(1));
         record
     }
@@ -57,7 +64,12 @@ mod tests {
 
     #[test]
     fn the_later_change_wins_even_if_its_clock_is_behind() {
-        let job = Job { name: "heartbeat".into(), schedule: Schedule::HOURLY, runner: JobRunner::ActiveMaster, task: JobTask::Heartbeat };
+        let job = Job {
+            name: "heartbeat".into(),
+            schedule: Schedule::HOURLY,
+            runner: JobRunner::ActiveMaster,
+            task: JobTask::Heartbeat,
+        };
         let mut first = JobsState::default();
         let mut second = JobsState::default();
         first.edit_record(&job, 5000).failures = 1;

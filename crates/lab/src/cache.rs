@@ -1,9 +1,9 @@
-//! A cache for the artifacts that take about a minute to build: the kernel, the disk image and the package repository. The entry point is
-//! [`BuildCache::get_or_build`].
+//! A cache for the artifacts that take about a minute to build: the kernel, the disk image and the
+//! package repository. The entry point is [`BuildCache::get_or_build`].
 //!
-//! An entry is a directory named after a digest of everything that defines it. It is built under a temporary name and renamed when
-//! complete. A manifest lists its files with their size and modification time, so that a half-built or damaged entry is detected and
-//! rebuilt.
+//! An entry is a directory named after a digest of everything that defines it. It is built under a
+//! temporary name and renamed when complete. A manifest lists its files with their size and
+//! modification time, so that a half-built or damaged entry is detected and rebuilt.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,9 +48,11 @@ impl BuildCache {
         is_entry_intact(&self.entry_path(kind, definition))
     }
 
-    /// Returns the directory of a cache entry, building the entry first if it is missing or damaged.
+    /// Returns the directory of a cache entry, building the entry first if it is missing or
+    /// damaged.
     ///
-    /// `build` fills the temporary directory that it receives. Two builds of the same kind exclude each other, also across processes.
+    /// `build` fills the temporary directory that it receives. Two builds of the same kind exclude
+    /// each other, also across processes.
     pub fn get_or_build(
         &self,
         kind: &str,
@@ -64,7 +66,12 @@ impl BuildCache {
         }
         fs::create_dir_all(&self.root).map_err(LabError::io(&self.root))?;
         let lock = self.root.join(format!(".{kind}.lock"));
-        let _lock = acquire_file_lock(&lock, FlockOperation::LockExclusive, &format!("another mfsctl is building the {kind}"), progress)?;
+        let _lock = acquire_file_lock(
+            &lock,
+            FlockOperation::LockExclusive,
+            &format!("another mfsctl is building the {kind}"),
+            progress,
+        )?;
         if is_entry_intact(&path) {
             return Ok(path);
         }
@@ -85,8 +92,8 @@ impl BuildCache {
         Ok(path)
     }
 
-    /// Removes the temporary directories of killed builds. Files that a surviving process of such a build still writes are removed the next
-    /// time.
+    /// Removes the temporary directories of killed builds. Files that a surviving process of such a
+    /// build still writes are removed the next time.
     fn remove_partial_builds(&self, kind: &str) {
         let prefix = format!(".building-{kind}-");
         for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
@@ -107,17 +114,24 @@ fn definition_digest(definition: &[&str]) -> String {
     hasher.finalize().iter().take(8).map(|b| format!("{b:02x}")).collect()
 }
 
-/// Returns whether the entry has a manifest and every file listed there still has its recorded size and modification time.
+/// Returns whether the entry has a manifest and every file listed there still has its recorded size
+/// and modification time.
 fn is_entry_intact(path: &Path) -> bool {
     let Ok(text) = fs::read(path.join(MANIFEST_FILE)) else { return false };
     let Ok(manifest) = serde_json::from_slice::<CacheManifest>(&text) else { return false };
-    !manifest.is_empty() && manifest.iter().all(|(file, expected)| file_fingerprint(&path.join(file)).is_ok_and(|p| p == *expected))
+    !manifest.is_empty()
+        && manifest.iter().all(|(file, expected)| {
+            file_fingerprint(&path.join(file)).is_ok_and(|p| p == *expected)
+        })
 }
 
 /// Reads the size and modification time of a file, without following symbolic links.
 fn file_fingerprint(file: &Path) -> std::io::Result<FileFingerprint> {
     let meta = fs::symlink_metadata(file)?;
-    Ok(FileFingerprint(meta.size(), i128::from(meta.mtime()) * 1_000_000_000 + i128::from(meta.mtime_nsec())))
+    Ok(FileFingerprint(
+        meta.size(),
+        i128::from(meta.mtime()) * 1_000_000_000 + i128::from(meta.mtime_nsec()),
+    ))
 }
 
 /// Collects the fingerprints of all regular files below `root`.
@@ -132,7 +146,8 @@ fn build_manifest(root: &Path) -> Result<CacheManifest> {
                 pending_dirs.push(path);
             } else if meta.is_file() {
                 let relative_path = path.strip_prefix(root).unwrap_or(&path).to_owned();
-                manifest.insert(relative_path, file_fingerprint(&path).map_err(LabError::io(&path))?);
+                manifest
+                    .insert(relative_path, file_fingerprint(&path).map_err(LabError::io(&path))?);
             }
         }
     }
@@ -145,7 +160,11 @@ fn remove_unmounted_tree(path: &Path) -> Result<()> {
         return Ok(());
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    if let Some(point) = mounts.lines().filter_map(|line| line.split(' ').nth(4)).find(|point| Path::new(point).starts_with(path)) {
+    if let Some(point) = mounts
+        .lines()
+        .filter_map(|line| line.split(' ').nth(4))
+        .find(|point| Path::new(point).starts_with(path))
+    {
         let reason = format!("{point} is mounted inside this directory: unmount it first");
         return Err(LabError::BadFile { path: path.to_owned(), reason });
     }
@@ -160,7 +179,10 @@ mod tests {
     use super::*;
 
     /// Increments `count` and returns a build function that writes `text` to `sub/file`.
-    fn counting_builder(text: &'static str, count: &AtomicUsize) -> impl FnOnce(&Path) -> Result<()> {
+    fn counting_builder(
+        text: &'static str,
+        count: &AtomicUsize,
+    ) -> impl FnOnce(&Path) -> Result<()> {
         count.fetch_add(1, Ordering::SeqCst);
         move |dir| {
             fs::create_dir(dir.join("sub")).map_err(LabError::io(dir))?;
@@ -200,7 +222,9 @@ mod tests {
         let built = AtomicUsize::new(0);
         let left = dir.path().join(".building-image-1");
         fs::create_dir(&left).unwrap();
-        let path = cache.get_or_build("image", &["a"], &ignore_progress, counting_builder("text", &built)).unwrap();
+        let path = cache
+            .get_or_build("image", &["a"], &ignore_progress, counting_builder("text", &built))
+            .unwrap();
         assert!(!path.join("half").exists() && !left.exists());
     }
 

@@ -1,5 +1,5 @@
-//! Implements `lab down`, which removes all processes, the namespace, the taps and the files of a lab, even if its records are lost. The
-//! entry point is [`tear_down_lab`].
+//! Implements `lab down`, which removes all processes, the namespace, the taps and the files of a
+//! lab, even if its records are lost. The entry point is [`tear_down_lab`].
 
 use std::fs;
 use std::path::Path;
@@ -15,8 +15,16 @@ use super::{LabDirs, lock_lab, network, package_server, process};
 /// Stops a lab and deletes its files. Returns whether the lab existed.
 ///
 /// With `keep_disks` the files stay, and the next `lab up` boots the same machines again.
-pub fn tear_down_lab(dirs: &LabDirs, name: &str, keep_disks: bool, progress: ProgressCallback<'_>) -> Result<bool> {
-    validate_lab_name(name).map_err(|fault| LabError::InvalidSpec { name: name.into(), problems: vec![fault.to_string()] })?;
+pub fn tear_down_lab(
+    dirs: &LabDirs,
+    name: &str,
+    keep_disks: bool,
+    progress: ProgressCallback<'_>,
+) -> Result<bool> {
+    validate_lab_name(name).map_err(|fault| LabError::InvalidSpec {
+        name: name.into(),
+        problems: vec![fault.to_string()],
+    })?;
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
@@ -43,9 +51,15 @@ pub(super) fn stop_and_delete_lab(name: &str, dir: &Path) -> Result<()> {
 /// Kills the machines and the package server of a lab and removes its network.
 fn stop_lab(name: &str, dir: &Path) -> Result<()> {
     // All machines of a lab boot from disks below its directory; no record is needed to find them.
-    let machines =
-        ProcessFilter { program_prefix: "linux".into(), argument_prefix: format!("ubd0={}/nodes/", dir.display()), leader: None };
+    let machines = ProcessFilter {
+        program_prefix: "linux".into(),
+        argument_prefix: format!("ubd0={}/nodes/", dir.display()),
+        leader: None,
+    };
     process::kill_processes(&format!("lab {name}"), &machines)?;
-    process::kill_processes(&format!("lab {name}: package server"), &package_server::package_server_filter(dir))?;
+    process::kill_processes(
+        &format!("lab {name}: package server"),
+        &package_server::package_server_filter(dir),
+    )?;
     network::remove_network(name)
 }

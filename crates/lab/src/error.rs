@@ -61,7 +61,8 @@ impl LabError {
         move |source| Self::Io { what, source }
     }
 
-    /// Returns a function for `map_err` that wraps an I/O error with a description of the failed action.
+    /// Returns a function for `map_err` that wraps an I/O error with a description of the failed
+    /// action.
     pub fn io_context(action: impl Into<String>) -> impl FnOnce(io::Error) -> Self {
         let action = action.into();
         move |source| Self::Io { what: action, source }
@@ -70,35 +71,50 @@ impl LabError {
     /// Returns advice on how to resolve the error, if there is any.
     pub fn hint(&self) -> Option<String> {
         Some(match self {
-            Self::MissingPrerequisites { missing, .. } if missing.iter().any(|m| m == "apt-get") => {
+            Self::MissingPrerequisites { missing, .. }
+                if missing.iter().any(|m| m == "apt-get") =>
+            {
                 "a lab needs Debian or Ubuntu; a virtual machine with one of them will do".into()
             }
             // The package for this device is installed, or its programs would be missing too.
-            Self::MissingPrerequisites { missing, .. } if missing.iter().all(|m| m == "/dev/net/tun") => {
-                "`modprobe tun` loads the driver; a container must be started with `--privileged`".into()
+            Self::MissingPrerequisites { missing, .. }
+                if missing.iter().all(|m| m == "/dev/net/tun") =>
+            {
+                "`modprobe tun` loads the driver; a container must be started with `--privileged`"
+                    .into()
             }
-            Self::MissingPrerequisites { packages, .. } => format!("apt-get install {}", packages.join(" ")),
+            Self::MissingPrerequisites { packages, .. } => {
+                format!("apt-get install {}", packages.join(" "))
+            }
             Self::UnsupportedHost { hint, .. } => hint.clone(),
             Self::NotRoot => "run it with sudo".into(),
             Self::LabNotFound { name, .. } => {
-                format!("`{}` creates it; `mfsctl lab list` shows those that exist", super::lab_up_command(name))
+                format!(
+                    "`{}` creates it; `mfsctl lab list` shows those that exist",
+                    super::lab_up_command(name)
+                )
             }
             Self::NotRunning { .. } => "`mfsctl lab up` boots it".into(),
-            Self::SpecMismatch { name, .. } => format!("run `mfsctl lab down --name {name}` first, or give the new lab another --name"),
-            Self::MachineDied { node, .. } => format!("`mfsctl lab console {node}` shows all its messages"),
+            Self::SpecMismatch { name, .. } => format!(
+                "run `mfsctl lab down --name {name}` first, or give the new lab another --name"
+            ),
+            Self::MachineDied { node, .. } => {
+                format!("`mfsctl lab console {node}` shows all its messages")
+            }
             _ => return None,
         })
     }
 }
 
-/// Formats the last eight non-empty lines of a program's output, each indented on a new line. The error value itself keeps the whole
-/// output.
+/// Formats the last eight non-empty lines of a program's output, each indented on a new line. The
+/// error value itself keeps the whole output.
 fn format_last_lines(text: &str) -> String {
     let lines: Vec<&str> = text.lines().map(str::trim_end).filter(|l| !l.is_empty()).collect();
     lines.iter().skip(lines.len().saturating_sub(8)).map(|l| format!("\n  {l}")).collect()
 }
 
-/// Cuts a console log off after the "Kernel panic" line, which gives the reason. The stack trace that follows is less informative.
+/// Cuts a console log off after the "Kernel panic" line, which gives the reason. The stack trace
+/// that follows is less informative.
 fn truncate_after_panic(console: &str) -> &str {
     let Some(at) = console.find("Kernel panic") else { return console };
     let end = console[at..].find('\n').map_or(console.len(), |length| at + length);
@@ -112,9 +128,16 @@ mod tests {
     #[test]
     fn console_is_truncated_after_kernel_panic_line() {
         let trace = "\n [<60002c25>] prepare_namespace".repeat(20);
-        let console = format!("VFS: Cannot open root device\nKernel panic - not syncing: VFS{trace}");
-        assert_eq!(truncate_after_panic(&console).lines().last(), Some("Kernel panic - not syncing: VFS"));
-        assert_eq!((truncate_after_panic("Kernel panic"), truncate_after_panic("booted\n")), ("Kernel panic", "booted\n"));
+        let console =
+            format!("VFS: Cannot open root device\nKernel panic - not syncing: VFS{trace}");
+        assert_eq!(
+            truncate_after_panic(&console).lines().last(),
+            Some("Kernel panic - not syncing: VFS")
+        );
+        assert_eq!(
+            (truncate_after_panic("Kernel panic"), truncate_after_panic("booted\n")),
+            ("Kernel panic", "booted\n")
+        );
     }
 
     #[test]
@@ -129,7 +152,9 @@ mod tests {
     fn hint_suggests_packages_only_if_they_help() {
         let hint = |missing: &[&str]| {
             let missing = missing.iter().map(|m| (*m).to_owned()).collect();
-            LabError::MissingPrerequisites { missing, packages: vec!["kmod".into()] }.hint().unwrap()
+            LabError::MissingPrerequisites { missing, packages: vec!["kmod".into()] }
+                .hint()
+                .unwrap()
         };
         assert_eq!(hint(&["modinfo", "/dev/net/tun"]), "apt-get install kmod");
         assert!(hint(&["/dev/net/tun"]).contains("--privileged"));
@@ -138,7 +163,10 @@ mod tests {
 
     #[test]
     fn missing_tools_are_named_together_with_their_packages() {
-        let error = LabError::MissingPrerequisites { missing: vec!["a".into(), "b".into()], packages: vec!["p".into(), "q".into()] };
+        let error = LabError::MissingPrerequisites {
+            missing: vec!["a".into(), "b".into()],
+            packages: vec!["p".into(), "q".into()],
+        };
         assert_eq!(error.to_string(), "this machine lacks a, b");
         assert!(error.hint().is_some_and(|hint| hint.contains("apt-get install p q")));
     }

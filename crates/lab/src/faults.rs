@@ -1,4 +1,5 @@
-//! Fault injection: network partitions, full disks and wrong clocks. Start with [`Lab::disconnect`].
+//! Fault injection: network partitions, full disks and wrong clocks. Start with
+//! [`Lab::disconnect`].
 
 use std::fs;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use super::{Lab, lock_lab};
 /// The name of the file that fills a file system. It is created in the requested directory.
 const FILLER_FILE: &str = ".mfsctl-lab-fill";
 
-/// Fills a file system: most of it at once with `fallocate` where that is supported, and the rest with ever smaller writes.
+/// Fills a file system: most of it at once with `fallocate` where that is supported, and the rest
+/// with ever smaller writes.
 const FILL_SCRIPT: &str = r#"
 set -u
 file=$1
@@ -27,9 +29,13 @@ sync -f "$file"
 "#;
 
 impl Lab {
-    /// Reads the network faults that are in effect. A missing or unreadable record means that there are none.
+    /// Reads the network faults that are in effect. A missing or unreadable record means that there
+    /// are none.
     pub(super) fn network_faults(&self) -> NetworkFaults {
-        fs::read(self.dir.join("cuts.json")).ok().and_then(|t| serde_json::from_slice(&t).ok()).unwrap_or_default()
+        fs::read(self.dir.join("cuts.json"))
+            .ok()
+            .and_then(|t| serde_json::from_slice(&t).ok())
+            .unwrap_or_default()
     }
 
     /// Disconnects a node from `peers`, or from the whole network if `peers` is empty.
@@ -40,7 +46,10 @@ impl Lab {
             if peers.is_empty() {
                 faults.nodes.insert(node.to_owned());
             }
-            peers.iter().filter(|other| **other != node).for_each(|other| faults.disconnect_pair(node, other));
+            peers
+                .iter()
+                .filter(|other| **other != node)
+                .for_each(|other| faults.disconnect_pair(node, other));
         })
     }
 
@@ -55,7 +64,8 @@ impl Lab {
         })
     }
 
-    /// Edits the network faults under the lab's lock, applies them to the running network and saves them.
+    /// Edits the network faults under the lab's lock, applies them to the running network and saves
+    /// them.
     fn update_network_faults(&self, edit: impl FnOnce(&mut NetworkFaults)) -> Result<()> {
         let name = &self.record.spec.name;
         let _lock = lock_lab(&self.dirs, name, FlockOperation::LockExclusive, &ignore_progress)?;
@@ -68,7 +78,8 @@ impl Lab {
         write_json_atomically(&self.dir.join("cuts.json"), &faults)
     }
 
-    /// Fills the file system that contains `directory` on a node. With `undo`, frees that space again.
+    /// Fills the file system that contains `directory` on a node. With `undo`, frees that space
+    /// again.
     pub fn fill_file_system(&self, node: &str, directory: &str, undo: bool) -> Result<()> {
         let file = format!("{}/{FILLER_FILE}", directory.trim_end_matches('/'));
         let timeout = Duration::from_secs(300);
@@ -82,18 +93,33 @@ impl Lab {
     /// Moves a node's clock forward by `seconds`, or back if the value is negative.
     pub fn shift_clock(&self, node: &str, seconds: i64) -> Result<()> {
         let script = r#"date -s "@$(($(date +%s) + $1))""#;
-        self.run_as_root(node, &["sh", "-c", script, "clock", &seconds.to_string()], "", Duration::from_secs(30))
+        self.run_as_root(
+            node,
+            &["sh", "-c", script, "clock", &seconds.to_string()],
+            "",
+            Duration::from_secs(30),
+        )
     }
 
     /// Runs a command as root on a node, with `input` on stdin. A non-zero exit status is an error.
-    pub(super) fn run_as_root(&self, node: &str, argv: &[&str], input: &str, timeout: Duration) -> Result<()> {
+    pub(super) fn run_as_root(
+        &self,
+        node: &str,
+        argv: &[&str],
+        input: &str,
+        timeout: Duration,
+    ) -> Result<()> {
         let output = self.exec_as("root", node, argv, input.as_bytes(), timeout)?;
         if output.success() {
             return Ok(());
         }
         let status = output.code.map_or_else(|| "killed".into(), |c| format!("exit {c}"));
         let shown_argv: Vec<&str> = argv.iter().copied().filter(|w| !w.contains('\n')).collect();
-        Err(LabError::CommandFailed { command: format!("{node}: {}", shown_argv.join(" ")), status, stderr: output.stderr_text() })
+        Err(LabError::CommandFailed {
+            command: format!("{node}: {}", shown_argv.join(" ")),
+            status,
+            stderr: output.stderr_text(),
+        })
     }
 }
 
@@ -102,7 +128,8 @@ impl Lab {
 #[error("{0:?} is not a clock shift like +90s, -2m, +1h or -1d")]
 pub struct InvalidClockShift(String);
 
-/// Parses a clock shift such as `+90s`, `-2m`, `+1h`, `+3d` or a plain number of seconds, and returns it in seconds.
+/// Parses a clock shift such as `+90s`, `-2m`, `+1h`, `+3d` or a plain number of seconds, and
+/// returns it in seconds.
 pub fn parse_clock_shift(text: &str) -> std::result::Result<i64, InvalidClockShift> {
     let invalid = || InvalidClockShift(text.to_owned());
     let (number, unit) = match text.char_indices().last() {

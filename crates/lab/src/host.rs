@@ -28,45 +28,56 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
 ];
 
 /// The files that the lab needs, each with the Debian package that provides it.
-const REQUIRED_FILES: &[(&str, &str)] =
-    &[("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"), ("/dev/net/tun", "kmod")];
+const REQUIRED_FILES: &[(&str, &str)] = &[
+    ("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"),
+    ("/dev/net/tun", "kmod"),
+];
 
-/// The directory in which User-Mode Linux keeps the machines' memory, unless the environment names another. It can hold half of the host's
-/// memory.
+/// The directory in which User-Mode Linux keeps the machines' memory, unless the environment names
+/// another. It can hold half of the host's memory.
 const DEFAULT_MEMORY_DIR: &str = "/dev/shm";
 
 /// The sysctl that limits the memory mappings of a process, and the value that the lab needs.
 ///
-/// A program in a virtual machine is a host process with up to one mapping for each of its pages, and it spins forever when it reaches the
-/// limit. Linux's default is enough for 256 MiB, this value for 4 GiB.
+/// A program in a virtual machine is a host process with up to one mapping for each of its pages,
+/// and it spins forever when it reaches the limit. Linux's default is enough for 256 MiB, this
+/// value for 4 GiB.
 const MAX_MAP_COUNT: (&str, u64) = ("/proc/sys/vm/max_map_count", 1 << 20);
 
-/// Returns the directory that backs the machines' memory: `TMPDIR`, `TMP` or `TEMP` if one is set, otherwise `/dev/shm`.
+/// Returns the directory that backs the machines' memory: `TMPDIR`, `TMP` or `TEMP` if one is set,
+/// otherwise `/dev/shm`.
 fn guest_memory_dir() -> PathBuf {
-    let from_env = ["TMPDIR", "TMP", "TEMP"].into_iter().filter_map(std::env::var_os).find(|dir| !dir.is_empty());
+    let from_env = ["TMPDIR", "TMP", "TEMP"]
+        .into_iter()
+        .filter_map(std::env::var_os)
+        .find(|dir| !dir.is_empty());
     from_env.map_or_else(|| DEFAULT_MEMORY_DIR.into(), PathBuf::from)
 }
 
-/// Checks that this process runs as root, that the host can run the machines, and that every required program and file exists.
+/// Checks that this process runs as root, that the host can run the machines, and that every
+/// required program and file exists.
 pub fn check_host() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
     let memory_dir = guest_memory_dir();
-    let allows_exec = rustix::fs::statvfs(&memory_dir).map_or(true, |space| !space.f_flag.contains(StatVfsMountFlags::NOEXEC));
+    let allows_exec = rustix::fs::statvfs(&memory_dir)
+        .map_or(true, |space| !space.f_flag.contains(StatVfsMountFlags::NOEXEC));
     check_platform(std::env::consts::ARCH, &memory_dir, allows_exec)?;
     let programs = REQUIRED_PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err());
-    fail_if_any_missing(programs.chain(REQUIRED_FILES.iter().filter(|(file, _)| !Path::new(file).exists())))
+    fail_if_any_missing(
+        programs.chain(REQUIRED_FILES.iter().filter(|(file, _)| !Path::new(file).exists())),
+    )
 }
 
-/// Raises the host's `vm.max_map_count` so that large programs can run in the machines. Returns a note for the user, or `None` if the limit
-/// is high enough or cannot be read.
+/// Raises the host's `vm.max_map_count` so that large programs can run in the machines. Returns a
+/// note for the user, or `None` if the limit is high enough or cannot be read.
 pub fn raise_max_map_count() -> Option<String> {
     raise_limit(Path::new(MAX_MAP_COUNT.0), MAX_MAP_COUNT.1)
 }
 
-/// Writes `required` to the file of `vm.max_map_count` if its value is lower. Returns a note about the change or about the failure, or
-/// `None` if the value is high enough or cannot be read.
+/// Writes `required` to the file of `vm.max_map_count` if its value is lower. Returns a note about
+/// the change or about the failure, or `None` if the value is high enough or cannot be read.
 fn raise_limit(sysctl_file: &Path, required: u64) -> Option<String> {
     let read_limit = || fs::read_to_string(sysctl_file).ok()?.trim().parse::<u64>().ok();
     let before = read_limit().filter(|found| *found < required)?;
@@ -74,32 +85,47 @@ fn raise_limit(sysctl_file: &Path, required: u64) -> Option<String> {
     Some(match write_error {
         None if read_limit() == Some(required) => {
             format!(
-                "raised vm.max_map_count of this machine from {before} to {required} until its next boot, for large processes on the nodes"
+                "raised vm.max_map_count of this machine from {before} to {required} until its \
+                 next boot, for large processes on the nodes"
             )
         }
-        _ => format!("processes larger than 256 MiB may hang on the nodes: run `sysctl vm.max_map_count={required}` on this machine"),
+        _ => format!(
+            "processes larger than 256 MiB may hang on the nodes: run `sysctl \
+             vm.max_map_count={required}` on this machine"
+        ),
     })
 }
 
 /// Checks that the processor is x86-64 and that the memory directory is not mounted with `noexec`.
 ///
-/// Either problem would kill a machine before its first message, and so would only show after the kernel, the image and the packages were
-/// built.
+/// Either problem would kill a machine before its first message, and so would only show after the
+/// kernel, the image and the packages were built.
 fn check_platform(architecture: &str, memory_dir: &Path, allows_exec: bool) -> Result<()> {
-    let unsupported = |reason: String, hint: String| Err(LabError::UnsupportedHost { reason, hint });
+    let unsupported =
+        |reason: String, hint: String| Err(LabError::UnsupportedHost { reason, hint });
     if architecture != "x86_64" {
-        return unsupported(format!("its CPU architecture is {architecture}"), "the virtual machines need x86-64".into());
+        return unsupported(
+            format!("its CPU architecture is {architecture}"),
+            "the virtual machines need x86-64".into(),
+        );
     }
     if !allows_exec {
         let shown_dir = memory_dir.display();
-        return unsupported(format!("{shown_dir} is mounted with noexec"), format!("mount -o remount,exec {shown_dir}"));
+        return unsupported(
+            format!("{shown_dir} is mounted with noexec"),
+            format!("mount -o remount,exec {shown_dir}"),
+        );
     }
     Ok(())
 }
 
-/// Fails with one error that lists all of `missing`, unless it is empty. Each item is a program or file with its Debian package.
-pub(super) fn fail_if_any_missing<'a>(missing: impl Iterator<Item = &'a (&'a str, &'a str)>) -> Result<()> {
-    let (missing, mut packages): (Vec<String>, Vec<String>) = missing.map(|(n, p)| ((*n).to_owned(), (*p).to_owned())).unzip();
+/// Fails with one error that lists all of `missing`, unless it is empty. Each item is a program or
+/// file with its Debian package.
+pub(super) fn fail_if_any_missing<'a>(
+    missing: impl Iterator<Item = &'a (&'a str, &'a str)>,
+) -> Result<()> {
+    let (missing, mut packages): (Vec<String>, Vec<String>) =
+        missing.map(|(n, p)| ((*n).to_owned(), (*p).to_owned())).unzip();
     if missing.is_empty() {
         return Ok(());
     }
@@ -108,7 +134,8 @@ pub(super) fn fail_if_any_missing<'a>(missing: impl Iterator<Item = &'a (&'a str
     Err(LabError::MissingPrerequisites { missing, packages })
 }
 
-/// Returns a warning if the host probably has too little free memory for the machines of `spec`. A machine that cannot get memory stops.
+/// Returns a warning if the host probably has too little free memory for the machines of `spec`. A
+/// machine that cannot get memory stops.
 pub fn low_memory_warning(spec: &LabSpec) -> Option<String> {
     let memory_dir = guest_memory_dir();
     // A file system without a size limit reports zero blocks.
@@ -116,15 +143,15 @@ pub fn low_memory_warning(spec: &LabSpec) -> Option<String> {
     memory_shortage_message(spec, &memory_dir, space.f_bavail.saturating_mul(space.f_frsize) >> 20)
 }
 
-/// Returns a warning if `free_mib` is less than three quarters of the machines' total memory. Machines that have worked for a while use
-/// about two thirds of theirs.
+/// Returns a warning if `free_mib` is less than three quarters of the machines' total memory.
+/// Machines that have worked for a while use about two thirds of theirs.
 fn memory_shortage_message(spec: &LabSpec, memory_dir: &Path, free_mib: u64) -> Option<String> {
     let total_mib: u64 = spec.nodes.iter().map(|n| u64::from(n.memory_mb)).sum();
     let memory_dir = memory_dir.display();
     (free_mib < total_mib / 4 * 3).then(|| {
         format!(
-            "the machines may use {total_mib} MiB of memory, but {memory_dir} has only {free_mib} MiB free: if it fills up, \
-         machines stop"
+            "the machines may use {total_mib} MiB of memory, but {memory_dir} has only {free_mib} \
+             MiB free: if it fills up, machines stop"
         )
     })
 }
@@ -160,19 +187,27 @@ mod tests {
     #[test]
     fn unsupported_platform_is_rejected() {
         let result_for = |processor, runs| {
-            check_platform(processor, Path::new(DEFAULT_MEMORY_DIR), runs).map_err(|e| format!("{e}; {}", e.hint().unwrap_or_default()))
+            check_platform(processor, Path::new(DEFAULT_MEMORY_DIR), runs)
+                .map_err(|e| format!("{e}; {}", e.hint().unwrap_or_default()))
         };
         assert_eq!(result_for("x86_64", true), Ok(()));
         assert!(result_for("aarch64", true).unwrap_err().contains("aarch64"));
-        assert!(result_for("x86_64", false).unwrap_err().contains("mount -o remount,exec /dev/shm"));
+        assert!(
+            result_for("x86_64", false).unwrap_err().contains("mount -o remount,exec /dev/shm")
+        );
     }
 
     #[test]
     fn missing_prerequisites_are_listed_without_duplicate_packages() {
         let result = fail_if_any_missing(
-            REQUIRED_PROGRAMS.iter().filter(|(name, _)| name.starts_with("ssh") || *name == "patchelf").chain(&REQUIRED_FILES[1..]),
+            REQUIRED_PROGRAMS
+                .iter()
+                .filter(|(name, _)| name.starts_with("ssh") || *name == "patchelf")
+                .chain(&REQUIRED_FILES[1..]),
         );
-        let Err(LabError::MissingPrerequisites { missing, packages }) = result else { panic!("{result:?}") };
+        let Err(LabError::MissingPrerequisites { missing, packages }) = result else {
+            panic!("{result:?}")
+        };
         assert_eq!(missing, ["patchelf", "ssh", "ssh-keygen", "/dev/net/tun"]);
         assert_eq!(packages, ["kmod", "openssh-client", "patchelf"]);
     }

@@ -53,7 +53,12 @@ impl HostCommand {
     pub fn new(program: &str) -> Self {
         let mut command = Command::new(program);
         command.env("LC_ALL", "C.UTF-8").process_group(0);
-        Self { command, command_line: program.to_owned(), input: Vec::new(), timeout: Duration::from_secs(30) }
+        Self {
+            command,
+            command_line: program.to_owned(),
+            input: Vec::new(),
+            timeout: Duration::from_secs(30),
+        }
     }
 
     pub fn arg(mut self, arg: impl AsRef<OsStr>) -> Self {
@@ -103,25 +108,35 @@ impl HostCommand {
         Err(LabError::CommandFailed { command: command_line, status, stderr: output.stderr_text() })
     }
 
-    /// Runs the program and returns its output regardless of the exit status. Fails if the program cannot be started or times out.
+    /// Runs the program and returns its output regardless of the exit status. Fails if the program
+    /// cannot be started or times out.
     pub fn output(mut self) -> Result<HostCommandOutput> {
         self.command.stdin(if self.input.is_empty() { Stdio::null() } else { Stdio::piped() });
         self.command.stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = self.command.spawn().map_err(LabError::io_context(self.command_line.clone()))?;
+        let mut child =
+            self.command.spawn().map_err(LabError::io_context(self.command_line.clone()))?;
         if let Some(mut stdin) = child.stdin.take() {
             let input = std::mem::take(&mut self.input);
             std::thread::spawn(move || stdin.write_all(&input));
         }
         let stdout = read_in_background(child.stdout.take());
         let stderr = read_in_background(child.stderr.take());
-        let status = wait_with_timeout(&mut child, self.timeout).map_err(LabError::io_context(self.command_line.clone()))?;
-        // A process that it left behind may keep the pipes open, so the wait for the output is limited.
-        let take = |from: mpsc::Receiver<Vec<u8>>| from.recv_timeout(Duration::from_secs(2)).unwrap_or_default();
+        let status = wait_with_timeout(&mut child, self.timeout)
+            .map_err(LabError::io_context(self.command_line.clone()))?;
+        // A process that it left behind may keep the pipes open, so the wait for the output is
+        // limited.
+        let take = |from: mpsc::Receiver<Vec<u8>>| {
+            from.recv_timeout(Duration::from_secs(2)).unwrap_or_default()
+        };
         let stdout = take(stdout);
         let stderr = take(stderr);
         let Some(status) = status else {
             let detail = String::from_utf8_lossy(&stderr).into_owned();
-            return Err(LabError::Timeout { what: self.command_line, seconds: self.timeout.as_secs(), detail });
+            return Err(LabError::Timeout {
+                what: self.command_line,
+                seconds: self.timeout.as_secs(),
+                detail,
+            });
         };
         Ok(HostCommandOutput { code: status.code(), signal: status.signal(), stdout, stderr })
     }
@@ -162,7 +177,12 @@ fn wait_with_timeout(child: &mut Child, timeout: Duration) -> std::io::Result<Op
 
 /// Runs a command inside the image tree at `root`, with a timeout of two minutes.
 pub(super) fn run_in_chroot(root: &Path, argv: &[&str]) -> Result<()> {
-    HostCommand::new("chroot").arg(root).args(argv).timeout(Duration::from_secs(120)).run().map(drop)
+    HostCommand::new("chroot")
+        .arg(root)
+        .args(argv)
+        .timeout(Duration::from_secs(120))
+        .run()
+        .map(drop)
 }
 
 #[cfg(test)]
@@ -189,7 +209,11 @@ mod tests {
     #[test]
     fn timeout_kills_the_program_and_its_children() {
         let begun = Instant::now();
-        let error = HostCommand::new("sh").args(["-c", "sleep 60 & sleep 60"]).timeout(Duration::from_millis(200)).run().unwrap_err();
+        let error = HostCommand::new("sh")
+            .args(["-c", "sleep 60 & sleep 60"])
+            .timeout(Duration::from_millis(200))
+            .run()
+            .unwrap_err();
         assert!(matches!(error, LabError::Timeout { .. }), "{error}");
         assert!(begun.elapsed() < Duration::from_secs(30));
     }

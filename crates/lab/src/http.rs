@@ -1,7 +1,8 @@
-//! A static file server with just enough HTTP/1.1 for apt and dnf: GET, HEAD, `If-Modified-Since` and persistent connections. The entry
-//! point is [`serve_directory`].
+//! A static file server with just enough HTTP/1.1 for apt and dnf: GET, HEAD, `If-Modified-Since`
+//! and persistent connections. The entry point is [`serve_directory`].
 //!
-//! It listens only inside the lab's network namespace and serves only the files below one directory.
+//! It listens only inside the lab's network namespace and serves only the files below one
+//! directory.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -57,14 +58,19 @@ fn handle_connection(stream: &TcpStream, root: &Path) -> io::Result<()> {
     }
 }
 
-/// Reads the request line and the headers, up to the empty line. Returns `None` if the client closed the connection between requests.
+/// Reads the request line and the headers, up to the empty line. Returns `None` if the client
+/// closed the connection between requests.
 fn read_request_head(reader: &mut impl BufRead) -> io::Result<Option<String>> {
     let mut head = String::new();
     let mut limited = reader.take(MAX_HEAD_BYTES);
     loop {
         let before = head.len();
         if limited.read_line(&mut head)? == 0 {
-            return if head.is_empty() { Ok(None) } else { Err(io::ErrorKind::UnexpectedEof.into()) };
+            return if head.is_empty() {
+                Ok(None)
+            } else {
+                Err(io::ErrorKind::UnexpectedEof.into())
+            };
         }
         if head[before..].trim_end().is_empty() {
             return Ok(Some(head));
@@ -89,11 +95,14 @@ impl FileRequest {
         let method = words.next()?.to_owned();
         let target = words.next()?.to_owned();
         let version = words.next()?;
-        let mut request = Self { method, target, keep_alive: version == "HTTP/1.1", if_modified_since: None };
+        let mut request =
+            Self { method, target, keep_alive: version == "HTTP/1.1", if_modified_since: None };
         for (name, value) in lines.filter_map(|l| l.split_once(':')) {
             let value = value.trim().to_owned();
             match name.to_ascii_lowercase().as_str() {
-                "connection" => request.keep_alive = request.keep_alive && !value.eq_ignore_ascii_case("close"),
+                "connection" => {
+                    request.keep_alive = request.keep_alive && !value.eq_ignore_ascii_case("close")
+                }
                 "if-modified-since" => request.if_modified_since = Some(value),
                 _ => {}
             }
@@ -107,13 +116,21 @@ impl FileRequest {
 }
 
 /// Sends the requested file or an error status. `request` is `None` for a malformed request.
-fn send_response(mut stream: &TcpStream, root: &Path, request: Option<&FileRequest>) -> io::Result<()> {
-    let Some(request) = request else { return send_empty_response(stream, "400 Bad Request", false) };
+fn send_response(
+    mut stream: &TcpStream,
+    root: &Path,
+    request: Option<&FileRequest>,
+) -> io::Result<()> {
+    let Some(request) = request else {
+        return send_empty_response(stream, "400 Bad Request", false);
+    };
     if !request.is_get_or_head() {
         return send_empty_response(stream, "405 Method Not Allowed", false);
     }
     let opened = resolve_target(root, &request.target).and_then(|p| File::open(p).ok());
-    let Some((file, meta)) = opened.and_then(|f| f.metadata().ok().map(|m| (f, m))).filter(|(_, m)| m.is_file()) else {
+    let Some((file, meta)) =
+        opened.and_then(|f| f.metadata().ok().map(|m| (f, m))).filter(|(_, m)| m.is_file())
+    else {
         return send_empty_response(stream, "404 Not Found", request.keep_alive);
     };
     let modified = format_http_date(meta.modified().unwrap_or(SystemTime::UNIX_EPOCH));
@@ -121,7 +138,11 @@ fn send_response(mut stream: &TcpStream, root: &Path, request: Option<&FileReque
         return send_empty_response(stream, "304 Not Modified", request.keep_alive);
     }
     let head = format!(
-        "HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\nContent-Length: {}\r\nLast-Modified: {modified}\r\n{}\r\n",
+        "HTTP/1.1 200 OK\r\n\
+         Content-Type: application/octet-stream\r\n\
+         Content-Length: {}\r\n\
+         Last-Modified: {modified}\r\n\
+         {}\r\n",
         meta.len(),
         connection_header(request.keep_alive)
     );
@@ -135,7 +156,9 @@ fn send_response(mut stream: &TcpStream, root: &Path, request: Option<&FileReque
 /// Sends a response that has a status but no body.
 fn send_empty_response(mut stream: &TcpStream, status: &str, keep_alive: bool) -> io::Result<()> {
     let length = if status.starts_with("304") { "" } else { "Content-Length: 0\r\n" };
-    stream.write_all(format!("HTTP/1.1 {status}\r\n{length}{}\r\n", connection_header(keep_alive)).as_bytes())
+    stream.write_all(
+        format!("HTTP/1.1 {status}\r\n{length}{}\r\n", connection_header(keep_alive)).as_bytes(),
+    )
 }
 
 /// Returns the `Connection` header line, including its line ending.
@@ -143,8 +166,8 @@ fn connection_header(keep_alive: bool) -> &'static str {
     if keep_alive { "Connection: keep-alive\r\n" } else { "Connection: close\r\n" }
 }
 
-/// Maps a request target to a path below `root`. Returns `None` if the target is malformed, does not exist or leads out of `root`, also
-/// through a symbolic link.
+/// Maps a request target to a path below `root`. Returns `None` if the target is malformed, does
+/// not exist or leads out of `root`, also through a symbolic link.
 fn resolve_target(root: &Path, target: &str) -> Option<PathBuf> {
     let path = target.split(['?', '#']).next()?.strip_prefix('/')?;
     let decoded = percent_decode(path)?;
@@ -156,7 +179,8 @@ fn resolve_target(root: &Path, target: &str) -> Option<PathBuf> {
     real.starts_with(root).then_some(real)
 }
 
-/// Decodes the `%XX` escapes of a URL path. Returns `None` for a malformed escape, an encoded NUL byte or invalid UTF-8.
+/// Decodes the `%XX` escapes of a URL path. Returns `None` for a malformed escape, an encoded NUL
+/// byte or invalid UTF-8.
 fn percent_decode(text: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.bytes();
@@ -190,7 +214,10 @@ mod tests {
         fs::write(root.join("a/file+1.deb"), "x").unwrap();
         fs::write(dir.path().join("secret"), "x").unwrap();
         std::os::unix::fs::symlink(dir.path().join("secret"), root.join("link")).unwrap();
-        assert_eq!(resolve_target(&root, "/a/file%2b1.deb?x=1").unwrap(), root.join("a/file+1.deb"));
+        assert_eq!(
+            resolve_target(&root, "/a/file%2b1.deb?x=1").unwrap(),
+            root.join("a/file+1.deb")
+        );
         for bad in [
             "/../secret",
             "/a/../../secret",
@@ -209,7 +236,10 @@ mod tests {
 
     #[test]
     fn dates_are_http_dates() {
-        assert_eq!(format_http_date(SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777)), "Sun, 06 Nov 1994 08:49:37 GMT");
+        assert_eq!(
+            format_http_date(SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777)),
+            "Sun, 06 Nov 1994 08:49:37 GMT"
+        );
     }
 
     /// Starts a server for `dir`, sends `requests` on one connection and returns all responses.
@@ -229,9 +259,15 @@ mod tests {
     fn a_connection_stays_open_over_several_requests() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("f"), "0123456789").unwrap();
-        let requests = "GET /f HTTP/1.1\r\nHost: x\r\n\r\nHEAD /f HTTP/1.1\r\n\r\nGET /none HTTP/1.1\r\n\r\nGET /f HTTP/1.1\r\nConnection: close\r\n\r\n";
+        let requests = "GET /f HTTP/1.1\r\n\
+                        Host: x\r\n\r\n\
+                        HEAD /f HTTP/1.1\r\n\r\n\
+                        GET /none HTTP/1.1\r\n\r\n\
+                        GET /f HTTP/1.1\r\n\
+                        Connection: close\r\n\r\n";
         let all = exchange_with_server(dir.path(), requests);
-        let statuses: Vec<&str> = all.match_indices("HTTP/1.1 ").map(|(i, _)| &all[i + 9..i + 12]).collect();
+        let statuses: Vec<&str> =
+            all.match_indices("HTTP/1.1 ").map(|(i, _)| &all[i + 9..i + 12]).collect();
         assert_eq!(statuses, ["200", "200", "404", "200"], "{all}");
         assert!(all.contains("0123456789HTTP/1.1") && all.ends_with("\r\n\r\n0123456789"), "{all}");
     }
@@ -240,9 +276,17 @@ mod tests {
     fn other_methods_are_refused_and_unchanged_files_not_sent() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("f"), "0").unwrap();
-        let date = format_http_date(fs::metadata(dir.path().join("f")).unwrap().modified().unwrap());
+        let date =
+            format_http_date(fs::metadata(dir.path().join("f")).unwrap().modified().unwrap());
         for (request, status) in [
-            (format!("GET /f HTTP/1.1\r\nIf-Modified-Since: {date}\r\nConnection: close\r\n\r\n"), "304"),
+            (
+                format!(
+                    "GET /f HTTP/1.1\r\n\
+                     If-Modified-Since: {date}\r\n\
+                     Connection: close\r\n\r\n"
+                ),
+                "304",
+            ),
             ("DELETE /f HTTP/1.1\r\n\r\n".to_owned(), "405"),
             ("nonsense\r\n\r\n".to_owned(), "400"),
         ] {

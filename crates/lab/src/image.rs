@@ -1,5 +1,5 @@
-//! Builds the disk image that all nodes boot from: a minimal Debian server with the modules of User-Mode Linux. The entry point is
-//! [`ensure_image`].
+//! Builds the disk image that all nodes boot from: a minimal Debian server with the modules of
+//! User-Mode Linux. The entry point is [`ensure_image`].
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -19,16 +19,20 @@ use super::selinux::{self, SelinuxPolicy};
 const BUILD_VERSION: &str = "1";
 /// The size of a node's root file system. The image file is sparse.
 const ROOT_FS_SIZE: &str = "4G";
-/// The packages of a plain Debian server or cloud image. Provisioning has to install everything else.
-const BASE_PACKAGES: &str = "systemd-sysv,udev,dbus,openssh-server,iproute2,iputils-ping,lvm2,kmod,procps,fdisk,ca-certificates,sudo,less,netbase,\
-    logrotate,cron,e2fsprogs,python3,curl";
+/// The packages of a plain Debian server or cloud image. Provisioning has to install everything
+/// else.
+const BASE_PACKAGES: &str = "systemd-sysv,udev,dbus,openssh-server,iproute2,iputils-ping,lvm2,kmod,procps,fdisk,ca-certificates,sudo,less,netbase,logrotate,cron,e2fsprogs,python3,curl";
 
 /// The files that are written into the image, as path, mode and content.
 const GUEST_FILES: &[(&str, u32, &str)] = &[
     ("usr/local/lib/lab-node", 0o755, include_str!("guest/lab-node")),
     ("etc/systemd/system/lab-node.service", 0o644, include_str!("guest/lab-node.service")),
     ("etc/systemd/system/ssh.service.d/lab.conf", 0o644, include_str!("guest/lab-ready.conf")),
-    ("etc/systemd/system/systemd-udev-trigger.service.d/lab.conf", 0o644, include_str!("guest/udev-trigger.conf")),
+    (
+        "etc/systemd/system/systemd-udev-trigger.service.d/lab.conf",
+        0o644,
+        include_str!("guest/udev-trigger.conf"),
+    ),
     ("etc/systemd/journald.conf.d/lab.conf", 0o644, include_str!("guest/journald.conf")),
     ("etc/systemd/system.conf.d/lab.conf", 0o644, include_str!("guest/system.conf")),
     ("etc/ssh/sshd_config.d/lab.conf", 0o644, include_str!("guest/sshd.conf")),
@@ -38,19 +42,28 @@ const GUEST_FILES: &[(&str, u32, &str)] = &[
     ("etc/machine-id", 0o444, ""),
 ];
 
-/// The systemd units that are masked because they only cost time here. A boot consists mostly of forks, which are expensive under User-Mode
-/// Linux.
-const MASKED_UNITS: &str = "getty@tty1.service getty.target systemd-networkd-wait-online.service systemd-timesyncd.service \
-    apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer e2scrub_reap.service fstrim.timer dpkg-db-backup.timer logrotate.timer \
-    systemd-random-seed.service systemd-update-utmp.service systemd-update-utmp-runlevel.service systemd-journal-flush.service \
-    lvm2-monitor.service systemd-pstore.service modprobe@configfs.service modprobe@dm_mod.service \
-    modprobe@fuse.service modprobe@loop.service modprobe@drm.service modprobe@efi_pstore.service dev-mqueue.mount dev-hugepages.mount \
-    sys-kernel-debug.mount sys-kernel-tracing.mount sys-kernel-config.mount sys-fs-fuse-connections.mount \
-    proc-sys-fs-binfmt_misc.automount systemd-sysusers.service systemd-remount-fs.service systemd-firstboot.service \
-    systemd-repart.service systemd-binfmt.service systemd-ask-password-console.path systemd-ask-password-wall.path \
-    systemd-machine-id-commit.service systemd-pcrphase.service systemd-pcrphase-sysinit.service";
+/// The systemd units that are masked because they only cost time here. A boot consists mostly of
+/// forks, which are expensive under User-Mode Linux.
+const MASKED_UNITS: &str = "getty@tty1.service getty.target systemd-networkd-wait-online.service \
+                            systemd-timesyncd.service apt-daily.timer apt-daily-upgrade.timer \
+                            e2scrub_all.timer e2scrub_reap.service fstrim.timer \
+                            dpkg-db-backup.timer logrotate.timer systemd-random-seed.service \
+                            systemd-update-utmp.service systemd-update-utmp-runlevel.service \
+                            systemd-journal-flush.service lvm2-monitor.service \
+                            systemd-pstore.service modprobe@configfs.service \
+                            modprobe@dm_mod.service modprobe@fuse.service modprobe@loop.service \
+                            modprobe@drm.service modprobe@efi_pstore.service dev-mqueue.mount \
+                            dev-hugepages.mount sys-kernel-debug.mount sys-kernel-tracing.mount \
+                            sys-kernel-config.mount sys-fs-fuse-connections.mount \
+                            proc-sys-fs-binfmt_misc.automount systemd-sysusers.service \
+                            systemd-remount-fs.service systemd-firstboot.service \
+                            systemd-repart.service systemd-binfmt.service \
+                            systemd-ask-password-console.path systemd-ask-password-wall.path \
+                            systemd-machine-id-commit.service systemd-pcrphase.service \
+                            systemd-pcrphase-sysinit.service";
 /// The systemd generators that are masked for the same reason.
-const MASKED_GENERATORS: &str = "cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup";
+const MASKED_GENERATORS: &str = "cryptsetup debug getty gpt-auto hibernate-resume integritysetup \
+                                 rc-local run system-update veritysetup";
 
 /// How the machines differ from a plain Debian server.
 #[derive(Debug, Clone)]
@@ -78,7 +91,8 @@ impl ImageVariant {
 #[derive(Debug, Clone)]
 pub struct DiskImage {
     pub disk: PathBuf,
-    /// A copy of the image's dpkg status file. The repository need not provide the packages listed there.
+    /// A copy of the image's dpkg status file. The repository need not provide the packages listed
+    /// there.
     pub dpkg_status: PathBuf,
 }
 
@@ -91,18 +105,40 @@ pub fn ensure_image(
     progress: ProgressCallback<'_>,
 ) -> Result<DiskImage> {
     let packages = variant.packages();
-    let files: String = GUEST_FILES.iter().map(|(path, mode, content)| format!("{path} {mode:o}\n{content}\n")).collect();
-    let mut definition =
-        vec![BUILD_VERSION, suite.codename(), &packages, MASKED_UNITS, MASKED_GENERATORS, ROOT_FS_SIZE, &kernel.id, &files];
-    definition.extend(variant.selinux.iter().flat_map(|policy| [policy.id(), selinux::LABEL_SCRIPT]));
-    let dir = cache.get_or_build("image", &definition, progress, |dir| build_image(dir, suite, variant, kernel, progress))?;
+    let files: String = GUEST_FILES
+        .iter()
+        .map(|(path, mode, content)| format!("{path} {mode:o}\n{content}\n"))
+        .collect();
+    let mut definition = vec![
+        BUILD_VERSION,
+        suite.codename(),
+        &packages,
+        MASKED_UNITS,
+        MASKED_GENERATORS,
+        ROOT_FS_SIZE,
+        &kernel.id,
+        &files,
+    ];
+    definition
+        .extend(variant.selinux.iter().flat_map(|policy| [policy.id(), selinux::LABEL_SCRIPT]));
+    let dir = cache.get_or_build("image", &definition, progress, |dir| {
+        build_image(dir, suite, variant, kernel, progress)
+    })?;
     Ok(DiskImage { disk: dir.join("disk.img"), dpkg_status: dir.join("status") })
 }
 
 /// Builds `disk.img` and a copy of its dpkg status file in `dir`.
-fn build_image(dir: &Path, suite: DebianSuite, variant: &ImageVariant, kernel: &UmlKernel, progress: ProgressCallback<'_>) -> Result<()> {
+fn build_image(
+    dir: &Path,
+    suite: DebianSuite,
+    variant: &ImageVariant,
+    kernel: &UmlKernel,
+    progress: ProgressCallback<'_>,
+) -> Result<()> {
     let root = dir.join("root");
-    run_with_progress(progress, "image: Debian base system", || bootstrap_debian(suite, variant, &root))?;
+    run_with_progress(progress, "image: Debian base system", || {
+        bootstrap_debian(suite, variant, &root)
+    })?;
     run_with_progress(progress, "image: kernel modules and settings", || {
         install_kernel_modules(&root, kernel)?;
         configure_guest(&root)?;
@@ -112,12 +148,26 @@ fn build_image(dir: &Path, suite: DebianSuite, variant: &ImageVariant, kernel: &
         if let Some(policy) = &variant.selinux {
             policy.apply_to_image(&root)?;
         }
-        fs::copy(root.join("var/lib/dpkg/status"), dir.join("status")).map(drop).map_err(LabError::io(dir))
+        fs::copy(root.join("var/lib/dpkg/status"), dir.join("status"))
+            .map(drop)
+            .map_err(LabError::io(dir))
     })?;
     run_with_progress(progress, "image: file system", || {
         let disk = dir.join("disk.img");
         HostCommand::new("mkfs.ext4")
-            .args(["-q", "-F", "-m", "0", "-N", "131072", "-J", "size=32", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-d"])
+            .args([
+                "-q",
+                "-F",
+                "-m",
+                "0",
+                "-N",
+                "131072",
+                "-J",
+                "size=32",
+                "-E",
+                "lazy_itable_init=0,lazy_journal_init=0",
+                "-d",
+            ])
             .arg(&root)
             .arg(&disk)
             .arg(ROOT_FS_SIZE)
@@ -130,10 +180,12 @@ fn build_image(dir: &Path, suite: DebianSuite, variant: &ImageVariant, kernel: &
 
 /// Installs Debian with the packages of `variant` into `root`, using mmdebstrap.
 ///
-/// mmdebstrap runs in mount and PID namespaces that end with this process, so a killed build leaves neither mounts nor processes behind.
+/// mmdebstrap runs in mount and PID namespaces that end with this process, so a killed build leaves
+/// neither mounts nor processes behind.
 fn bootstrap_debian(suite: DebianSuite, variant: &ImageVariant, root: &Path) -> Result<()> {
     let mut command = HostCommand::new("setpriv").args(["--pdeathsig", "KILL"]);
-    command = command.args(["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command =
+        command.args(["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     command = command.args(["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase"]);
     command = command.args([
         "--format=directory",
@@ -167,11 +219,14 @@ fn install_kernel_modules(root: &Path, kernel: &UmlKernel) -> Result<()> {
     run_in_chroot(root, &["depmod", &kernel.version])
 }
 
-/// Configures the image tree for the lab: adds the users and the lab's files, masks unneeded units, and removes the host name, the D-Bus
-/// machine id and the SSH host keys.
+/// Configures the image tree for the lab: adds the users and the lab's files, masks unneeded units,
+/// and removes the host name, the D-Bus machine id and the SSH host keys.
 fn configure_guest(root: &Path) -> Result<()> {
     run_in_chroot(root, &["useradd", "--create-home", "--shell", "/bin/bash", "admin"])?;
-    run_in_chroot(root, &["useradd", "--create-home", "--shell", "/bin/bash", "--gid", "users", "operator"])?;
+    run_in_chroot(
+        root,
+        &["useradd", "--create-home", "--shell", "/bin/bash", "--gid", "users", "operator"],
+    )?;
     HostCommand::new("chroot").arg(root).arg("chpasswd").stdin("operator:operator\n").run()?;
     for (path, mode, content) in GUEST_FILES {
         let path = root.join(path);
@@ -182,17 +237,24 @@ fn configure_guest(root: &Path) -> Result<()> {
         fs::set_permissions(&path, Permissions::from_mode(*mode)).map_err(LabError::io(&path))?;
     }
     let units = root.join("etc/systemd/system");
-    MASKED_UNITS.split_whitespace().try_for_each(|unit| replace_with_symlink("/dev/null", &units.join(unit)))?;
+    MASKED_UNITS
+        .split_whitespace()
+        .try_for_each(|unit| replace_with_symlink("/dev/null", &units.join(unit)))?;
     let generators = root.join("etc/systemd/system-generators");
     fs::create_dir_all(&generators).map_err(LabError::io(&generators))?;
-    MASKED_GENERATORS
-        .split_whitespace()
-        .try_for_each(|name| replace_with_symlink("/dev/null", &generators.join(format!("systemd-{name}-generator"))))?;
+    MASKED_GENERATORS.split_whitespace().try_for_each(|name| {
+        replace_with_symlink("/dev/null", &generators.join(format!("systemd-{name}-generator")))
+    })?;
     replace_with_symlink("/lib/systemd/system/multi-user.target", &units.join("default.target"))?;
     run_in_chroot(root, &["systemctl", "enable", "--quiet", "lab-node.service"])?;
     // dbus and logind start on demand. Each node gets its own name and host key.
     let wants = "lib/systemd/system/multi-user.target.wants";
-    for path in [&format!("{wants}/dbus.service"), &format!("{wants}/systemd-logind.service"), "var/lib/dbus/machine-id", "etc/hostname"] {
+    for path in [
+        &format!("{wants}/dbus.service"),
+        &format!("{wants}/systemd-logind.service"),
+        "var/lib/dbus/machine-id",
+        "etc/hostname",
+    ] {
         remove_file_if_exists(&root.join(path))?;
     }
     let ssh = root.join("etc/ssh");

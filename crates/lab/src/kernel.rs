@@ -1,9 +1,10 @@
-//! Provides the machines' kernel: User-Mode Linux from Debian's next release, or else from the stable one. The entry point is
-//! [`ensure_kernel`].
+//! Provides the machines' kernel: User-Mode Linux from Debian's next release, or else from the
+//! stable one. The entry point is [`ensure_kernel`].
 //!
-//! Since 6.16 it can confine guest processes with seccomp instead of ptrace. On the same host a process then costs half of what it does
-//! with bookworm's 6.1, and a third in a busy lab. The kernel is linked against a newer C library than an older host has, so that library
-//! is stored next to it.
+//! Since 6.16 it can confine guest processes with seccomp instead of ptrace. On the same host a
+//! process then costs half of what it does with bookworm's 6.1, and a third in a busy lab. The
+//! kernel is linked against a newer C library than an older host has, so that library is stored
+//! next to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,18 +18,21 @@ use super::progress::{LabEvent, ProgressCallback, run_with_progress};
 
 /// Part of the cache key. Increase it when the way the kernel is fetched changes.
 const BUILD_VERSION: &str = "1";
-/// The release with the fastest kernel. It is still in development, so its kernel may change or disappear at any time.
+/// The release with the fastest kernel. It is still in development, so its kernel may change or
+/// disappear at any time.
 const PREFERRED_SUITE: DebianSuite = DebianSuite::Forky;
 /// The stable release, whose kernel is slower and gets only fixes.
 const FALLBACK_SUITE: DebianSuite = DebianSuite::Trixie;
 const CACHE_KIND: &str = "kernel";
 const PACKAGES: [&str; 2] = ["user-mode-linux", "libc6"];
-/// The DRBD version that the machines must have. It is that of Debian 12, with which mfsctl is tested.
+/// The DRBD version that the machines must have. It is that of Debian 12, with which mfsctl is
+/// tested.
 const EXPECTED_DRBD_VERSION: &str = "8.4";
 const KERNEL_FILE: &str = "linux.uml";
 const LOADER_FILE: &str = "ld-linux-x86-64.so.2";
 const LIBC_FILE: &str = "libc.so.6";
-/// The library that `power.sh` preloads if it is beside the kernel. Adding it with patchelf would break the executable.
+/// The library that `power.sh` preloads if it is beside the kernel. Adding it with patchelf would
+/// break the executable.
 const XSAVE_PADDING_FILE: &str = "libxsave-padding.so";
 
 /// A User-Mode Linux executable with its modules.
@@ -39,27 +43,39 @@ pub struct UmlKernel {
     pub modules: PathBuf,
     /// The kernel version, which is also the name of the modules directory.
     pub version: String,
-    /// Distinguishes this kernel from others in the cache key of an image, which contains its modules.
+    /// Distinguishes this kernel from others in the cache key of an image, which contains its
+    /// modules.
     pub id: String,
 }
 
-/// Returns the kernel in `custom_dir` if one is given, otherwise the cached kernel, which is downloaded if necessary. A custom directory
-/// holds `linux.uml` and `modules/VERSION`.
-pub fn ensure_kernel(cache: &BuildCache, custom_dir: Option<&Path>, progress: ProgressCallback<'_>) -> Result<UmlKernel> {
+/// Returns the kernel in `custom_dir` if one is given, otherwise the cached kernel, which is
+/// downloaded if necessary. A custom directory holds `linux.uml` and `modules/VERSION`.
+pub fn ensure_kernel(
+    cache: &BuildCache,
+    custom_dir: Option<&Path>,
+    progress: ProgressCallback<'_>,
+) -> Result<UmlKernel> {
     if let Some(dir) = custom_dir {
-        let files = HostCommand::new("find").arg(dir.join("modules")).args(["-type", "f", "-printf", "%P %s %T@\\n"]).run()?.stdout_text();
+        let files = HostCommand::new("find")
+            .arg(dir.join("modules"))
+            .args(["-type", "f", "-printf", "%P %s %T@\\n"])
+            .run()?
+            .stdout_text();
         let mut files: Vec<&str> = files.lines().collect();
         files.sort_unstable();
         return inspect_kernel(dir, Some(&files.join("\n")));
     }
 
-    ensure_debian_kernel(cache, progress, |suite, dir, final_dir| download_kernel(suite, dir, final_dir, progress))
+    ensure_debian_kernel(cache, progress, |suite, dir, final_dir| {
+        download_kernel(suite, dir, final_dir, progress)
+    })
 }
 
-/// Returns the kernel of the preferred release, or that of the stable one if the former is unavailable or unsuitable. `download` has the
-/// parameters of [`download_kernel`].
+/// Returns the kernel of the preferred release, or that of the stable one if the former is
+/// unavailable or unsuitable. `download` has the parameters of [`download_kernel`].
 ///
-/// A cached fallback stays in use. Otherwise each new lab would repeat the failed download, and another kernel would need new images.
+/// A cached fallback stays in use. Otherwise each new lab would repeat the failed download, and
+/// another kernel would need new images.
 fn ensure_debian_kernel(
     cache: &BuildCache,
     progress: ProgressCallback<'_>,
@@ -69,16 +85,22 @@ fn ensure_debian_kernel(
     let definition_of = |suite: DebianSuite| [BUILD_VERSION, suite.codename(), &packages];
     let kernel_of = |suite: DebianSuite| {
         let definition = definition_of(suite);
-        // The executable refers to its loader by an absolute path, so the build must know the final directory.
+        // The executable refers to its loader by an absolute path, so the build must know the final
+        // directory.
         let final_dir = cache.entry_path(CACHE_KIND, &definition);
-        let dir = cache.get_or_build(CACHE_KIND, &definition, progress, |dir| download(suite, dir, &final_dir))?;
+        let dir = cache.get_or_build(CACHE_KIND, &definition, progress, |dir| {
+            download(suite, dir, &final_dir)
+        })?;
         inspect_kernel(&dir, None)
     };
 
     let fallback = definition_of(FALLBACK_SUITE);
-    if cache.contains(CACHE_KIND, &fallback) && !cache.contains(CACHE_KIND, &definition_of(PREFERRED_SUITE)) {
+    if cache.contains(CACHE_KIND, &fallback)
+        && !cache.contains(CACHE_KIND, &definition_of(PREFERRED_SUITE))
+    {
         progress(LabEvent::Note(&format!(
-            "using the slower kernel of Debian {FALLBACK_SUITE}; to try that of {PREFERRED_SUITE} again, delete {} while no lab exists",
+            "using the slower kernel of Debian {FALLBACK_SUITE}; to try that of {PREFERRED_SUITE} \
+             again, delete {} while no lab exists",
             cache.entry_path(CACHE_KIND, &fallback).display()
         )));
         return kernel_of(FALLBACK_SUITE);
@@ -86,28 +108,43 @@ fn ensure_debian_kernel(
 
     kernel_of(PREFERRED_SUITE).or_else(|error| {
         progress(LabEvent::Note(&format!(
-            "cannot use the kernel of Debian {PREFERRED_SUITE}, falling back to the slower one of {FALLBACK_SUITE}: {error}"
+            "cannot use the kernel of Debian {PREFERRED_SUITE}, falling back to the slower one of \
+             {FALLBACK_SUITE}: {error}"
         )));
         kernel_of(FALLBACK_SUITE)
     })
 }
 
-/// Queries the version of the kernel in `dir` and checks that its modules exist. `module_listing` becomes part of the id of a custom
-/// kernel.
+/// Queries the version of the kernel in `dir` and checks that its modules exist. `module_listing`
+/// becomes part of the id of a custom kernel.
 fn inspect_kernel(dir: &Path, module_listing: Option<&str>) -> Result<UmlKernel> {
     let program = dir.join(KERNEL_FILE);
-    let version = HostCommand::new(&program.to_string_lossy()).arg("--version").run()?.stdout_text().trim().to_owned();
+    let version = HostCommand::new(&program.to_string_lossy())
+        .arg("--version")
+        .run()?
+        .stdout_text()
+        .trim()
+        .to_owned();
     let modules = dir.join("modules").join(&version);
     if !modules.is_dir() {
-        return Err(LabError::BadFile { path: modules, reason: "the modules of that kernel are missing".into() });
+        return Err(LabError::BadFile {
+            path: modules,
+            reason: "the modules of that kernel are missing".into(),
+        });
     }
-    let id = module_listing.map_or_else(|| version.clone(), |module_listing| format!("{version} {module_listing}"));
+    let id = module_listing
+        .map_or_else(|| version.clone(), |module_listing| format!("{version} {module_listing}"));
     Ok(UmlKernel { program, modules, version, id })
 }
 
-/// Downloads the kernel, its modules and its C library into `dir`, and patches the executable to use that library once the directory has
-/// been renamed to `final_dir`.
-fn download_kernel(suite: DebianSuite, dir: &Path, final_dir: &Path, progress: ProgressCallback<'_>) -> Result<()> {
+/// Downloads the kernel, its modules and its C library into `dir`, and patches the executable to
+/// use that library once the directory has been renamed to `final_dir`.
+fn download_kernel(
+    suite: DebianSuite,
+    dir: &Path,
+    final_dir: &Path,
+    progress: ProgressCallback<'_>,
+) -> Result<()> {
     let work = dir.join("work");
     let tree = dir.join("work/tree");
     fs::create_dir_all(&tree).map_err(LabError::io(&tree))?;
@@ -128,7 +165,12 @@ fn download_kernel(suite: DebianSuite, dir: &Path, final_dir: &Path, progress: P
         apt(&["-qq", "download", PACKAGES[0], PACKAGES[1]])?;
         for entry in fs::read_dir(&work).map_err(LabError::io(&work))?.flatten() {
             if entry.path().extension().is_some_and(|e| e == "deb") {
-                HostCommand::new("dpkg-deb").arg("-x").arg(entry.path()).arg(&tree).timeout(Duration::from_secs(120)).run()?;
+                HostCommand::new("dpkg-deb")
+                    .arg("-x")
+                    .arg(entry.path())
+                    .arg(&tree)
+                    .timeout(Duration::from_secs(120))
+                    .run()?;
             }
         }
         let libraries = tree.join("usr/lib/x86_64-linux-gnu");
@@ -158,11 +200,14 @@ fn download_kernel(suite: DebianSuite, dir: &Path, final_dir: &Path, progress: P
     fs::remove_dir_all(&work).map_err(LabError::io(&work))
 }
 
-/// Compiles `xsave_padding.c` into `dir`. Without that library, the stable release's kernel cannot start any
-/// process on a processor with AMX.
+/// Compiles `xsave_padding.c` into `dir`. Without that library, the stable release's kernel cannot
+/// start any process on a processor with AMX.
 fn compile_xsave_padding(dir: &Path) -> Result<()> {
     if which::which("gcc").is_err() {
-        return Err(LabError::MissingPrerequisites { missing: vec!["gcc".into()], packages: vec!["gcc".into(), "libc6-dev".into()] });
+        return Err(LabError::MissingPrerequisites {
+            missing: vec!["gcc".into()],
+            packages: vec!["gcc".into(), "libc6-dev".into()],
+        });
     }
 
     // Symbols are bound at the start, because lazy binding needs much of a kernel stack.
@@ -177,13 +222,21 @@ fn compile_xsave_padding(dir: &Path) -> Result<()> {
 /// Checks that the kernel's DRBD module has the version that Debian 12 has.
 fn check_drbd_version(suite: DebianSuite, modules: &Path) -> Result<()> {
     let broken = |reason: String| LabError::BadFile { path: modules.to_owned(), reason };
-    let version = fs::read_dir(modules).map_err(LabError::io(modules))?.flatten().next().ok_or_else(|| broken("no modules".into()))?;
+    let version = fs::read_dir(modules)
+        .map_err(LabError::io(modules))?
+        .flatten()
+        .next()
+        .ok_or_else(|| broken("no modules".into()))?;
     let module = version.path().join("kernel/drivers/block/drbd/drbd.ko");
-    let drbd_version = HostCommand::new("modinfo").args(["-F", "version"]).arg(&module).run()?.stdout_text();
+    let drbd_version =
+        HostCommand::new("modinfo").args(["-F", "version"]).arg(&module).run()?.stdout_text();
     if drbd_version.starts_with(EXPECTED_DRBD_VERSION) {
         Ok(())
     } else {
-        Err(broken(format!("DRBD {} in Debian's {suite}, but {EXPECTED_DRBD_VERSION} is required", drbd_version.trim())))
+        Err(broken(format!(
+            "DRBD {} in Debian's {suite}, but {EXPECTED_DRBD_VERSION} is required",
+            drbd_version.trim()
+        )))
     }
 }
 
@@ -202,8 +255,13 @@ mod tests {
         FailsToRun,
     }
 
-    /// Fills `dir` as a download of `package` would. The kernel is a script, whose version is the name of its release.
-    fn download_fake_kernel(package: FakeKernelPackage, suite: DebianSuite, dir: &Path) -> Result<()> {
+    /// Fills `dir` as a download of `package` would. The kernel is a script, whose version is the
+    /// name of its release.
+    fn download_fake_kernel(
+        package: FakeKernelPackage,
+        suite: DebianSuite,
+        dir: &Path,
+    ) -> Result<()> {
         let modules = dir.join("modules");
         fs::create_dir_all(modules.join(suite.codename())).unwrap();
 
@@ -211,10 +269,16 @@ mod tests {
             FakeKernelPackage::Working => format!("#!/bin/sh\necho {suite}\n"),
             FakeKernelPackage::FailsToRun => "#!/bin/sh\nexit 127\n".to_owned(),
             FakeKernelPackage::WithoutDrbd => return check_drbd_version(suite, &modules),
-            FakeKernelPackage::Missing => return Err(LabError::BadFile { path: dir.to_owned(), reason: format!("no package in {suite}") }),
+            FakeKernelPackage::Missing => {
+                return Err(LabError::BadFile {
+                    path: dir.to_owned(),
+                    reason: format!("no package in {suite}"),
+                });
+            }
         };
 
-        // A program that this process had open for writing could not be run while another test forks.
+        // A program that this process had open for writing could not be run while another test
+        // forks.
         let source = dir.join("script");
         fs::write(&source, script).unwrap();
         HostCommand::new("install").arg(&source).arg(dir.join(KERNEL_FILE)).run().map(drop)
@@ -226,7 +290,11 @@ mod tests {
         notes: String,
     }
 
-    fn select_kernel(cache_dir: &Path, preferred: FakeKernelPackage, fallback: FakeKernelPackage) -> KernelWithNotes {
+    fn select_kernel(
+        cache_dir: &Path,
+        preferred: FakeKernelPackage,
+        fallback: FakeKernelPackage,
+    ) -> KernelWithNotes {
         let notes = Mutex::new(String::new());
         let collect_note = |event: LabEvent<'_>| {
             if let LabEvent::Note(note) = event {
@@ -234,9 +302,17 @@ mod tests {
             }
         };
 
-        let kernel = ensure_debian_kernel(&BuildCache::new(cache_dir.to_owned()), &collect_note, |suite, dir, _| {
-            download_fake_kernel(if suite == PREFERRED_SUITE { preferred } else { fallback }, suite, dir)
-        });
+        let kernel = ensure_debian_kernel(
+            &BuildCache::new(cache_dir.to_owned()),
+            &collect_note,
+            |suite, dir, _| {
+                download_fake_kernel(
+                    if suite == PREFERRED_SUITE { preferred } else { fallback },
+                    suite,
+                    dir,
+                )
+            },
+        );
         KernelWithNotes { kernel, notes: notes.into_inner().unwrap() }
     }
 
@@ -252,14 +328,23 @@ mod tests {
 
     #[test]
     fn the_stable_kernel_replaces_an_unusable_one_and_stays_in_use() {
-        for package in [FakeKernelPackage::Missing, FakeKernelPackage::WithoutDrbd, FakeKernelPackage::FailsToRun] {
+        for package in [
+            FakeKernelPackage::Missing,
+            FakeKernelPackage::WithoutDrbd,
+            FakeKernelPackage::FailsToRun,
+        ] {
             let cache = tempfile::tempdir().unwrap();
 
             let first = select_kernel(cache.path(), package, FakeKernelPackage::Working);
             assert_eq!(first.kernel.unwrap().version, "trixie", "{package:?}");
-            assert!(first.notes.contains("cannot use the kernel of Debian forky"), "{}", first.notes);
+            assert!(
+                first.notes.contains("cannot use the kernel of Debian forky"),
+                "{}",
+                first.notes
+            );
 
-            let second = select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Missing);
+            let second =
+                select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Missing);
             assert_eq!(second.kernel.unwrap().version, "trixie", "{package:?}");
             assert!(second.notes.contains("slower"), "{}", second.notes);
         }
@@ -269,10 +354,17 @@ mod tests {
     fn a_failure_of_both_releases_shows_both_causes_and_is_not_cached() {
         let cache = tempfile::tempdir().unwrap();
 
-        let selected = select_kernel(cache.path(), FakeKernelPackage::Missing, FakeKernelPackage::Missing);
+        let selected =
+            select_kernel(cache.path(), FakeKernelPackage::Missing, FakeKernelPackage::Missing);
         assert!(selected.notes.contains("no package in forky"), "{}", selected.notes);
         assert!(selected.kernel.unwrap_err().to_string().contains("no package in trixie"));
 
-        assert_eq!(select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Working).kernel.unwrap().version, "forky");
+        assert_eq!(
+            select_kernel(cache.path(), FakeKernelPackage::Working, FakeKernelPackage::Working)
+                .kernel
+                .unwrap()
+                .version,
+            "forky"
+        );
     }
 }

@@ -1,8 +1,10 @@
-//! Runs a whole cluster of virtual machines on one computer, under User-Mode Linux. Start with [`bring_up_lab`] and [`Lab`].
+//! Runs a whole cluster of virtual machines on one computer, under User-Mode Linux. Start with
+//! [`bring_up_lab`] and [`Lab`].
 //!
-//! The problems that matter in production (DRBD refusing an operation, a busy mount, a virtual IP on two nodes) only show on real kernels.
-//! A lab is a set of virtual machines in their own network namespace, which no traffic leaves. This crate does not parse inventories: it
-//! builds what a [`LabSpec`] describes.
+//! The problems that matter in production (DRBD refusing an operation, a busy mount, a virtual IP
+//! on two nodes) only show on real kernels. A lab is a set of virtual machines in their own network
+//! namespace, which no traffic leaves. This crate does not parse inventories: it builds what a
+//! [`LabSpec`] describes.
 
 mod cache;
 mod debian;
@@ -51,8 +53,9 @@ use rustix::fs::{FlockOperation, flock};
 pub use selinux::SelinuxPolicy;
 use serde::{Deserialize, Serialize};
 pub use spec::{
-    CHUNK_DISK_BYTES, InvalidLabName, LabDiskSpec, LabNodeSpec, LabSpec, MASTER_DISK_BYTES, MASTER_MEMORY_MIB, NODE_MEMORY_MIB,
-    highest_free_address, inventory_option, lab_up_command, validate_lab_name,
+    CHUNK_DISK_BYTES, InvalidLabName, LabDiskSpec, LabNodeSpec, LabSpec, MASTER_DISK_BYTES,
+    MASTER_MEMORY_MIB, NODE_MEMORY_MIB, highest_free_address, inventory_option, lab_up_command,
+    validate_lab_name,
 };
 pub use up::{LabUpOptions, LabUpOutcome, bring_up_lab};
 
@@ -61,13 +64,15 @@ pub use up::{LabUpOptions, LabUpOutcome, bring_up_lab};
 pub struct LabDirs {
     /// Holds the kernel, the images and the packages. It may be deleted when no lab exists.
     pub cache: PathBuf,
-    /// Holds one directory for each lab, with its disks, keys and records. It is not under `/run`, where the disks would occupy memory.
+    /// Holds one directory for each lab, with its disks, keys and records. It is not under `/run`,
+    /// where the disks would occupy memory.
     pub state: PathBuf,
 }
 
 impl LabDirs {
-    /// Reads the directories from `MFSCTL_LAB_CACHE` and `MFSCTL_LAB_STATE`. The cache defaults to `$XDG_CACHE_HOME/mfsctl` or else
-    /// `/var/cache/mfsctl`, and the state to `/var/lib/mfsctl/lab`.
+    /// Reads the directories from `MFSCTL_LAB_CACHE` and `MFSCTL_LAB_STATE`. The cache defaults to
+    /// `$XDG_CACHE_HOME/mfsctl` or else `/var/cache/mfsctl`, and the state to
+    /// `/var/lib/mfsctl/lab`.
     pub fn from_env() -> Self {
         let path = |name: &str| std::env::var_os(name).filter(|v| !v.is_empty()).map(PathBuf::from);
         Self {
@@ -91,8 +96,15 @@ impl LabDirs {
         }
         let entries = entries.into_iter().flatten().flatten();
         // A lab that only root can read still counts.
-        let is_lab = |path: PathBuf| path.join(RECORD_FILE).try_exists().unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied);
-        let mut names: Vec<String> = entries.filter(|e| is_lab(e.path())).filter_map(|e| e.file_name().into_string().ok()).collect();
+        let is_lab = |path: PathBuf| {
+            path.join(RECORD_FILE)
+                .try_exists()
+                .unwrap_or_else(|e| e.kind() == ErrorKind::PermissionDenied)
+        };
+        let mut names: Vec<String> = entries
+            .filter(|e| is_lab(e.path()))
+            .filter_map(|e| e.file_name().into_string().ok())
+            .collect();
         names.sort();
         Ok(names)
     }
@@ -105,7 +117,8 @@ const RECORD_FILE: &str = "lab.json";
 struct LabRecord {
     spec: LabSpec,
     image: PathBuf,
-    /// The executable of the machines' kernel. It is empty for a lab of an older mfsctl, which must be recreated.
+    /// The executable of the machines' kernel. It is empty for a lab of an older mfsctl, which must
+    /// be recreated.
     #[serde(default)]
     kernel: PathBuf,
     repository: PathBuf,
@@ -149,15 +162,21 @@ pub struct Lab {
 impl Lab {
     /// Loads the named lab from its record. Does not start it.
     pub fn open(dirs: &LabDirs, name: &str) -> Result<Self> {
-        validate_lab_name(name).map_err(|fault| LabError::InvalidSpec { name: name.into(), problems: vec![fault.to_string()] })?;
+        validate_lab_name(name).map_err(|fault| LabError::InvalidSpec {
+            name: name.into(),
+            problems: vec![fault.to_string()],
+        })?;
         let dir = dirs.lab_dir(name);
         let path = dir.join(RECORD_FILE);
         let text = match fs::read(&path) {
-            Err(e) if e.kind() == ErrorKind::NotFound => return Err(LabError::LabNotFound { name: name.into(), path: dir }),
+            Err(e) if e.kind() == ErrorKind::NotFound => {
+                return Err(LabError::LabNotFound { name: name.into(), path: dir });
+            }
             Err(e) if e.kind() == ErrorKind::PermissionDenied => return Err(LabError::NotRoot),
             other => other.map_err(LabError::io(&path))?,
         };
-        let record = serde_json::from_slice(&text).map_err(|e| LabError::BadFile { path, reason: e.to_string() })?;
+        let record = serde_json::from_slice(&text)
+            .map_err(|e| LabError::BadFile { path, reason: e.to_string() })?;
         Ok(Self { dirs: dirs.clone(), dir, record })
     }
 
@@ -169,8 +188,8 @@ impl Lab {
         self.record.suite
     }
 
-    /// Returns whether the machines imitate long-used servers (`--lived-in`). Root's login may then print a greeting and use a shell other
-    /// than `sh`.
+    /// Returns whether the machines imitate long-used servers (`--lived-in`). Root's login may then
+    /// print a greeting and use a shell other than `sh`.
     pub fn is_lived_in(&self) -> bool {
         self.record.lived_in
     }
@@ -179,7 +198,8 @@ impl Lab {
         &self.dir
     }
 
-    /// Returns the path of the inventory from which the lab was created. [`overlay_path`] has the settings that go on top of it.
+    /// Returns the path of the inventory from which the lab was created. [`overlay_path`] has the
+    /// settings that go on top of it.
     pub fn inventory_file(&self) -> PathBuf {
         inventory::resolve_inventory_path(&self.dir)
     }
@@ -194,13 +214,21 @@ impl Lab {
         self.record.spec.node(name).ok_or_else(|| LabError::NodeNotFound {
             lab: self.record.spec.name.clone(),
             node: name.into(),
-            known: self.record.spec.nodes.iter().map(|n| n.name.as_str()).collect::<Vec<_>>().join(", "),
+            known: self
+                .record
+                .spec
+                .nodes
+                .iter()
+                .map(|n| n.name.as_str())
+                .collect::<Vec<_>>()
+                .join(", "),
         })
     }
 
     /// Returns the handle to a node's virtual machine.
     fn machine<'a>(&'a self, node: &'a LabNodeSpec) -> VirtualMachine<'a> {
-        VirtualMachine::new(&self.record.spec, node, &self.dir).with_selinux(self.record.selinux_policy.is_some())
+        VirtualMachine::new(&self.record.spec, node, &self.dir)
+            .with_selinux(self.record.selinux_policy.is_some())
     }
 
     /// Returns the current power and network status of every node.
@@ -215,7 +243,9 @@ impl Lab {
             cut_from: faults
                 .pairs
                 .iter()
-                .filter_map(|(a, b)| if *a == node.name { Some(b) } else { (*b == node.name).then_some(a) })
+                .filter_map(
+                    |(a, b)| if *a == node.name { Some(b) } else { (*b == node.name).then_some(a) },
+                )
                 .cloned()
                 .collect(),
         };
@@ -227,15 +257,27 @@ impl Lab {
         Ok(self.machine(self.node_spec(node)?).console_log_path())
     }
 
-    /// Simulates a power cut of a node. Returns the number of host processes killed, which is 0 if the node was off.
+    /// Simulates a power cut of a node. Returns the number of host processes killed, which is 0 if
+    /// the node was off.
     pub fn cut_power(&self, node: &str) -> Result<usize> {
-        let _lock = lock_lab(&self.dirs, &self.record.spec.name, FlockOperation::LockShared, &ignore_progress)?;
+        let _lock = lock_lab(
+            &self.dirs,
+            &self.record.spec.name,
+            FlockOperation::LockShared,
+            &ignore_progress,
+        )?;
         self.machine(self.node_spec(node)?).cut_power()
     }
 
-    /// Powers a node on with its existing disks and waits until its SSH server is ready. Returns `false` if it was already running.
+    /// Powers a node on with its existing disks and waits until its SSH server is ready. Returns
+    /// `false` if it was already running.
     pub fn boot(&self, node: &str) -> Result<bool> {
-        let _lock = lock_lab(&self.dirs, &self.record.spec.name, FlockOperation::LockShared, &ignore_progress)?;
+        let _lock = lock_lab(
+            &self.dirs,
+            &self.record.spec.name,
+            FlockOperation::LockShared,
+            &ignore_progress,
+        )?;
         let machine = self.machine(self.node_spec(node)?);
         if machine.running_leader().is_some() {
             return Ok(false);
@@ -248,7 +290,8 @@ impl Lab {
         Ok(true)
     }
 
-    /// Reboots a node cleanly with `systemctl reboot` and waits until its SSH server is ready again.
+    /// Reboots a node cleanly with `systemctl reboot` and waits until its SSH server is ready
+    /// again.
     pub fn reboot(&self, node: &str) -> Result<()> {
         let machine = self.machine(self.node_spec(node)?);
         let before = machine.boot_count();
@@ -258,15 +301,31 @@ impl Lab {
     }
 }
 
-/// Locks a lab against changes by other processes until the returned file is dropped. Powering a node on or off takes a shared lock; `up`,
-/// `down` and network faults take an exclusive one.
-fn lock_lab(dirs: &LabDirs, name: &str, operation: FlockOperation, progress: ProgressCallback<'_>) -> Result<File> {
+/// Locks a lab against changes by other processes until the returned file is dropped. Powering a
+/// node on or off takes a shared lock; `up`, `down` and network faults take an exclusive one.
+fn lock_lab(
+    dirs: &LabDirs,
+    name: &str,
+    operation: FlockOperation,
+    progress: ProgressCallback<'_>,
+) -> Result<File> {
     fs::create_dir_all(&dirs.state).map_err(LabError::io(&dirs.state))?;
-    acquire_file_lock(&dirs.state.join(format!(".{name}.lock")), operation, &format!("another mfsctl is changing lab {name}"), progress)
+    acquire_file_lock(
+        &dirs.state.join(format!(".{name}.lock")),
+        operation,
+        &format!("another mfsctl is changing lab {name}"),
+        progress,
+    )
 }
 
-/// Locks the file at `path` until the returned file is dropped. If another process holds the lock, reports `busy_message` and waits.
-fn acquire_file_lock(path: &Path, operation: FlockOperation, busy_message: &str, progress: ProgressCallback<'_>) -> Result<File> {
+/// Locks the file at `path` until the returned file is dropped. If another process holds the lock,
+/// reports `busy_message` and waits.
+fn acquire_file_lock(
+    path: &Path,
+    operation: FlockOperation,
+    busy_message: &str,
+    progress: ProgressCallback<'_>,
+) -> Result<File> {
     let file = File::create(path).map_err(LabError::io(path))?;
     let non_blocking = match operation {
         FlockOperation::LockShared => FlockOperation::NonBlockingLockShared,
@@ -274,7 +333,8 @@ fn acquire_file_lock(path: &Path, operation: FlockOperation, busy_message: &str,
     };
     if flock(&file, non_blocking).is_err() {
         progress(LabEvent::Note(&format!("{busy_message}: waiting for it")));
-        flock(&file, operation).map_err(|e| LabError::Io { what: path.display().to_string(), source: e.into() })?;
+        flock(&file, operation)
+            .map_err(|e| LabError::Io { what: path.display().to_string(), source: e.into() })?;
     }
     Ok(file)
 }
@@ -285,15 +345,21 @@ mod tests {
 
     use super::*;
 
-    /// The other lock is released as soon as the wait is reported, so this test would hang without the report.
+    /// The other lock is released as soon as the wait is reported, so this test would hang without
+    /// the report.
     #[test]
     fn a_wait_for_another_mfsctl_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         let dirs = LabDirs { cache: dir.path().into(), state: dir.path().into() };
         for operation in [FlockOperation::LockShared, FlockOperation::LockExclusive] {
-            let other = Mutex::new(Some(lock_lab(&dirs, "twin", FlockOperation::LockExclusive, &ignore_progress).unwrap()));
+            let other = Mutex::new(Some(
+                lock_lab(&dirs, "twin", FlockOperation::LockExclusive, &ignore_progress).unwrap(),
+            ));
             let on_event = |event: LabEvent<'_>| {
-                assert_eq!(event, LabEvent::Note("another mfsctl is changing lab twin: waiting for it"));
+                assert_eq!(
+                    event,
+                    LabEvent::Note("another mfsctl is changing lab twin: waiting for it")
+                );
                 *other.lock().unwrap() = None;
             };
             lock_lab(&dirs, "twin", operation, &on_event).unwrap();

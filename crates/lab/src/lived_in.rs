@@ -1,8 +1,9 @@
-//! Gives machines the quirks of long-used servers (`--lived-in`), as an alternative to freshly installed ones. The entry point is
-//! [`apply_quirks`].
+//! Gives machines the quirks of long-used servers (`--lived-in`), as an alternative to freshly
+//! installed ones. The entry point is [`apply_quirks`].
 //!
-//! The quirks are login greetings and a umask, other shells, a German locale, fully qualified host names, comments in a legacy encoding,
-//! disks with leftover data, a disk behind device mapper, cloud-init, and another cluster's keepalived with the same router id.
+//! The quirks are login greetings and a umask, other shells, a German locale, fully qualified host
+//! names, comments in a legacy encoding, disks with leftover data, a disk behind device mapper,
+//! cloud-init, and another cluster's keepalived with the same router id.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +22,8 @@ pub const TRANSLATION_FILES: &str = "/usr/share/locale/de/*";
 const QUIRKS_SCRIPT: &str = include_str!("guest/lived-in");
 const DEVICE_MAPPER_PREFIX: &str = "/dev/mapper/";
 
-/// Rejects disks under `/dev/mapper/` unless the lab is lived-in, because only such machines can provide them.
+/// Rejects disks under `/dev/mapper/` unless the lab is lived-in, because only such machines can
+/// provide them.
 pub(super) fn check_mapper_disks(spec: &LabSpec, lived_in: bool) -> Result<()> {
     let mapped = |n: &LabNodeSpec| {
         n.disks
@@ -30,21 +32,29 @@ pub(super) fn check_mapper_disks(spec: &LabSpec, lived_in: bool) -> Result<()> {
             .then(|| format!("{}: a disk in {DEVICE_MAPPER_PREFIX} needs --lived-in", n.name))
     };
     let problems: Vec<String> = spec.nodes.iter().filter_map(mapped).collect();
-    if lived_in || problems.is_empty() { Ok(()) } else { Err(LabError::InvalidSpec { name: spec.name.clone(), problems }) }
+    if lived_in || problems.is_empty() {
+        Ok(())
+    } else {
+        Err(LabError::InvalidSpec { name: spec.name.clone(), problems })
+    }
 }
 
 /// Sets the German locale and disables cloud-init in the image tree at `root`.
 pub(super) fn prepare_image(root: &Path) -> Result<()> {
     run_in_chroot(root, &["localedef", "-i", "de_DE", "-f", "UTF-8", LOCALE])?;
     // The guest script enables cloud-init on the machines that should have it.
-    for (path, text) in [("etc/default/locale", format!("LANG={LOCALE}\n")), ("etc/cloud/cloud-init.disabled", String::new())] {
+    for (path, text) in [
+        ("etc/default/locale", format!("LANG={LOCALE}\n")),
+        ("etc/cloud/cloud-init.disabled", String::new()),
+    ] {
         let path = root.join(path);
         fs::write(&path, text).map_err(LabError::io(&path))?;
     }
     Ok(())
 }
 
-/// Applies each node's quirks over SSH, in parallel. A marker file makes later calls skip the nodes that are done.
+/// Applies each node's quirks over SSH, in parallel. A marker file makes later calls skip the nodes
+/// that are done.
 pub(super) fn apply_quirks(lab: &Lab) -> Result<()> {
     let apply_to_node = |node: &LabNodeSpec| -> Result<()> {
         let marker = lab.dir.join("nodes").join(&node.name).join("lived-in");
@@ -52,28 +62,44 @@ pub(super) fn apply_quirks(lab: &Lab) -> Result<()> {
             return Ok(());
         }
         let quirks = node_quirks(&lab.record.spec, node);
-        let argv: Vec<&str> = ["sh", "-s", "--"].into_iter().chain(quirks.iter().map(String::as_str)).collect();
+        let argv: Vec<&str> =
+            ["sh", "-s", "--"].into_iter().chain(quirks.iter().map(String::as_str)).collect();
         lab.run_as_root(&node.name, &argv, QUIRKS_SCRIPT, Duration::from_secs(300))?;
         fs::write(&marker, "").map_err(LabError::io(&marker))
     };
     let apply_to_node = &apply_to_node;
     std::thread::scope(|scope| {
-        let threads: Vec<_> = lab.record.spec.nodes.iter().map(|node| scope.spawn(move || apply_to_node(node))).collect();
-        threads.into_iter().try_for_each(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        let threads: Vec<_> = lab
+            .record
+            .spec
+            .nodes
+            .iter()
+            .map(|node| scope.spawn(move || apply_to_node(node)))
+            .collect();
+        threads
+            .into_iter()
+            .try_for_each(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }
 
 /// Returns the quirks of one node, as arguments for the guest script.
 ///
-/// Every quirk appears on some machine, and no machine has all of them. Masters keep their short host names, which DRBD needs. Root's shell
-/// is fish on the second master and tcsh on the first node that is not a master.
+/// Every quirk appears on some machine, and no machine has all of them. Masters keep their short
+/// host names, which DRBD needs. Root's shell is fish on the second master and tcsh on the first
+/// node that is not a master.
 fn node_quirks(spec: &LabSpec, node: &LabNodeSpec) -> Vec<String> {
-    let same_role: Vec<&str> = spec.nodes.iter().filter(|n| n.is_master() == node.is_master()).map(|n| n.name.as_str()).collect();
+    let same_role: Vec<&str> = spec
+        .nodes
+        .iter()
+        .filter(|n| n.is_master() == node.is_master())
+        .map(|n| n.name.as_str())
+        .collect();
     let index = same_role.iter().position(|n| *n == node.name).unwrap_or_default();
     let last = index + 1 == same_role.len();
     let diskless = node.disks.is_empty();
-    let mapped =
-        node.disks.iter().zip('b'..).find_map(|(d, c)| Some(format!("mapper=ubd{c}:{}", d.device.strip_prefix(DEVICE_MAPPER_PREFIX)?)));
+    let mapped = node.disks.iter().zip('b'..).find_map(|(d, c)| {
+        Some(format!("mapper=ubd{c}:{}", d.device.strip_prefix(DEVICE_MAPPER_PREFIX)?))
+    });
     let master = node.is_master();
     let quirks = [
         ("leftovers", !diskless && mapped.is_none()),
@@ -83,7 +109,12 @@ fn node_quirks(spec: &LabSpec, node: &LabNodeSpec) -> Vec<String> {
         ("cloud-init", !master && index == 1),
         ("neighbour", !master && diskless && last),
     ];
-    quirks.into_iter().filter(|(_, has)| *has).map(|(habit, _)| habit.to_owned()).chain(mapped).collect()
+    quirks
+        .into_iter()
+        .filter(|(_, has)| *has)
+        .map(|(habit, _)| habit.to_owned())
+        .chain(mapped)
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Manages a lab's network: a namespace with one bridge, a tap for each node and no route to the outside. Start with [`create_network`] and
-//! [`apply_network_faults`].
+//! Manages a lab's network: a namespace with one bridge, a tap for each node and no route to the
+//! outside. Start with [`create_network`] and [`apply_network_faults`].
 //!
-//! A node is disconnected by taking its tap off the bridge. Two nodes are disconnected from each other by bridge rules that drop the
-//! traffic between them.
+//! A node is disconnected by taking its tap off the bridge. Two nodes are disconnected from each
+//! other by bridge rules that drop the traffic between them.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,12 +15,14 @@ use super::spec::LabSpec;
 pub const BRIDGE: &str = "br0";
 const NFT_TABLE: &str = "mfslab";
 
-/// Returns the name of the tap of the node with this address. It is unique for each address and fits the kernel's limit of 15 characters.
+/// Returns the name of the tap of the node with this address. It is unique for each address and
+/// fits the kernel's limit of 15 characters.
 pub fn tap_name(address: Ipv4Addr) -> String {
     format!("tap{:08x}", u32::from(address))
 }
 
-/// Derives a node's locally administered MAC address from its IP address, so that it is the same at every boot.
+/// Derives a node's locally administered MAC address from its IP address, so that it is the same at
+/// every boot.
 pub fn mac_address(address: Ipv4Addr) -> String {
     let [a, b, c, d] = address.octets();
     format!("02:6d:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
@@ -40,12 +42,23 @@ pub fn create_network(spec: &LabSpec) -> Result<()> {
         remove_network(&spec.name)?;
         HostCommand::new("ip").args(["netns", "add", &name]).run()?;
     }
-    let present = HostCommand::new("ip").args(["-n", &name, "-o", "link", "show"]).run()?.stdout_text();
-    let has_link = |link: &str| present.lines().any(|l| l.split(": ").nth(1).is_some_and(|n| n.split('@').next() == Some(link)));
+    let present =
+        HostCommand::new("ip").args(["-n", &name, "-o", "link", "show"]).run()?.stdout_text();
+    let has_link = |link: &str| {
+        present
+            .lines()
+            .any(|l| l.split(": ").nth(1).is_some_and(|n| n.split('@').next() == Some(link)))
+    };
     let mut batch = String::new();
     if !has_link(BRIDGE) {
-        batch += &format!("link set lo up\nlink add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0\n");
-        batch += &format!("addr add {}/{} dev {BRIDGE}\nlink set {BRIDGE} up\n", spec.gateway, spec.prefix);
+        batch += &format!(
+            "link set lo up\n\
+             link add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0\n"
+        );
+        batch += &format!(
+            "addr add {}/{} dev {BRIDGE}\nlink set {BRIDGE} up\n",
+            spec.gateway, spec.prefix
+        );
     }
     for tap in spec.nodes.iter().map(|n| tap_name(n.address)).filter(|t| !has_link(t)) {
         batch += &format!("tuntap add dev {tap} mode tap\nlink set {tap} master {BRIDGE} up\n");
@@ -87,36 +100,54 @@ impl NetworkFaults {
     }
 }
 
-/// Makes the running network match `faults`: replaces the bridge rules in one transaction, and attaches or detaches each tap.
+/// Makes the running network match `faults`: replaces the bridge rules in one transaction, and
+/// attaches or detaches each tap.
 pub fn apply_network_faults(spec: &LabSpec, faults: &NetworkFaults) -> Result<()> {
     let name = namespace::namespace_name(&spec.name);
     let path = namespace::namespace_path(&spec.name);
     let rules = render_nft_ruleset(spec, faults);
-    namespace::run_in_namespace(&path, || HostCommand::new("nft").args(["-f", "-"]).stdin(rules).run())?;
-    HostCommand::new("ip").args(["-n", &name, "-batch", "-"]).stdin(render_link_commands(spec, faults)).run().map(drop)
+    namespace::run_in_namespace(&path, || {
+        HostCommand::new("nft").args(["-f", "-"]).stdin(rules).run()
+    })?;
+    HostCommand::new("ip")
+        .args(["-n", &name, "-batch", "-"])
+        .stdin(render_link_commands(spec, faults))
+        .run()
+        .map(drop)
 }
 
-/// Renders the `ip -batch` commands that attach each node's tap to the bridge, or detach it if the node is disconnected.
+/// Renders the `ip -batch` commands that attach each node's tap to the bridge, or detach it if the
+/// node is disconnected.
 fn render_link_commands(spec: &LabSpec, faults: &NetworkFaults) -> String {
     let line = |node: &super::spec::LabNodeSpec| {
-        let attachment = if faults.nodes.contains(&node.name) { "nomaster".into() } else { format!("master {BRIDGE}") };
+        let attachment = if faults.nodes.contains(&node.name) {
+            "nomaster".into()
+        } else {
+            format!("master {BRIDGE}")
+        };
         format!("link set {} {attachment}\n", tap_name(node.address))
     };
     spec.nodes.iter().map(line).collect()
 }
 
-/// Renders the nftables script that replaces the lab's table with rules that drop the traffic between disconnected pairs.
+/// Renders the nftables script that replaces the lab's table with rules that drop the traffic
+/// between disconnected pairs.
 fn render_nft_ruleset(spec: &LabSpec, faults: &NetworkFaults) -> String {
     let mut text = format!("add table bridge {NFT_TABLE}\ndelete table bridge {NFT_TABLE}\n");
     if faults.pairs.is_empty() {
         return text;
     }
-    text += &format!("table bridge {NFT_TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; policy accept;\n");
+    text += &format!(
+        "table bridge {NFT_TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; \
+         policy accept;\n"
+    );
     for (a, b) in &faults.pairs {
         if let (Some(a), Some(b)) = (spec.node(a), spec.node(b)) {
             let a = tap_name(a.address);
             let b = tap_name(b.address);
-            text += &format!("  iifname \"{a}\" oifname \"{b}\" drop\n  iifname \"{b}\" oifname \"{a}\" drop\n");
+            text += &format!(
+                "  iifname \"{a}\" oifname \"{b}\" drop\n  iifname \"{b}\" oifname \"{a}\" drop\n"
+            );
         }
     }
     text + " }\n}\n"
@@ -145,7 +176,11 @@ mod tests {
         assert!(rules.contains("iifname \"tapac100029\" oifname \"tapac10002a\" drop"), "{rules}");
         assert!(rules.contains("iifname \"tapac10002a\" oifname \"tapac100029\" drop"), "{rules}");
         let links = render_link_commands(&spec, &faults);
-        assert!(links.contains("link set tapac10002b nomaster\n") && links.contains("link set tapac100029 master br0\n"), "{links}");
+        assert!(
+            links.contains("link set tapac10002b nomaster\n")
+                && links.contains("link set tapac100029 master br0\n"),
+            "{links}"
+        );
     }
 
     #[test]

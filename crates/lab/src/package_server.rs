@@ -1,5 +1,5 @@
-//! Manages the process that serves packages to the nodes. It belongs to one lab and is stopped with it. The entry point is
-//! [`ensure_package_server`].
+//! Manages the process that serves packages to the nodes. It belongs to one lab and is stopped with
+//! it. The entry point is [`ensure_package_server`].
 
 use std::fs::OpenOptions;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -16,17 +16,23 @@ pub const PACKAGE_SERVER_PORT: u16 = 8080;
 
 /// Returns the filter that finds the package server of the lab in `dir`.
 pub(super) fn package_server_filter(dir: &Path) -> ProcessFilter {
-    ProcessFilter { program_prefix: "mfsctl".into(), argument_prefix: format!("--lab={}", dir.display()), leader: None }
+    ProcessFilter {
+        program_prefix: "mfsctl".into(),
+        argument_prefix: format!("--lab={}", dir.display()),
+        leader: None,
+    }
 }
 
-/// Serves `root` over HTTP on `address`, and returns only on failure. The calling process must already be in the lab's namespace.
+/// Serves `root` over HTTP on `address`, and returns only on failure. The calling process must
+/// already be in the lab's namespace.
 pub fn serve_packages(address: Ipv4Addr, root: &Path) -> Result<()> {
     let listener = TcpListener::bind((address, PACKAGE_SERVER_PORT))
         .map_err(LabError::io_context(format!("listen on {address}:{PACKAGE_SERVER_PORT}")))?;
     http::serve_directory(&listener, root).map_err(LabError::io(root))
 }
 
-/// Starts `program` as the lab's package server unless one already accepts connections, and waits up to 10 s until it does.
+/// Starts `program` as the lab's package server unless one already accepts connections, and waits
+/// up to 10 s until it does.
 pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
     let filter = package_server_filter(&lab.dir);
     let address = lab.record.spec.gateway;
@@ -35,11 +41,17 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
     }
     process::kill_processes("package server", &filter)?;
     let path = lab.dir.join("server.log");
-    let log = OpenOptions::new().create(true).append(true).open(&path).map_err(LabError::io(&path))?;
+    let log =
+        OpenOptions::new().create(true).append(true).open(&path).map_err(LabError::io(&path))?;
     let stderr = log.try_clone().map_err(LabError::io(&path))?;
     let mut child = namespace::run_in_namespace(&lab.namespace_path(), || {
         let mut command = Command::new("setsid");
-        command.arg(program).args(["lab", "serve"]).arg(&filter.argument_prefix).arg("--root").arg(&lab.record.repository);
+        command
+            .arg(program)
+            .args(["lab", "serve"])
+            .arg(&filter.argument_prefix)
+            .arg("--root")
+            .arg(&lab.record.repository);
         command.arg("--address").arg(address.to_string()).current_dir("/");
         command.stdin(Stdio::null()).stdout(log).stderr(stderr);
         command.spawn().map_err(LabError::io_context("start the package server"))
@@ -60,9 +72,12 @@ pub(super) fn ensure_package_server(lab: &Lab, program: &Path) -> Result<()> {
 /// Returns whether the package server's port in the lab accepts a TCP connection within 2 s.
 fn accepts_connections(lab: &Lab, address: Ipv4Addr) -> bool {
     let connect = || {
-        TcpStream::connect_timeout(&SocketAddr::from((address, PACKAGE_SERVER_PORT)), Duration::from_secs(2))
-            .map(drop)
-            .map_err(LabError::io_context("package server"))
+        TcpStream::connect_timeout(
+            &SocketAddr::from((address, PACKAGE_SERVER_PORT)),
+            Duration::from_secs(2),
+        )
+        .map(drop)
+        .map_err(LabError::io_context("package server"))
     };
     namespace::run_in_namespace(&lab.namespace_path(), connect).is_ok()
 }

@@ -1,4 +1,5 @@
-//! Reads a directory of `.deb` files that the user wants in the lab's repository. The entry point is [`ExtraPackages::read`].
+//! Reads a directory of `.deb` files that the user wants in the lab's repository. The entry point
+//! is [`ExtraPackages::read`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,11 +19,16 @@ pub struct ExtraPackages {
 }
 
 impl ExtraPackages {
-    /// Reads the `.deb` files in `dir`. Fails if there are none, or if one is damaged or built for another architecture.
+    /// Reads the `.deb` files in `dir`. Fails if there are none, or if one is damaged or built for
+    /// another architecture.
     pub fn read(dir: &Path) -> Result<Self> {
         let invalid = |reason: String| LabError::InvalidPackages { path: dir.to_owned(), reason };
         let entries = fs::read_dir(dir).map_err(|e| invalid(e.to_string()))?;
-        let mut paths: Vec<PathBuf> = entries.flatten().map(|e| e.path()).filter(|p| p.extension().is_some_and(|e| e == "deb")).collect();
+        let mut paths: Vec<PathBuf> = entries
+            .flatten()
+            .map(|e| e.path())
+            .filter(|p| p.extension().is_some_and(|e| e == "deb"))
+            .collect();
         paths.sort();
         if paths.is_empty() {
             return Err(invalid("contains no .deb file".into()));
@@ -30,8 +36,9 @@ impl ExtraPackages {
         let mut files = Vec::new();
         let mut hasher = Sha256::new();
         for path in paths {
-            let name = repository_file_name(&path)
-                .map_err(|reason| invalid(format!("{}: {reason}", path.file_name().unwrap_or_default().display())))?;
+            let name = repository_file_name(&path).map_err(|reason| {
+                invalid(format!("{}: {reason}", path.file_name().unwrap_or_default().display()))
+            })?;
             hasher.update(name.as_bytes());
             hasher.update(fs::read(&path).map_err(LabError::io(&path))?);
             files.push((path, name));
@@ -40,18 +47,26 @@ impl ExtraPackages {
         Ok(Self { files, digest })
     }
 
-    /// Copies the packages into `dir` under their repository file names, creating the directory if necessary.
+    /// Copies the packages into `dir` under their repository file names, creating the directory if
+    /// necessary.
     pub fn copy_to(&self, dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).map_err(LabError::io(dir))?;
-        self.files.iter().try_for_each(|(from, name)| fs::copy(from, dir.join(name)).map(drop).map_err(LabError::io(from)))
+        self.files.iter().try_for_each(|(from, name)| {
+            fs::copy(from, dir.join(name)).map(drop).map_err(LabError::io(from))
+        })
     }
 }
 
-/// Returns `NAME_VERSION_ARCHITECTURE.deb` for a package, in characters that need no escaping in a URL. Fails if the package is damaged or
-/// is not for amd64 or all architectures.
+/// Returns `NAME_VERSION_ARCHITECTURE.deb` for a package, in characters that need no escaping in a
+/// URL. Fails if the package is damaged or is not for amd64 or all architectures.
 fn repository_file_name(path: &Path) -> std::result::Result<String, String> {
-    let fields = HostCommand::new("dpkg-deb").arg("--showformat=${Package}_${Version}_${Architecture}").arg("--show").arg(path).run();
-    let name = fields.map_err(|_| "is not a Debian package, or is damaged".to_owned())?.stdout_text();
+    let fields = HostCommand::new("dpkg-deb")
+        .arg("--showformat=${Package}_${Version}_${Architecture}")
+        .arg("--show")
+        .arg(path)
+        .run();
+    let name =
+        fields.map_err(|_| "is not a Debian package, or is damaged".to_owned())?.stdout_text();
     match name.rsplit('_').next() {
         Some("amd64" | "all") => Ok(format!("{}.deb", name.replace(':', "."))),
         other => Err(format!("is for {}, the nodes are amd64", other.unwrap_or_default())),
@@ -67,10 +82,20 @@ mod tests {
         let tree = tempfile::tempdir().unwrap();
         fs::create_dir(tree.path().join("DEBIAN")).unwrap();
         let control = format!(
-            "Package: tried\nVersion: 1:2.0-1\nArchitecture: {architecture}\nMaintainer: lab <lab@localhost>\nDescription: tried\n"
+            "Package: tried\n\
+             Version: 1:2.0-1\n\
+             Architecture: {architecture}\n\
+             Maintainer: lab <lab@localhost>\n\
+             Description: tried\n"
         );
         fs::write(tree.path().join("DEBIAN/control"), control).unwrap();
-        HostCommand::new("dpkg-deb").arg("--root-owner-group").arg("-b").arg(tree.path()).arg(dir.join(file)).run().unwrap();
+        HostCommand::new("dpkg-deb")
+            .arg("--root-owner-group")
+            .arg("-b")
+            .arg(tree.path())
+            .arg(dir.join(file))
+            .run()
+            .unwrap();
     }
 
     #[test]
@@ -93,8 +118,16 @@ mod tests {
         let error_text = || ExtraPackages::read(dir.path()).unwrap_err().to_string();
         assert!(error_text().ends_with("contains no .deb file"), "{}", error_text());
         build_test_package(dir.path(), "b.deb", "arm64");
-        assert!(error_text().ends_with("b.deb: is for arm64, the nodes are amd64"), "{}", error_text());
+        assert!(
+            error_text().ends_with("b.deb: is for arm64, the nodes are amd64"),
+            "{}",
+            error_text()
+        );
         fs::write(dir.path().join("a.deb"), "no package").unwrap();
-        assert!(error_text().ends_with("a.deb: is not a Debian package, or is damaged"), "{}", error_text());
+        assert!(
+            error_text().ends_with("a.deb: is not a Debian package, or is damaged"),
+            "{}",
+            error_text()
+        );
     }
 }

@@ -1,8 +1,8 @@
-//! Identifies the host processes that belong to a lab, so that no others are ever killed. Start with [`find_processes`] and
-//! [`kill_processes`].
+//! Identifies the host processes that belong to a lab, so that no others are ever killed. Start
+//! with [`find_processes`] and [`kill_processes`].
 //!
-//! A virtual machine is a session of several host processes. They are found by the session that was recorded at the start, and by the disk
-//! named on their command line, which needs no record.
+//! A virtual machine is a session of several host processes. They are found by the session that was
+//! recorded at the start, and by the disk named on their command line, which needs no record.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{LabError, Result};
 
-/// A process id with its start time, which distinguishes the process from a later one with the same id.
+/// A process id with its start time, which distinguishes the process from a later one with the same
+/// id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessIdentity {
     pub pid: u32,
@@ -30,7 +31,8 @@ struct HostProcessStat {
     started: u64,
 }
 
-/// Parses the content of `/proc/PID/stat`. The process name in parentheses may contain any characters.
+/// Parses the content of `/proc/PID/stat`. The process name in parentheses may contain any
+/// characters.
 fn parse_stat(text: &str) -> Option<HostProcessStat> {
     let (_, rest) = text.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
@@ -54,17 +56,20 @@ impl ProcessIdentity {
 
     /// Returns whether this very process is still running. A zombie is not.
     pub fn is_alive(self) -> bool {
-        read_stat(self.pid).is_some_and(|s| s.started == self.started && s.state != 'Z' && s.state != 'X')
+        read_stat(self.pid)
+            .is_some_and(|s| s.started == self.started && s.state != 'Z' && s.state != 'X')
     }
 }
 
-/// The criteria that identify processes of a lab: either the program and an argument, or membership in a session.
+/// The criteria that identify processes of a lab: either the program and an argument, or membership
+/// in a session.
 #[derive(Debug, Clone)]
 pub struct ProcessFilter {
-    /// The prefix of the executable's file name, such as `linux`. It protects other programs that merely have the argument, such as a
-    /// search for it.
+    /// The prefix of the executable's file name, such as `linux`. It protects other programs that
+    /// merely have the argument, such as a search for it.
     pub program_prefix: String,
-    /// The prefix of one command-line argument, such as `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`.
+    /// The prefix of one command-line argument, such as
+    /// `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`.
     pub argument_prefix: String,
     /// The leader of the processes' session, and the network namespace that they are all in.
     pub leader: Option<(ProcessIdentity, PathBuf)>,
@@ -74,12 +79,13 @@ pub struct ProcessFilter {
 pub fn find_processes(filter: &ProcessFilter) -> Vec<ProcessIdentity> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let own_pid = std::process::id();
-    // Once the leader has exited, its pid may be the id of another session, after a reboot of the host or when no member was left. Then
-    // only the network namespace identifies the members.
-    let session = filter.leader.as_ref().and_then(|(leader, network)| match read_stat(leader.pid) {
-        Some(now) => (now.started == leader.started).then_some((leader, None)),
-        None => Some((leader, Some(network))),
-    });
+    // Once the leader has exited, its pid may be the id of another session, after a reboot of the
+    // host or when no member was left. Then only the network namespace identifies the members.
+    let session =
+        filter.leader.as_ref().and_then(|(leader, network)| match read_stat(leader.pid) {
+            Some(now) => (now.started == leader.started).then_some((leader, None)),
+            None => Some((leader, Some(network))),
+        });
     entries
         .filter_map(|e| e.ok()?.file_name().to_str()?.parse::<u32>().ok())
         .filter(|pid| *pid != own_pid)
@@ -93,7 +99,8 @@ pub fn find_processes(filter: &ProcessFilter) -> Vec<ProcessIdentity> {
                     && stat.started >= leader.started
                     && network.is_none_or(|network| is_in_network_namespace(pid, network))
             });
-            (member || matches_command_line(pid, filter)).then_some(ProcessIdentity { pid, started: stat.started })
+            (member || matches_command_line(pid, filter))
+                .then_some(ProcessIdentity { pid, started: stat.started })
         })
         .collect()
 }
@@ -101,24 +108,27 @@ pub fn find_processes(filter: &ProcessFilter) -> Vec<ProcessIdentity> {
 /// Returns whether the process is in the network namespace at the path `network`.
 fn is_in_network_namespace(pid: u32, network: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).map(|m| (m.dev(), m.ino())).ok();
-    identity(network).is_some_and(|lab| identity(Path::new(&format!("/proc/{pid}/ns/net"))) == Some(lab))
+    identity(network)
+        .is_some_and(|lab| identity(Path::new(&format!("/proc/{pid}/ns/net"))) == Some(lab))
 }
 
 /// Returns whether the process runs the filter's program and has the filter's argument.
 fn matches_command_line(pid: u32, filter: &ProcessFilter) -> bool {
     let cmdline = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
     cmdline.split(|b| *b == 0).any(|w| w.starts_with(filter.argument_prefix.as_bytes()))
-        && fs::read_link(format!("/proc/{pid}/exe"))
-            .is_ok_and(|exe| exe.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&filter.program_prefix)))
+        && fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| {
+            exe.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&filter.program_prefix))
+        })
 }
 
-/// Kills all processes that match `filter` and waits until none is left. Returns the largest number found at once, or an error if any
-/// survive for 10 s.
+/// Kills all processes that match `filter` and waits until none is left. Returns the largest number
+/// found at once, or an error if any survive for 10 s.
 ///
-/// The programs inside a virtual machine are host processes. Under seccomp they cannot do anything on their own. Under ptrace they keep
-/// running for a moment if their tracer dies first, and their system calls then go to the host, as root: a machine's disk was once
-/// overwritten with data that mfsmaster sent to its chunkserver. So the tracers are stopped first, then the tracees are killed, and the
-/// tracers are killed last.
+/// The programs inside a virtual machine are host processes. Under seccomp they cannot do anything
+/// on their own. Under ptrace they keep running for a moment if their tracer dies first, and their
+/// system calls then go to the host, as root: a machine's disk was once overwritten with data that
+/// mfsmaster sent to its chunkserver. So the tracers are stopped first, then the tracees are
+/// killed, and the tracers are killed last.
 pub fn kill_processes(description: &str, filter: &ProcessFilter) -> Result<usize> {
     let deadline = Instant::now() + Duration::from_secs(10);
     let mut killed = 0;
@@ -128,19 +138,25 @@ pub fn kill_processes(description: &str, filter: &ProcessFilter) -> Result<usize
             return Ok(killed);
         }
         if Instant::now() > deadline {
-            return Err(LabError::Unkillable { what: description.into(), pids: matching.iter().map(|i| i.pid).collect() });
+            return Err(LabError::Unkillable {
+                what: description.into(),
+                pids: matching.iter().map(|i| i.pid).collect(),
+            });
         }
         killed = killed.max(matching.len());
         // A debugger that traces the machine itself does not count as one of these tracers.
-        let is_traced_by_match =
-            |identity: &ProcessIdentity| tracer_pid(identity.pid).is_some_and(|pid| matching.iter().any(|i| i.pid == pid));
+        let is_traced_by_match = |identity: &ProcessIdentity| {
+            tracer_pid(identity.pid).is_some_and(|pid| matching.iter().any(|i| i.pid == pid))
+        };
         let (tracees, tracers): (Vec<ProcessIdentity>, Vec<ProcessIdentity>) =
             matching.iter().partition(|identity| is_traced_by_match(identity));
         if tracees.is_empty() {
             matching.iter().for_each(|identity| send_signal(*identity, Signal::KILL));
         } else {
             tracers.iter().for_each(|identity| send_signal(*identity, Signal::STOP));
-            let is_stopped = |identity: &ProcessIdentity| read_stat(identity.pid).is_none_or(|s| matches!(s.state, 'T' | 't' | 'Z' | 'X'));
+            let is_stopped = |identity: &ProcessIdentity| {
+                read_stat(identity.pid).is_none_or(|s| matches!(s.state, 'T' | 't' | 'Z' | 'X'))
+            };
             // Until the tracers have stopped, they could still release a tracee.
             if tracers.iter().all(is_stopped) {
                 tracees.iter().for_each(|identity| send_signal(*identity, Signal::KILL));
@@ -153,11 +169,17 @@ pub fn kill_processes(description: &str, filter: &ProcessFilter) -> Result<usize
 /// Returns the process that traces this one with ptrace, if any.
 fn tracer_pid(pid: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.lines().find_map(|l| l.strip_prefix("TracerPid:"))?.trim().parse().ok().filter(|pid| *pid != 0)
+    status
+        .lines()
+        .find_map(|l| l.strip_prefix("TracerPid:"))?
+        .trim()
+        .parse()
+        .ok()
+        .filter(|pid| *pid != 0)
 }
 
-/// Sends a signal to this very process, if it is still alive. The pidfd is opened before the identity is checked, so a reused pid is never
-/// signalled.
+/// Sends a signal to this very process, if it is still alive. The pidfd is opened before the
+/// identity is checked, so a reused pid is never signalled.
 fn send_signal(identity: ProcessIdentity, signal: Signal) {
     let Some(pid) = i32::try_from(identity.pid).ok().and_then(Pid::from_raw) else { return };
     if let Ok(handle) = pidfd_open(pid, PidfdFlags::empty())
@@ -176,7 +198,10 @@ mod tests {
     #[test]
     fn a_name_with_parentheses_does_not_confuse_the_parser() {
         let text = "42 (a) b (c)) t 1 40 41 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 987654 1 2";
-        assert_eq!(parse_stat(text), Some(HostProcessStat { state: 't', session: 41, started: 987_654 }));
+        assert_eq!(
+            parse_stat(text),
+            Some(HostProcessStat { state: 't', session: 41, started: 987_654 })
+        );
         assert_eq!(parse_stat("42 (x"), None);
     }
 
@@ -187,8 +212,8 @@ mod tests {
         assert!(!ProcessIdentity { started: own.started + 1, ..own }.is_alive());
     }
 
-    /// The children are stopped at a signal under ptrace, and would create the file if they were released. There are so many that at least
-    /// one would have the time.
+    /// The children are stopped at a signal under ptrace, and would create the file if they were
+    /// released. There are so many that at least one would have the time.
     #[cfg(target_arch = "x86_64")]
     #[test]
     fn tracees_never_run_after_their_tracer_is_killed() {
@@ -197,12 +222,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let escaped = dir.path().join("escaped");
         let word = format!("lab-held-{}", std::process::id());
-        let mut parent = Command::new("perl").args(["-e", TRACER_SCRIPT, &word]).arg(&escaped).spawn().unwrap();
-        let filter = ProcessFilter { program_prefix: "perl".into(), argument_prefix: word, leader: None };
+        let mut parent =
+            Command::new("perl").args(["-e", TRACER_SCRIPT, &word]).arg(&escaped).spawn().unwrap();
+        let filter =
+            ProcessFilter { program_prefix: "perl".into(), argument_prefix: word, leader: None };
         let begin = Instant::now();
         while find_processes(&filter)
             .iter()
-            .filter(|i| tracer_pid(i.pid).is_some() && read_stat(i.pid).is_some_and(|s| s.state == 't'))
+            .filter(|i| {
+                tracer_pid(i.pid).is_some() && read_stat(i.pid).is_some_and(|s| s.state == 't')
+            })
             .count()
             < 100
         {
@@ -218,7 +247,9 @@ mod tests {
     #[test]
     fn session_without_leader_is_identified_by_network_namespace() {
         let mut command = Command::new("setsid");
-        command.args(["sh", "-c", "sleep 60 >/dev/null & echo $!"]).stdout(std::process::Stdio::piped());
+        command
+            .args(["sh", "-c", "sleep 60 >/dev/null & echo $!"])
+            .stdout(std::process::Stdio::piped());
         let child = command.spawn().unwrap();
         let leader = ProcessIdentity { pid: child.id(), started: 0 };
         let stdout = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
@@ -239,8 +270,15 @@ mod tests {
     #[test]
     fn only_matching_processes_are_killed() {
         let word = format!("lab-mark-{}", std::process::id());
-        // The shell blocks in a builtin, because a forked child would briefly have the same command line.
-        let spawn = |name: &str| Command::new("sh").args(["-c", "read -r _", name]).stdin(std::process::Stdio::piped()).spawn().unwrap();
+        // The shell blocks in a builtin, because a forked child would briefly have the same command
+        // line.
+        let spawn = |name: &str| {
+            Command::new("sh")
+                .args(["-c", "read -r _", name])
+                .stdin(std::process::Stdio::piped())
+                .spawn()
+                .unwrap()
+        };
         let mut marked = spawn(&format!("{word}=1"));
         let mut other = spawn("other");
         let program = fs::read_link(format!("/proc/{}/exe", marked.id())).unwrap();

@@ -1,4 +1,5 @@
-//! Progress events of lab operations. The caller decides how they are displayed. See [`LabEvent`] and [`run_with_progress`].
+//! Progress events of lab operations. The caller decides how they are displayed. See [`LabEvent`]
+//! and [`run_with_progress`].
 
 use std::time::{Duration, Instant};
 
@@ -26,10 +27,18 @@ pub type ProgressCallback<'a> = &'a (dyn Fn(LabEvent<'_>) + Sync);
 pub fn ignore_progress(_: LabEvent<'_>) {}
 
 /// Runs `work` as a named step, and reports its start and then its duration or its failure.
-pub fn run_with_progress<T>(progress: ProgressCallback<'_>, title: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub fn run_with_progress<T>(
+    progress: ProgressCallback<'_>,
+    title: &str,
+    work: impl FnOnce() -> Result<T>,
+) -> Result<T> {
     let started = Instant::now();
     progress(LabEvent::StepStarted(title));
     let result = work();
-    progress(if result.is_ok() { LabEvent::StepFinished(title, started.elapsed()) } else { LabEvent::StepFailed(title) });
+    progress(if result.is_ok() {
+        LabEvent::StepFinished(title, started.elapsed())
+    } else {
+        LabEvent::StepFailed(title)
+    });
     result
 }

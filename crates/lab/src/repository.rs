@@ -1,4 +1,5 @@
-//! Builds the nodes' only package source: a signed apt repository of Debian's own packages. The entry point is [`ensure_repository`].
+//! Builds the nodes' only package source: a signed apt repository of Debian's own packages. The
+//! entry point is [`ensure_repository`].
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -16,17 +17,21 @@ use super::progress::{ProgressCallback, run_with_progress};
 /// Part of the cache key. Increase it when the way the repository is built changes.
 const BUILD_VERSION: &str = "2";
 pub const MAIN_COMPONENT: &str = "main";
-/// The component with a second release of MooseFS for rehearsing upgrades: the same programs in packages of a higher version (3.0.118 next
-/// to Debian's 3.0.117). A node uses it only if it is added to its sources.
+/// The component with a second release of MooseFS for rehearsing upgrades: the same programs in
+/// packages of a higher version (3.0.118 next to Debian's 3.0.117). A node uses it only if it is
+/// added to its sources.
 const NEXT_COMPONENT: &str = "next";
-/// The component with the packages of `--packages`. A node uses it only if it is added to its sources.
+/// The component with the packages of `--packages`. A node uses it only if it is added to its
+/// sources.
 const EXTRA_COMPONENT: &str = "extra";
 /// The standard components, each with the directory that holds its packages.
 const COMPONENTS: [(&str, &str); 2] = [(MAIN_COMPONENT, "pool"), (NEXT_COMPONENT, NEXT_COMPONENT)];
-/// The sets of packages that are installed together on some node. Each set is resolved separately, so that conflicting packages (fuse and
-/// fuse3) are both downloaded. `WEB` stands for the packages of the web interface.
+/// The sets of packages that are installed together on some node. Each set is resolved separately,
+/// so that conflicting packages (fuse and fuse3) are both downloaded. `WEB` stands for the packages
+/// of the web interface.
 const PACKAGE_SETS: &[&str] = &[
-    "moosefs-master moosefs-cli WEB moosefs-metalogger drbd-utils keepalived xfsprogs lvm2 gdisk parted psmisc curl",
+    "moosefs-master moosefs-cli WEB moosefs-metalogger drbd-utils keepalived xfsprogs lvm2 gdisk \
+     parted psmisc curl",
     "moosefs-chunkserver moosefs-metalogger xfsprogs lvm2 gdisk parted psmisc curl",
     "moosefs-client fuse3",
     "fuse",
@@ -38,22 +43,31 @@ const PACKAGE_SETS: &[&str] = &[
     "python3",
 ];
 
-/// The directory of a cache entry that the package server serves. It holds `debian/dists/…`, `debian/pool/…` and the public key.
+/// The directory of a cache entry that the package server serves. It holds `debian/dists/…`,
+/// `debian/pool/…` and the public key.
 const PUBLIC_DIR: &str = "public";
 pub const PUBLIC_KEY_FILE: &str = "key.asc";
 
-/// Returns the served directory of the cached repository for an image, building the repository first if necessary.
-pub fn ensure_repository(cache: &BuildCache, suite: DebianSuite, image: &DiskImage, progress: ProgressCallback<'_>) -> Result<PathBuf> {
+/// Returns the served directory of the cached repository for an image, building the repository
+/// first if necessary.
+pub fn ensure_repository(
+    cache: &BuildCache,
+    suite: DebianSuite,
+    image: &DiskImage,
+    progress: ProgressCallback<'_>,
+) -> Result<PathBuf> {
     let sets = PACKAGE_SETS.join("\n").replace("WEB", suite.web_interface_packages());
-    let installed = fs::read_to_string(&image.dpkg_status).map_err(LabError::io(&image.dpkg_status))?;
-    let dir = cache.get_or_build("packages", &[BUILD_VERSION, &installed, &sets], progress, |dir| {
-        build_repository(dir, suite, &sets, image, progress)
-    })?;
+    let installed =
+        fs::read_to_string(&image.dpkg_status).map_err(LabError::io(&image.dpkg_status))?;
+    let dir =
+        cache.get_or_build("packages", &[BUILD_VERSION, &installed, &sets], progress, |dir| {
+            build_repository(dir, suite, &sets, image, progress)
+        })?;
     Ok(dir.join(PUBLIC_DIR))
 }
 
-/// Returns the served directory of a cached repository that has the packages of `base` plus `extra_packages` in a separate component.
-/// Builds it first if necessary.
+/// Returns the served directory of a cached repository that has the packages of `base` plus
+/// `extra_packages` in a separate component. Builds it first if necessary.
 pub fn ensure_extended_repository(
     cache: &BuildCache,
     suite: DebianSuite,
@@ -68,25 +82,44 @@ pub fn ensure_extended_repository(
             fs::create_dir_all(&root).map_err(LabError::io(&root))?;
             for (_, pool) in COMPONENTS {
                 // Hard links work because both directories are in the cache.
-                HostCommand::new("cp").arg("-al").arg(base.join("debian").join(pool)).arg(&root).run()?;
+                HostCommand::new("cp")
+                    .arg("-al")
+                    .arg(base.join("debian").join(pool))
+                    .arg(&root)
+                    .run()?;
             }
             extra_packages.copy_to(&root.join(EXTRA_COMPONENT))?;
-            index_and_sign(dir, &root, suite, &[COMPONENTS.as_slice(), &[(EXTRA_COMPONENT, EXTRA_COMPONENT)]].concat())
+            index_and_sign(
+                dir,
+                &root,
+                suite,
+                &[COMPONENTS.as_slice(), &[(EXTRA_COMPONENT, EXTRA_COMPONENT)]].concat(),
+            )
         })
     })?;
     Ok(dir.join(PUBLIC_DIR))
 }
 
-/// Downloads the package sets with the dependencies that the image lacks, adds the second MooseFS release, and indexes and signs the result
-/// in `dir`.
-fn build_repository(dir: &Path, suite: DebianSuite, sets: &str, image: &DiskImage, progress: ProgressCallback<'_>) -> Result<()> {
+/// Downloads the package sets with the dependencies that the image lacks, adds the second MooseFS
+/// release, and indexes and signs the result in `dir`.
+fn build_repository(
+    dir: &Path,
+    suite: DebianSuite,
+    sets: &str,
+    image: &DiskImage,
+    progress: ProgressCallback<'_>,
+) -> Result<()> {
     let work = dir.join("work");
     let debian_root = dir.join(PUBLIC_DIR).join("debian");
     let pool = debian_root.join("pool");
     fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
     let config = debian::write_private_apt_config(&work, &image.dpkg_status, suite)?;
     let apt = |args: &[&str], seconds| {
-        HostCommand::new("apt-get").env("APT_CONFIG", &config).args(args).timeout(Duration::from_secs(seconds)).run()
+        HostCommand::new("apt-get")
+            .env("APT_CONFIG", &config)
+            .args(args)
+            .timeout(Duration::from_secs(seconds))
+            .run()
     };
     run_with_progress(progress, "packages: lists", || apt(&["-qq", "update"], 300))?;
     run_with_progress(progress, "packages: download", || {
@@ -107,7 +140,12 @@ fn build_repository(dir: &Path, suite: DebianSuite, sets: &str, image: &DiskImag
 }
 
 /// Writes the indexes for `components` below `root` and signs the `Release` file.
-fn index_and_sign(dir: &Path, root: &Path, suite: DebianSuite, components: &[(&str, &str)]) -> Result<()> {
+fn index_and_sign(
+    dir: &Path,
+    root: &Path,
+    suite: DebianSuite,
+    components: &[(&str, &str)],
+) -> Result<()> {
     let dist = root.join("dists").join(suite.codename());
     write_indexes(root, &dist, suite, components)?;
     sign_release(dir, &dist)
@@ -118,7 +156,8 @@ fn move_packages_to_pool(archives: &Path, pool: &Path) -> Result<()> {
     for entry in fs::read_dir(archives).map_err(LabError::io(archives))?.flatten() {
         let from = entry.path();
         if from.extension().is_some_and(|e| e == "deb") {
-            // apt writes the colon of a version epoch as %3a. It is replaced so that the name needs no escaping in a URL.
+            // apt writes the colon of a version epoch as %3a. It is replaced so that the name needs
+            // no escaping in a URL.
             let to = pool.join(entry.file_name().to_string_lossy().replace("%3a", "."));
             fs::rename(&from, &to).map_err(LabError::io(&to))?;
         }
@@ -136,7 +175,12 @@ fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
             continue;
         }
         let tree = work.join("repack");
-        HostCommand::new("dpkg-deb").arg("-R").arg(&from).arg(&tree).timeout(Duration::from_secs(120)).run()?;
+        HostCommand::new("dpkg-deb")
+            .arg("-R")
+            .arg(&from)
+            .arg(&tree)
+            .timeout(Duration::from_secs(120))
+            .run()?;
         let control = tree.join("DEBIAN/control");
         let text = fs::read_to_string(&control).map_err(LabError::io(&control))?;
         let (text, version) = bump_control_version(&text);
@@ -156,11 +200,12 @@ fn repack_as_next_release(work: &Path, pool: &Path, next: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Raises the version in a package's control file, including the versions of its dependencies on other MooseFS packages. Returns the new
-/// text and the new version.
+/// Raises the version in a package's control file, including the versions of its dependencies on
+/// other MooseFS packages. Returns the new text and the new version.
 fn bump_control_version(text: &str) -> (String, String) {
     let version = text.lines().find_map(|l| l.strip_prefix("Version: ")).unwrap_or_default();
-    // Architecture-independent packages are not rebuilt with the others, so their version lacks `+b1`.
+    // Architecture-independent packages are not rebuilt with the others, so their version lacks
+    // `+b1`.
     let source = version.split_once("+b").map_or(version, |(source, _)| source);
     let next = next_version(source);
     let line = |line: &str| match line {
@@ -182,12 +227,20 @@ fn next_version(version: &str) -> String {
 }
 
 /// Writes the `Packages` index of each component and the `Release` file into `dist`.
-fn write_indexes(root: &Path, dist: &Path, suite: DebianSuite, components: &[(&str, &str)]) -> Result<()> {
+fn write_indexes(
+    root: &Path,
+    dist: &Path,
+    suite: DebianSuite,
+    components: &[(&str, &str)],
+) -> Result<()> {
     for (component, pool) in components {
         let binary = dist.join(component).join("binary-amd64");
         fs::create_dir_all(&binary).map_err(LabError::io(&binary))?;
-        let packages =
-            HostCommand::new("apt-ftparchive").args(["packages", *pool]).current_dir(root).timeout(Duration::from_secs(120)).run()?;
+        let packages = HostCommand::new("apt-ftparchive")
+            .args(["packages", *pool])
+            .current_dir(root)
+            .timeout(Duration::from_secs(120))
+            .run()?;
         let list = binary.join("Packages");
         fs::write(&list, &packages.stdout).map_err(LabError::io(&list))?;
         HostCommand::new("gzip").args(["-9", "-n", "-k"]).arg(&list).run()?;
@@ -205,11 +258,13 @@ fn write_indexes(root: &Path, dist: &Path, suite: DebianSuite, components: &[(&s
     ] {
         release = release.arg("-o").arg(format!("APT::FTPArchive::Release::{field}={value}"));
     }
-    let release = release.args(["release", "."]).current_dir(dist).timeout(Duration::from_secs(120)).run()?;
+    let release =
+        release.args(["release", "."]).current_dir(dist).timeout(Duration::from_secs(120)).run()?;
     fs::write(dist.join("Release"), &release.stdout).map_err(LabError::io(dist))
 }
 
-/// Signs the `Release` file in `dist` with a temporary key, and exports the public key into the served directory.
+/// Signs the `Release` file in `dist` with a temporary key, and exports the public key into the
+/// served directory.
 fn sign_release(dir: &Path, dist: &Path) -> Result<()> {
     let exported = with_temporary_key(&dir.join("gnupg"), dist, |gpg| {
         gpg(&["--armor", "--detach-sign", "--output", "Release.gpg", "Release"])?;
@@ -225,9 +280,13 @@ pub(super) const SIGNER: &str = "mfsctl lab <lab@localhost>";
 /// A function that runs gpg with the given arguments.
 pub(super) type GpgRunner<'a> = &'a dyn Fn(&[&str]) -> Result<HostCommandOutput>;
 
-/// Generates a signing key in the new keyring `gpg_home` and calls `sign` with a function that runs gpg in `dir`. The keyring is deleted
-/// afterwards, so no secret is kept.
-pub(super) fn with_temporary_key<T>(gpg_home: &Path, dir: &Path, sign: impl FnOnce(GpgRunner) -> Result<T>) -> Result<T> {
+/// Generates a signing key in the new keyring `gpg_home` and calls `sign` with a function that runs
+/// gpg in `dir`. The keyring is deleted afterwards, so no secret is kept.
+pub(super) fn with_temporary_key<T>(
+    gpg_home: &Path,
+    dir: &Path,
+    sign: impl FnOnce(GpgRunner) -> Result<T>,
+) -> Result<T> {
     DirBuilder::new().mode(0o700).create(gpg_home).map_err(LabError::io(gpg_home))?;
     let gpg = |args: &[&str]| {
         HostCommand::new("gpg")
@@ -237,9 +296,12 @@ pub(super) fn with_temporary_key<T>(gpg_home: &Path, dir: &Path, sign: impl FnOn
             .current_dir(dir)
             .run()
     };
-    let signed = gpg(&["--passphrase", "", "--quick-generate-key", SIGNER, "rsa2048", "sign", "never"]).and_then(|_| sign(&gpg));
+    let signed =
+        gpg(&["--passphrase", "", "--quick-generate-key", SIGNER, "rsa2048", "sign", "never"])
+            .and_then(|_| sign(&gpg));
     // gpg-agent keeps running unless it is killed.
-    let _ = HostCommand::new("gpgconf").arg("--homedir").arg(gpg_home).args(["--kill", "all"]).output();
+    let _ =
+        HostCommand::new("gpgconf").arg("--homedir").arg(gpg_home).args(["--kill", "all"]).output();
     fs::remove_dir_all(gpg_home).map_err(LabError::io(gpg_home))?;
     signed
 }
@@ -250,10 +312,15 @@ mod tests {
 
     #[test]
     fn next_release_depends_on_packages_of_the_next_release() {
-        let text = "Package: moosefs-master\nVersion: 3.0.117-1\nDepends: libc6 (>= 2.34), moosefs-common (= 3.0.117-1)\n";
-        let next = "Package: moosefs-master\nVersion: 3.0.118-1\nDepends: libc6 (>= 2.34), moosefs-common (= 3.0.118-1)\n";
+        let text = "Package: moosefs-master\n\
+                    Version: 3.0.117-1\n\
+                    Depends: libc6 (>= 2.34), moosefs-common (= 3.0.117-1)\n";
+        let next = "Package: moosefs-master\n\
+                    Version: 3.0.118-1\n\
+                    Depends: libc6 (>= 2.34), moosefs-common (= 3.0.118-1)\n";
         assert_eq!(bump_control_version(text), (next.to_owned(), "3.0.118-1".to_owned()));
-        let rebuilt = "Version: 4.59.2-1+b1\nDepends: moosefs-common (= 4.59.2-1), moosefs-client (= 4.59.2-1+b1)\n";
+        let rebuilt = "Version: 4.59.2-1+b1\n\
+                       Depends: moosefs-common (= 4.59.2-1), moosefs-client (= 4.59.2-1+b1)\n";
         assert_eq!(
             bump_control_version(rebuilt).0,
             "Version: 4.59.3-1\nDepends: moosefs-common (= 4.59.3-1), moosefs-client (= 4.59.3-1)\n"

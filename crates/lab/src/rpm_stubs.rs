@@ -1,7 +1,9 @@
-//! Builds a small signed RPM repository of stub packages that stands in for Enterprise Linux. The entry point is [`build_rpm_repository`].
+//! Builds a small signed RPM repository of stub packages that stands in for Enterprise Linux. The
+//! entry point is [`build_rpm_repository`].
 //!
-//! The repository is used to test the commands of yum and dnf (key import, install, pin, upgrade, query) with Debian's dnf in an install
-//! root. The packages have names and versions but contain no software.
+//! The repository is used to test the commands of yum and dnf (key import, install, pin, upgrade,
+//! query) with Debian's dnf in an install root. The packages have names and versions but contain no
+//! software.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,8 +15,15 @@ use super::host_command::HostCommand;
 use super::repository::{GpgRunner, SIGNER, with_temporary_key};
 
 /// The MooseFS packages. Each is built in all of [`MOOSEFS_VERSIONS`].
-const MOOSEFS_PACKAGES: [&str; 7] =
-    ["moosefs-master", "moosefs-cli", "moosefs-cgi", "moosefs-cgiserv", "moosefs-metalogger", "moosefs-chunkserver", "moosefs-client"];
+const MOOSEFS_PACKAGES: [&str; 7] = [
+    "moosefs-master",
+    "moosefs-cli",
+    "moosefs-cgi",
+    "moosefs-cgiserv",
+    "moosefs-metalogger",
+    "moosefs-chunkserver",
+    "moosefs-client",
+];
 /// A version to start from, a version to pin, and a version to upgrade to.
 const MOOSEFS_VERSIONS: [&str; 3] = ["3.0.116", "3.0.117", "3.0.118"];
 /// The names and versions of the other packages that provisioning installs.
@@ -41,23 +50,33 @@ const OTHER_PACKAGES: &[(&str, &str)] = &[
 ];
 const RPM_RELEASE: &str = "1.standin";
 
-/// The host programs that this module needs in addition to those of the lab, each with its Debian package.
-const REQUIRED_PROGRAMS: &[(&str, &str)] =
-    &[("rpmbuild", "rpm"), ("rpmsign", "rpm"), ("createrepo_c", "createrepo-c"), ("dnf", "dnf"), ("gpg", "gnupg")];
+/// The host programs that this module needs in addition to those of the lab, each with its Debian
+/// package.
+const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
+    ("rpmbuild", "rpm"),
+    ("rpmsign", "rpm"),
+    ("createrepo_c", "createrepo-c"),
+    ("dnf", "dnf"),
+    ("gpg", "gnupg"),
+];
 
-/// Builds the signed stub repository in `root`, which must not exist yet. Returns the path of its public key.
+/// Builds the signed stub repository in `root`, which must not exist yet. Returns the path of its
+/// public key.
 pub fn build_rpm_repository(root: &Path) -> Result<PathBuf> {
-    host::fail_if_any_missing(REQUIRED_PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err()))?;
+    host::fail_if_any_missing(
+        REQUIRED_PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err()),
+    )?;
     fs::create_dir(root).map_err(LabError::io(root))?;
-    // The path must be short: gpg's sockets are created below it, and a socket path is limited to 108 bytes.
+    // The path must be short: gpg's sockets are created below it, and a socket path is limited to
+    // 108 bytes.
     let work = tempfile::tempdir().map_err(LabError::io_context("create a temporary directory"))?;
     build_stub_packages(root, work.path())?;
     let home = work.path().join("gnupg");
     with_temporary_key(&home, root, |gpg| sign_and_index_packages(root, &home, gpg))
 }
 
-/// Builds the stub packages into `root`. `rpmbuild` runs once for each version of MooseFS, because one build cannot contain two versions of
-/// a package.
+/// Builds the stub packages into `root`. `rpmbuild` runs once for each version of MooseFS, because
+/// one build cannot contain two versions of a package.
 fn build_stub_packages(root: &Path, work: &Path) -> Result<()> {
     for (index, version) in MOOSEFS_VERSIONS.iter().enumerate() {
         let spec = work.join(format!("standins{index}.spec"));
@@ -77,9 +96,22 @@ fn build_stub_packages(root: &Path, work: &Path) -> Result<()> {
 
 /// Renders an RPM spec file with empty packages for one version of MooseFS and for `others`.
 fn render_rpm_spec(moosefs_version: &str, others: &[(&str, &str)]) -> String {
-    let mut text = String::from("Name: standins\nVersion: 1\nRelease: 1\nSummary: Stand-ins\nLicense: MIT\n%description\nStand-ins.\n");
+    let mut text = String::from(
+        "Name: standins\n\
+         Version: 1\n\
+         Release: 1\n\
+         Summary: Stand-ins\n\
+         License: MIT\n\
+         %description\n\
+         Stand-ins.\n",
+    );
     let mut add = |name: &str, version: &str| {
-        text += &format!("%package -n {name}\nSummary: Stand-in for {name}\nVersion: {version}\nRelease: {RPM_RELEASE}\n");
+        text += &format!(
+            "%package -n {name}\n\
+             Summary: Stand-in for {name}\n\
+             Version: {version}\n\
+             Release: {RPM_RELEASE}\n"
+        );
         text += &format!("%description -n {name}\nHolds nothing.\n%files -n {name}\n");
     };
     MOOSEFS_PACKAGES.iter().for_each(|name| add(name, moosefs_version));
@@ -87,11 +119,13 @@ fn render_rpm_spec(moosefs_version: &str, others: &[(&str, &str)]) -> String {
     text
 }
 
-/// Signs the packages in `root`, then creates and signs the repository index. Returns the path of the exported public key.
+/// Signs the packages in `root`, then creates and signs the repository index. Returns the path of
+/// the exported public key.
 fn sign_and_index_packages(root: &Path, gpg_home: &Path, gpg: GpgRunner) -> Result<PathBuf> {
     let key = root.join("RPM-GPG-KEY-standin");
     fs::write(&key, gpg(&["--armor", "--export"])?.stdout).map_err(LabError::io(&key))?;
-    let program = which::which("gpg").map_err(|e| LabError::io_context("gpg")(std::io::Error::other(e)))?;
+    let program =
+        which::which("gpg").map_err(|e| LabError::io_context("gpg")(std::io::Error::other(e)))?;
     let packages: Vec<PathBuf> = fs::read_dir(root)
         .map_err(LabError::io(root))?
         .filter_map(|e| Some(e.ok()?.path()))
@@ -105,7 +139,11 @@ fn sign_and_index_packages(root: &Path, gpg_home: &Path, gpg: GpgRunner) -> Resu
         .args(&packages)
         .timeout(Duration::from_secs(120))
         .run()?;
-    HostCommand::new("createrepo_c").args(["--quiet", "."]).current_dir(root).timeout(Duration::from_secs(120)).run()?;
+    HostCommand::new("createrepo_c")
+        .args(["--quiet", "."])
+        .current_dir(root)
+        .timeout(Duration::from_secs(120))
+        .run()?;
     gpg(&["--armor", "--detach-sign", "repodata/repomd.xml"])?;
     Ok(key)
 }

@@ -42,8 +42,9 @@ pub struct LabNodeSpec {
 /// One data disk of a virtual machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LabDiskSpec {
-    /// The device path on the node. The first disk's real name is `/dev/ubdb`. Any other path, such as `/dev/sdb` or `/dev/disk/by-id/…`,
-    /// becomes a symbolic link to the real device, and `/dev/sdb1` a link to its partition. On lived-in machines, `/dev/mapper/NAME` is a
+    /// The device path on the node. The first disk's real name is `/dev/ubdb`. Any other path, such
+    /// as `/dev/sdb` or `/dev/disk/by-id/…`, becomes a symbolic link to the real device, and
+    /// `/dev/sdb1` a link to its partition. On lived-in machines, `/dev/mapper/NAME` is a
     /// device-mapper mapping of the disk.
     pub device: String,
     /// The size in bytes. The disk is a sparse file on the host.
@@ -56,9 +57,11 @@ impl LabSpec {
         self.nodes.iter().find(|n| n.name == name)
     }
 
-    /// Checks for everything that a valid inventory can contain but a lab cannot provide, and reports all problems at once.
+    /// Checks for everything that a valid inventory can contain but a lab cannot provide, and
+    /// reports all problems at once.
     pub fn validate(&self) -> Result<()> {
-        let mut problems = Vec::from_iter(validate_lab_name(&self.name).err().map(|error| error.to_string()));
+        let mut problems =
+            Vec::from_iter(validate_lab_name(&self.name).err().map(|error| error.to_string()));
         if !(8..=30).contains(&self.prefix) {
             problems.push(format!("prefix /{} is not between /8 and /30", self.prefix));
         }
@@ -66,10 +69,17 @@ impl LabSpec {
         for node in &self.nodes {
             problems.extend(node.problems());
             if network.is_some_and(|network| !network.contains(&node.address)) {
-                problems.push(format!("{}: {} is not in the bridge's network {}/{}", node.name, node.address, self.gateway, self.prefix));
+                problems.push(format!(
+                    "{}: {} is not in the bridge's network {}/{}",
+                    node.name, node.address, self.gateway, self.prefix
+                ));
             }
         }
-        if problems.is_empty() { Ok(()) } else { Err(LabError::InvalidSpec { name: self.name.clone(), problems }) }
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(LabError::InvalidSpec { name: self.name.clone(), problems })
+        }
     }
 }
 
@@ -83,20 +93,37 @@ impl LabNodeSpec {
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';
-        if self.name.is_empty() || self.name.len() > 63 || self.name.starts_with(['-', '.']) || !self.name.chars().all(is_allowed) {
+        if self.name.is_empty()
+            || self.name.len() > 63
+            || self.name.starts_with(['-', '.'])
+            || !self.name.chars().all(is_allowed)
+        {
             problems.push(format!("{:?} is not a host name (letters, digits, - and .)", self.name));
         }
         if self.disks.len() > 14 {
-            problems.push(format!("{}: {} disks, but the maximum is 14", self.name, self.disks.len()));
+            problems.push(format!(
+                "{}: {} disks, but the maximum is 14",
+                self.name,
+                self.disks.len()
+            ));
         }
         for disk in &self.disks {
             let link = disk.device.strip_prefix("/dev/").unwrap_or_default();
             let is_supported = match link.strip_prefix("mapper/") {
-                Some(name) => !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()),
-                None => !link.is_empty() && link.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+:@=".contains(c)),
+                Some(name) => {
+                    !name.is_empty()
+                        && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
+                }
+                None => {
+                    !link.is_empty()
+                        && link.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+:@=".contains(c))
+                }
             };
             if !is_supported || link == "ubda" {
-                problems.push(format!("{}: {:?} is not a disk that a lab can create, e.g. /dev/ubdb or /dev/sdb", self.name, disk.device));
+                problems.push(format!(
+                    "{}: {:?} is not a disk that a lab can create, e.g. /dev/ubdb or /dev/sdb",
+                    self.name, disk.device
+                ));
             }
         }
         problems
@@ -108,10 +135,12 @@ impl LabNodeSpec {
 #[error("{0:?} is not a valid lab name (1–32 of a–z, 0–9 and -)")]
 pub struct InvalidLabName(String);
 
-/// Checks that a lab's name is safe to use in paths and namespace names. The error is a message for the user.
+/// Checks that a lab's name is safe to use in paths and namespace names. The error is a message for
+/// the user.
 pub fn validate_lab_name(name: &str) -> std::result::Result<(), InvalidLabName> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    if name.is_empty() || name.len() > 32 || !name.chars().all(is_allowed) || name.starts_with('-') {
+    if name.is_empty() || name.len() > 32 || !name.chars().all(is_allowed) || name.starts_with('-')
+    {
         return Err(InvalidLabName(name.to_owned()));
     }
     Ok(())
@@ -122,15 +151,20 @@ pub fn lab_up_command(name: &str) -> String {
     if name == "lab" { "mfsctl lab up".to_owned() } else { format!("mfsctl lab up --name {name}") }
 }
 
-/// Returns the `-i` option that selects the named lab. The path of its inventory would not do, because that file alone may describe real
-/// machines.
+/// Returns the `-i` option that selects the named lab. The path of its inventory would not do,
+/// because that file alone may describe real machines.
 pub fn inventory_option(name: &str) -> String {
     if name == "lab" { "-i lab".to_owned() } else { format!("-i lab:{name}") }
 }
 
-/// Returns the highest host address of a network that is not in `used`, for the bridge. `network_member` is any address in that network.
-/// Returns `None` if the network is full or the prefix is invalid.
-pub fn highest_free_address(network_member: Ipv4Addr, prefix: u8, used: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+/// Returns the highest host address of a network that is not in `used`, for the bridge.
+/// `network_member` is any address in that network. Returns `None` if the network is full or the
+/// prefix is invalid.
+pub fn highest_free_address(
+    network_member: Ipv4Addr,
+    prefix: u8,
+    used: &BTreeSet<Ipv4Addr>,
+) -> Option<Ipv4Addr> {
     Ipv4Net::new(network_member, prefix).ok()?.hosts().rev().find(|a| !used.contains(a))
 }
 
@@ -148,7 +182,12 @@ mod tests {
                     3..=5 => (NODE_MEMORY_MIB, disk(CHUNK_DISK_BYTES)),
                     _ => (NODE_MEMORY_MIB, Vec::new()),
                 };
-                LabNodeSpec { name: format!("node{number}"), address: Ipv4Addr::new(172, 16, 0, last), memory_mb, disks }
+                LabNodeSpec {
+                    name: format!("node{number}"),
+                    address: Ipv4Addr::new(172, 16, 0, last),
+                    memory_mb,
+                    disks,
+                }
             };
             let nodes = (1..).zip([41, 42, 43, 44, 45, 11, 12, 13]).map(node).collect();
             Self { name: name.into(), prefix: 24, gateway: Ipv4Addr::new(172, 16, 0, 254), nodes }
@@ -171,7 +210,10 @@ mod tests {
     #[test]
     fn the_bridge_takes_a_free_address() {
         let used = BTreeSet::from([Ipv4Addr::new(10, 1, 2, 6), Ipv4Addr::new(10, 1, 2, 5)]);
-        assert_eq!(highest_free_address(Ipv4Addr::new(10, 1, 2, 5), 29, &used), Some(Ipv4Addr::new(10, 1, 2, 4)));
+        assert_eq!(
+            highest_free_address(Ipv4Addr::new(10, 1, 2, 5), 29, &used),
+            Some(Ipv4Addr::new(10, 1, 2, 4))
+        );
         let full = BTreeSet::from([Ipv4Addr::new(10, 1, 2, 6), Ipv4Addr::new(10, 1, 2, 5)]);
         assert_eq!(highest_free_address(Ipv4Addr::new(10, 1, 2, 5), 30, &full), None);
     }

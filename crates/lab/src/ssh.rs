@@ -1,4 +1,5 @@
-//! Reaches the nodes from the host, by running the system's ssh client inside the lab's namespace. Start with [`Lab::exec`].
+//! Reaches the nodes from the host, by running the system's ssh client inside the lab's namespace.
+//! Start with [`Lab::exec`].
 
 use std::fs;
 use std::io::Read;
@@ -15,8 +16,8 @@ const PRIVATE_KEY_FILE: &str = "key";
 const KNOWN_HOSTS_FILE: &str = "known_hosts";
 
 impl Lab {
-    /// Returns the private key that logs in as root, `admin` and `operator` on every node. For `operator`, sudo asks for the password
-    /// `operator`.
+    /// Returns the private key that logs in as root, `admin` and `operator` on every node. For
+    /// `operator`, sudo asks for the password `operator`.
     pub fn ssh_key_path(&self) -> PathBuf {
         self.dir.join(PRIVATE_KEY_FILE)
     }
@@ -39,26 +40,47 @@ impl Lab {
         fs::read_to_string(&public).map_err(LabError::io(&public))
     }
 
-    /// Runs a command as root on a node and collects its output. A failed login yields exit code 255.
+    /// Runs a command as root on a node and collects its output. A failed login yields exit
+    /// code 255.
     pub fn exec(&self, node: &str, argv: &[&str], timeout: Duration) -> Result<HostCommandOutput> {
         self.exec_as("root", node, argv, b"", timeout)
     }
 
     /// Runs a command as `user` on a node, with `input` on stdin, and collects its output.
-    pub fn exec_as(&self, user: &str, node: &str, argv: &[&str], input: &[u8], timeout: Duration) -> Result<HostCommandOutput> {
-        let command =
-            HostCommand::new("ssh").args(ssh_arguments(&self.dir, user, self.node_spec(node)?.address)).arg("--").arg(quote_command(argv));
-        namespace::run_in_namespace(&self.namespace_path(), || command.stdin(input).timeout(timeout).output())
+    pub fn exec_as(
+        &self,
+        user: &str,
+        node: &str,
+        argv: &[&str],
+        input: &[u8],
+        timeout: Duration,
+    ) -> Result<HostCommandOutput> {
+        let command = HostCommand::new("ssh")
+            .args(ssh_arguments(&self.dir, user, self.node_spec(node)?.address))
+            .arg("--")
+            .arg(quote_command(argv));
+        namespace::run_in_namespace(&self.namespace_path(), || {
+            command.stdin(input).timeout(timeout).output()
+        })
     }
 
-    /// Runs ssh on the caller's terminal, with a login shell if `argv` is empty. Returns the exit code, or 124 after the timeout.
-    pub fn ssh_interactive(&self, user: &str, node: &str, argv: &[&str], timeout: Option<Duration>) -> Result<i32> {
+    /// Runs ssh on the caller's terminal, with a login shell if `argv` is empty. Returns the exit
+    /// code, or 124 after the timeout.
+    pub fn ssh_interactive(
+        &self,
+        user: &str,
+        node: &str,
+        argv: &[&str],
+        timeout: Option<Duration>,
+    ) -> Result<i32> {
         let mut command = Command::new("ssh");
         command.args(ssh_arguments(&self.dir, user, self.node_spec(node)?.address));
         if !argv.is_empty() {
             command.arg("--").arg(quote_command(argv));
         }
-        let mut child = namespace::run_in_namespace(&self.namespace_path(), || command.spawn().map_err(LabError::io_context("start ssh")))?;
+        let mut child = namespace::run_in_namespace(&self.namespace_path(), || {
+            command.spawn().map_err(LabError::io_context("start ssh"))
+        })?;
         let started = Instant::now();
         loop {
             if let Some(status) = child.try_wait().map_err(LabError::io_context("wait for ssh"))? {
@@ -79,10 +101,16 @@ impl Lab {
         let started = Instant::now();
         namespace::run_in_namespace(&self.namespace_path(), || {
             loop {
-                let Err(reason) = probe_ssh_banner(address, Duration::from_secs(5)) else { return Ok(()) };
+                let Err(reason) = probe_ssh_banner(address, Duration::from_secs(5)) else {
+                    return Ok(());
+                };
                 if started.elapsed() > timeout {
                     let what = format!("{node}: ssh at {address}");
-                    return Err(LabError::Timeout { what, seconds: timeout.as_secs(), detail: reason.to_string() });
+                    return Err(LabError::Timeout {
+                        what,
+                        seconds: timeout.as_secs(),
+                        detail: reason.to_string(),
+                    });
                 }
                 std::thread::sleep(Duration::from_millis(200));
             }
@@ -115,19 +143,22 @@ fn ssh_arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
 
 /// Connects to port 22 and checks that the server sends an SSH banner.
 fn probe_ssh_banner(address: Ipv4Addr, timeout: Duration) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&SocketAddr::new(IpAddr::V4(address), 22), timeout)?;
+    let mut stream =
+        TcpStream::connect_timeout(&SocketAddr::new(IpAddr::V4(address), 22), timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     let mut banner = [0; 4];
     stream.read_exact(&mut banner)?;
     if &banner == b"SSH-" { Ok(()) } else { Err(std::io::Error::other("no ssh greeting")) }
 }
 
-/// Joins `argv` into the single line that ssh passes to the remote shell, quoting each argument so that it arrives unchanged.
+/// Joins `argv` into the single line that ssh passes to the remote shell, quoting each argument so
+/// that it arrives unchanged.
 fn quote_command(argv: &[&str]) -> String {
     argv.iter().map(|w| format!("'{}'", w.replace('\'', r"'\''"))).collect::<Vec<_>>().join(" ")
 }
 
-/// Renders a `known_hosts` file from each node's name, address and host key. A node is listed by both address and name.
+/// Renders a `known_hosts` file from each node's name, address and host key. A node is listed by
+/// both address and name.
 pub fn render_known_hosts<'a>(nodes: impl Iterator<Item = (&'a str, Ipv4Addr, String)>) -> String {
     nodes
         .map(|(name, address, key)| {
@@ -150,14 +181,20 @@ mod tests {
 
     #[test]
     fn known_hosts_have_no_comment() {
-        let text = render_known_hosts([("node1", Ipv4Addr::new(10, 0, 0, 1), "ssh-ed25519 AAAA node1".to_owned())].into_iter());
+        let text = render_known_hosts(
+            [("node1", Ipv4Addr::new(10, 0, 0, 1), "ssh-ed25519 AAAA node1".to_owned())]
+                .into_iter(),
+        );
         assert_eq!(text, "10.0.0.1,node1 ssh-ed25519 AAAA\n");
     }
 
     #[test]
     fn host_keys_are_always_checked() {
         let argv = ssh_arguments(Path::new("/s"), "root", Ipv4Addr::new(10, 0, 0, 1));
-        assert!(argv.contains(&"StrictHostKeyChecking=yes".to_owned()) && argv.contains(&"UserKnownHostsFile=/s/known_hosts".to_owned()));
+        assert!(
+            argv.contains(&"StrictHostKeyChecking=yes".to_owned())
+                && argv.contains(&"UserKnownHostsFile=/s/known_hosts".to_owned())
+        );
         assert_eq!(argv.last().unwrap(), "root@10.0.0.1");
     }
 }

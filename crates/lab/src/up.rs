@@ -1,5 +1,5 @@
-//! Implements `lab up`, which produces a running lab whether none exists, one is partly running, or one is already running. The entry point
-//! is [`bring_up_lab`].
+//! Implements `lab up`, which produces a running lab whether none exists, one is partly running, or
+//! one is already running. The entry point is [`bring_up_lab`].
 
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
@@ -15,14 +15,15 @@ use super::packages::ExtraPackages;
 use super::progress::{LabEvent, ProgressCallback, run_with_progress};
 use super::spec::{LabNodeSpec, LabSpec};
 use super::{
-    DebianSuite, Lab, LabDirs, LabInventorySource, LabRecord, RECORD_FILE, host, image, inventory, kernel, lived_in, lock_lab, network,
-    package_server, repository, ssh,
+    DebianSuite, Lab, LabDirs, LabInventorySource, LabRecord, RECORD_FILE, host, image, inventory,
+    kernel, lived_in, lock_lab, network, package_server, repository, ssh,
 };
 
 /// The parameters of [`bring_up_lab`].
 pub struct LabUpOptions<'a> {
     pub spec: LabSpec,
-    /// The Debian release of the machines. `None` means Debian 12 for a new lab, and accepts the release of an existing one.
+    /// The Debian release of the machines. `None` means Debian 12 for a new lab, and accepts the
+    /// release of an existing one.
     pub suite: Option<DebianSuite>,
     /// A directory of extra packages for the repository.
     pub packages: Option<PathBuf>,
@@ -43,8 +44,9 @@ pub struct LabUpOutcome {
     pub booted: Vec<String>,
 }
 
-/// Creates a lab if necessary and makes sure that it runs. Running nodes are left alone, and the others are booted with their existing
-/// disks. Fails if an existing lab differs from the requested one.
+/// Creates a lab if necessary and makes sure that it runs. Running nodes are left alone, and the
+/// others are booted with their existing disks. Fails if an existing lab differs from the requested
+/// one.
 pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOutcome> {
     options.spec.validate()?;
     host::check_host()?;
@@ -60,14 +62,20 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
         existing => existing?,
     };
     let find_system_difference = || system_difference(&lab.record, &options, packages.as_ref());
-    if let Some(difference) = spec_difference(&lab.record.spec, &options.spec).or_else(find_system_difference) {
+    if let Some(difference) =
+        spec_difference(&lab.record.spec, &options.spec).or_else(find_system_difference)
+    {
         return Err(LabError::SpecMismatch { name, difference });
     }
     lab.record.spec = options.spec;
     write_json_atomically(&lab.dir.join(RECORD_FILE), &lab.record)?;
-    if !lab.record.spec.nodes.iter().all(|n| lab.machine(n).running_leader().is_some()) || !network::network_exists(&name) {
+    if !lab.record.spec.nodes.iter().all(|n| lab.machine(n).running_leader().is_some())
+        || !network::network_exists(&name)
+    {
         run_with_progress(progress, "network", || {
-            network::create_network(&lab.record.spec).and_then(|()| network::apply_network_faults(&lab.record.spec, &lab.network_faults()))
+            network::create_network(&lab.record.spec).and_then(|()| {
+                network::apply_network_faults(&lab.record.spec, &lab.network_faults())
+            })
         })?;
     }
     package_server::ensure_package_server(&lab, &options.program)?;
@@ -82,15 +90,21 @@ pub fn bring_up_lab(dirs: &LabDirs, options: LabUpOptions<'_>) -> Result<LabUpOu
         })?;
     }
     if lab.record.lived_in {
-        run_with_progress(progress, "apply the --lived-in settings", || lived_in::apply_quirks(&lab))?;
+        run_with_progress(progress, "apply the --lived-in settings", || {
+            lived_in::apply_quirks(&lab)
+        })?;
     }
     inventory::write_inventory_files(&lab, &options.inventory)?;
     Ok(LabUpOutcome { lab, booted })
 }
 
-/// Prepares a new lab: builds or reuses the kernel, the image and the repository, and creates the lab's directory. Neither saves the record
-/// nor boots anything.
-fn create_lab(dirs: &LabDirs, options: &LabUpOptions<'_>, packages: Option<&ExtraPackages>) -> Result<Lab> {
+/// Prepares a new lab: builds or reuses the kernel, the image and the repository, and creates the
+/// lab's directory. Neither saves the record nor boots anything.
+fn create_lab(
+    dirs: &LabDirs,
+    options: &LabUpOptions<'_>,
+    packages: Option<&ExtraPackages>,
+) -> Result<Lab> {
     let suite = options.suite.unwrap_or_default();
     let lived_in = options.variant.lived_in;
     let progress = options.progress;
@@ -104,7 +118,13 @@ fn create_lab(dirs: &LabDirs, options: &LabUpOptions<'_>, packages: Option<&Extr
     let image = image::ensure_image(&cache, suite, &options.variant, &kernel, progress)?;
     let mut repository = repository::ensure_repository(&cache, suite, &image, progress)?;
     if let Some(extra_packages) = packages {
-        repository = repository::ensure_extended_repository(&cache, suite, &repository, extra_packages, progress)?;
+        repository = repository::ensure_extended_repository(
+            &cache,
+            suite,
+            &repository,
+            extra_packages,
+            progress,
+        )?;
     }
     let dir = dirs.lab_dir(&spec.name);
     // A directory without a record was left by a killed `up` or `down`.
@@ -129,26 +149,45 @@ fn create_lab(dirs: &LabDirs, options: &LabUpOptions<'_>, packages: Option<&Extr
     Ok(Lab { dirs: dirs.clone(), dir, record })
 }
 
-/// Describes the first difference in network or nodes that keeps an existing lab from serving as the requested one. Additional requested
-/// nodes are not a difference.
+/// Describes the first difference in network or nodes that keeps an existing lab from serving as
+/// the requested one. Additional requested nodes are not a difference.
 fn spec_difference(existing: &LabSpec, requested: &LabSpec) -> Option<String> {
     if (existing.prefix, existing.gateway) != (requested.prefix, requested.gateway) {
-        return Some(format!("its bridge is {}/{}, not {}/{}", existing.gateway, existing.prefix, requested.gateway, requested.prefix));
+        return Some(format!(
+            "its bridge is {}/{}, not {}/{}",
+            existing.gateway, existing.prefix, requested.gateway, requested.prefix
+        ));
     }
     existing.nodes.iter().find_map(|node| match requested.node(&node.name) {
         None => Some(format!("it has a node {}", node.name)),
-        Some(requested_node) if requested_node != node => Some(format!("{} has a different address, memory or disks", node.name)),
+        Some(requested_node) if requested_node != node => {
+            Some(format!("{} has a different address, memory or disks", node.name))
+        }
         Some(_) => None,
     })
 }
 
-/// Describes the first requested setting that an existing lab cannot provide, because its operating system, kernel and packages are fixed
-/// at creation.
-fn system_difference(existing: &LabRecord, requested: &LabUpOptions<'_>, packages: Option<&ExtraPackages>) -> Option<String> {
-    if requested.variant.selinux.as_ref().is_some_and(|policy| existing.selinux_policy.as_deref() != Some(policy.id())) {
+/// Describes the first requested setting that an existing lab cannot provide, because its operating
+/// system, kernel and packages are fixed at creation.
+fn system_difference(
+    existing: &LabRecord,
+    requested: &LabUpOptions<'_>,
+    packages: Option<&ExtraPackages>,
+) -> Option<String> {
+    if requested
+        .variant
+        .selinux
+        .as_ref()
+        .is_some_and(|policy| existing.selinux_policy.as_deref() != Some(policy.id()))
+    {
         return Some("its machines do not enforce this SELinux policy".into());
     }
-    if let Some(package) = requested.variant.preinstalled.iter().find(|package| !existing.preinstalled.contains(package)) {
+    if let Some(package) = requested
+        .variant
+        .preinstalled
+        .iter()
+        .find(|package| !existing.preinstalled.contains(package))
+    {
         return Some(format!("its machines were created without --install {package}"));
     }
     if requested.variant.lived_in && !existing.lived_in {
@@ -160,20 +199,31 @@ fn system_difference(existing: &LabRecord, requested: &LabUpOptions<'_>, package
     if let Some(dir) = requested.kernel.as_ref().filter(|dir| !existing.kernel.starts_with(dir)) {
         return Some(format!("its machines do not run the kernel in {}", dir.display()));
     }
-    packages.filter(|p| existing.packages.as_ref() != Some(&p.digest)).map(|_| "its repository was created without these packages".into())
+    packages
+        .filter(|p| existing.packages.as_ref() != Some(&p.digest))
+        .map(|_| "its repository was created without these packages".into())
 }
 
-/// Boots, in parallel, the nodes that are off or have never finished booting, and waits until they are ready. Returns their names.
+/// Boots, in parallel, the nodes that are off or have never finished booting, and waits until they
+/// are ready. Returns their names.
 fn boot_stopped_nodes(lab: &Lab, progress: ProgressCallback<'_>) -> Result<Vec<String>> {
-    let needs_boot = |n: &&LabNodeSpec| lab.machine(n).running_leader().is_none() || lab.machine(n).host_key().is_none();
+    let needs_boot = |n: &&LabNodeSpec| {
+        lab.machine(n).running_leader().is_none() || lab.machine(n).host_key().is_none()
+    };
     let stopped: Vec<&LabNodeSpec> = lab.record.spec.nodes.iter().filter(needs_boot).collect();
     if stopped.is_empty() {
         return Ok(Vec::new());
     }
-    let title = if stopped.len() == 1 { format!("boot {}", stopped[0].name) } else { format!("boot {} nodes", stopped.len()) };
+    let title = if stopped.len() == 1 {
+        format!("boot {}", stopped[0].name)
+    } else {
+        format!("boot {} nodes", stopped.len())
+    };
     run_with_progress(progress, &title, || {
         let key = lab.ensure_ssh_key()?;
-        stopped.iter().try_for_each(|node| lab.machine(node).power_on(&lab.record.kernel, &lab.record.image, &key))?;
+        stopped.iter().try_for_each(|node| {
+            lab.machine(node).power_on(&lab.record.kernel, &lab.record.image, &key)
+        })?;
         let deadline = Instant::now() + BOOT_TIMEOUT;
         for (done, node) in stopped.iter().enumerate() {
             progress(LabEvent::StepProgress { step: &title, done, total: stopped.len() });
@@ -199,7 +249,12 @@ mod tests {
     fn added_nodes_are_accepted_but_changed_nodes_are_a_difference() {
         let mut requested = LabSpec::reference("lab");
         let existing = requested.clone();
-        requested.nodes.push(LabNodeSpec { name: "node9".into(), address: [172, 16, 0, 49].into(), memory_mb: 320, disks: Vec::new() });
+        requested.nodes.push(LabNodeSpec {
+            name: "node9".into(),
+            address: [172, 16, 0, 49].into(),
+            memory_mb: 320,
+            disks: Vec::new(),
+        });
         assert_eq!(spec_difference(&existing, &requested), None);
         assert_eq!(spec_difference(&requested, &existing).as_deref(), Some("it has a node node9"));
         requested.nodes[0].memory_mb = 2048;

@@ -1,8 +1,9 @@
-//! Parses MooseFS's metadata files and changelogs, and determines what a directory can be restored to and whether two copies agree. The
-//! entry point is [`MetadataDirectory`].
+//! Parses MooseFS's metadata files and changelogs, and determines what a directory can be restored
+//! to and whether two copies agree. The entry point is [`MetadataDirectory`].
 //!
-//! The module is pure: the caller supplies the readers, and a file of any size is read in little memory. The node program reports the same
-//! information about a directory on a node, so that the files need not be downloaded. Both paths produce a [`MetadataDirectory`].
+//! The module is pure: the caller supplies the readers, and a file of any size is read in little
+//! memory. The node program reports the same information about a directory on a node, so that the
+//! files need not be downloaded. Both paths produce a [`MetadataDirectory`].
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -15,21 +16,26 @@ mod line;
 use std::fmt;
 use std::io::{self, Read};
 
-pub use changelog::{BlockChecksum, ChangeStamp, ChangelogReader, ChangelogSummary, ChangelogTail, hash_change_range};
-pub use directory::{FileSummary, MetadataDirectory, MetadataDirectoryEntry, RestoreCandidate, best_restore_source};
+pub use changelog::{
+    BlockChecksum, ChangeStamp, ChangelogReader, ChangelogSummary, ChangelogTail, hash_change_range,
+};
+pub use directory::{
+    FileSummary, MetadataDirectory, MetadataDirectoryEntry, RestoreCandidate, best_restore_source,
+};
 pub use file_kind::MetadataFileKind;
 pub use header::{MetadataHeader, MetadataSummary};
 pub use line::{ChangelogLine, MAX_LINE_LENGTH};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-/// Estimates the milliseconds that mfsmaster needs to load metadata with this many inodes, at two per thousand inodes.
+/// Estimates the milliseconds that mfsmaster needs to load metadata with this many inodes, at two
+/// per thousand inodes.
 pub const fn estimate_load_ms(inodes: u64) -> u64 {
     inodes / 500
 }
 
-/// Estimates the seconds that clients wait while mfsmaster restarts on the same node. Besides loading the metadata, mfsmaster first saves
-/// it, which takes half of the load time.
+/// Estimates the seconds that clients wait while mfsmaster restarts on the same node. Besides
+/// loading the metadata, mfsmaster first saves it, which takes half of the load time.
 pub const fn estimate_restart_seconds(inodes: u64) -> u64 {
     5 + estimate_load_ms(inodes) * 3 / 2 / 1000
 }
@@ -41,11 +47,15 @@ pub fn sha256_hex(content: &[u8]) -> String {
 
 /// Reads `source` to its end and returns its SHA-256 in hexadecimal.
 ///
-/// `keep_alive` is called before each megabyte, because hashing gigabytes takes longer than a connection may stay idle.
+/// `keep_alive` is called before each megabyte, because hashing gigabytes takes longer than a
+/// connection may stay idle.
 ///
 /// # Errors
 /// Passes on the errors of the reader.
-pub fn sha256_hex_of_reader(mut source: impl Read, keep_alive: &mut dyn FnMut()) -> io::Result<String> {
+pub fn sha256_hex_of_reader(
+    mut source: impl Read,
+    keep_alive: &mut dyn FnMut(),
+) -> io::Result<String> {
     let mut hash = Sha256::new();
     let mut buffer = vec![0; 1 << 20];
     loop {
@@ -89,7 +99,9 @@ fn merge_ranges(mut ranges: Vec<ChangeRange>) -> Vec<ChangeRange> {
     let mut merged: Vec<ChangeRange> = Vec::new();
     for range in ranges {
         match merged.last_mut() {
-            Some(last) if range.from <= last.to.saturating_add(1) => last.to = last.to.max(range.to),
+            Some(last) if range.from <= last.to.saturating_add(1) => {
+                last.to = last.to.max(range.to)
+            }
             _ => merged.push(range),
         }
     }

@@ -1,15 +1,19 @@
-//! A client for MooseFS's own protocol: the status of a master and its chunkservers, chunkserver commands, and file system sessions
-//! ([`files`]). The entry point is [`MasterClient::query_report`].
+//! A client for MooseFS's own protocol: the status of a master and its chunkservers, chunkserver
+//! commands, and file system sessions ([`files`]). The entry point is
+//! [`MasterClient::query_report`].
 //!
-//! One TCP connection to the client port (9421) answers in under a millisecond what the `mfscli` program needs a tenth of a second for, and
-//! it distinguishes failures, which `mfscli` does not. No registration is needed. A request of the wrong size makes the master close the
-//! connection, so its version is queried first. Queries are read-only; only [`MasterClient::send_chunkserver_command`] and sessions can
-//! change something.
+//! One TCP connection to the client port (9421) answers in under a millisecond what the `mfscli`
+//! program needs a tenth of a second for, and it distinguishes failures, which `mfscli` does not.
+//! No registration is needed. A request of the wrong size makes the master close the connection, so
+//! its version is queried first. Queries are read-only; only
+//! [`MasterClient::send_chunkserver_command`] and sessions can change something.
 //!
-//! The message layouts come from the comments of `mfscommon/MFSCommunication.h` in the MooseFS sources. Each field is tested against what
-//! `mfscli` decoded from the same cluster at the same time (3.0.117 and 4.59.2).
+//! The message layouts come from the comments of `mfscommon/MFSCommunication.h` in the MooseFS
+//! sources. Each field is tested against what `mfscli` decoded from the same cluster at the same
+//! time (3.0.117 and 4.59.2).
 //!
-//! The module is pure except for [`MasterClient`], [`ChunkserverClient`] and sessions, which use a stream that the caller supplies.
+//! The module is pure except for [`MasterClient`], [`ChunkserverClient`] and sessions, which use a
+//! stream that the caller supplies.
 
 mod activity;
 mod charts;
@@ -46,7 +50,10 @@ pub use classes::{ArchiveRule, ClassFulfillment, StorageClass, StoragePhase};
 pub use disks::{ChunkserverDisk, DiskError, DiskIoStats, DiskReadStats, LatencyStats};
 pub use exports::{ExportEntry, SessionRights};
 pub use info::{MasterInfo, MetadataSaveStatus};
-pub use labels::{ChunkPlacement, ErasureCode, LabelExpressionError, LabelMode, LabelWord, ParsePlacementError, PlacementFit};
+pub use labels::{
+    ChunkPlacement, ErasureCode, LabelExpressionError, LabelMode, LabelWord, ParsePlacementError,
+    PlacementFit,
+};
 pub use loops::{ChunkLoop, FileCheckLoop};
 pub use matrix::{ChunkHealthSummary, ChunkMatrix, RecountProgress};
 pub use metaloggers::MetaloggerInfo;
@@ -64,7 +71,8 @@ impl<T: Read + Write + ?Sized> ProtocolStream for T {}
 /// The maximum number of missing chunks whose files are resolved to paths.
 const MAX_RESOLVED_MISSING_CHUNKS: usize = 10;
 
-/// The reason why an exchange with a daemon failed. Each `message` field holds MooseFS's name for the message.
+/// The reason why an exchange with a daemon failed. Each `message` field holds MooseFS's name for
+/// the message.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
@@ -114,26 +122,37 @@ pub struct MasterReport {
 const CHUNKS_CHECKED_PER_SECOND: u64 = 100_000;
 
 impl MasterReport {
-    /// Returns how long the master's loop over all chunks takes, which is an hour with hundreds of millions of chunks.
+    /// Returns how long the master's loop over all chunks takes, which is an hour with hundreds of
+    /// millions of chunks.
     ///
-    /// Until the first loop has ended after a start, such as after a failover, the duration is estimated from the number of chunks.
+    /// Until the first loop has ended after a start, such as after a failover, the duration is
+    /// estimated from the number of chunks.
     pub fn chunk_loop_duration(&self) -> Duration {
-        let last = self.optional_stats.chunk_loop.and_then(|l| l.ended?.checked_sub(l.started?)).map(u64::from);
-        Duration::from_secs(last.unwrap_or(self.chunks.all.live_chunks() / CHUNKS_CHECKED_PER_SECOND))
+        let last = self
+            .optional_stats
+            .chunk_loop
+            .and_then(|l| l.ended?.checked_sub(l.started?))
+            .map(u64::from);
+        Duration::from_secs(
+            last.unwrap_or(self.chunks.all.live_chunks() / CHUNKS_CHECKED_PER_SECOND),
+        )
     }
 
-    /// Returns whether chunks may still depend on the disks of this chunkserver that are marked for removal.
+    /// Returns whether chunks may still depend on the disks of this chunkserver that are marked for
+    /// removal.
     ///
-    /// The master's own removal state is unreliable for two loops over all chunks after any chunkserver has disconnected
-    /// (mfsmaster/chunks.c, `mfr_state`). Its chunk counters are correct at once, so they are consulted as well.
+    /// The master's own removal state is unreliable for two loops over all chunks after any
+    /// chunkserver has disconnected (mfsmaster/chunks.c, `mfr_state`). Its chunk counters are
+    /// correct at once, so they are consulted as well.
     pub fn is_draining(&self, server: &ChunkserverInfo) -> bool {
-        let is_replicated_elsewhere = self.chunks.progress.is_settled() && self.chunks.regular.below_goal() == 0;
+        let is_replicated_elsewhere =
+            self.chunks.progress.is_settled() && self.chunks.regular.below_goal() == 0;
         server.connected && server.removal.is_pending() && !is_replicated_elsewhere
     }
 }
 
-/// Supplementary data from a master. None of it is needed to evaluate the cluster, so a response that cannot be decoded is recorded and is
-/// not fatal.
+/// Supplementary data from a master. None of it is needed to evaluate the cluster, so a response
+/// that cannot be decoded is recorded and is not fatal.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct OptionalStats {
     /// Quotas by directory; `None` from masters before 3.0.10.
@@ -144,7 +163,8 @@ pub struct OptionalStats {
     pub chunk_loop: Option<ChunkLoop>,
     /// The list of missing chunks. It is queried only if the chunk matrix counts some.
     pub missing: Option<MissingChunks>,
-    /// The paths of some files with missing chunks, for display. Bytes that are not printable text are replaced.
+    /// The paths of some files with missing chunks, for display. Bytes that are not printable text
+    /// are replaced.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_files: Vec<String>,
     /// The error messages for the responses that could not be decoded.
@@ -159,18 +179,28 @@ impl OptionalStats {
     }
 }
 
-/// The queries and commands that a master accepts without a session. Each function takes a stream to the master's client port.
+/// The queries and commands that a master accepts without a session. Each function takes a stream
+/// to the master's client port.
 pub struct MasterClient;
 
 impl MasterClient {
-    /// Queries the complete status of the cluster over one connection: first the version, then everything else in one batch.
-    pub fn query_report<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<MasterReport, ProtocolError> {
+    /// Queries the complete status of the cluster over one connection: first the version, then
+    /// everything else in one batch.
+    pub fn query_report<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<MasterReport, ProtocolError> {
         let (version, version_text) = version::query_version(stream)?;
         let chunkservers_request = chunkservers::chunkservers_request_for(version);
         let exports_request = exports::exports_request_for(version);
         let quotas_request = quotas::quotas_request_for(version);
         let classes_request = classes::classes_request_for(version);
-        let always = [info::REQUEST, chunkservers_request, matrix::REQUEST, sessions::REQUEST, metaloggers::REQUEST];
+        let always = [
+            info::REQUEST,
+            chunkservers_request,
+            matrix::REQUEST,
+            sessions::REQUEST,
+            metaloggers::REQUEST,
+        ];
         let mut batch = Vec::new();
         for request in always
             .into_iter()
@@ -186,37 +216,62 @@ impl MasterClient {
             version,
             version_text,
             info: info::decode_master_info(&info::REQUEST.receive_response(stream)?)?,
-            chunkservers: chunkservers::decode_chunkservers(version, &chunkservers_request.receive_response(stream)?)?,
+            chunkservers: chunkservers::decode_chunkservers(
+                version,
+                &chunkservers_request.receive_response(stream)?,
+            )?,
             chunks: matrix::decode_chunk_matrix(&matrix::REQUEST.receive_response(stream)?)?,
             sessions: sessions::decode_sessions(&sessions::REQUEST.receive_response(stream)?)?,
-            metaloggers: metaloggers::decode_metaloggers(&metaloggers::REQUEST.receive_response(stream)?)?,
-            exports: exports_request.map(|request| exports::decode_exports(version, &request.receive_response(stream)?)).transpose()?,
+            metaloggers: metaloggers::decode_metaloggers(
+                &metaloggers::REQUEST.receive_response(stream)?,
+            )?,
+            exports: exports_request
+                .map(|request| exports::decode_exports(version, &request.receive_response(stream)?))
+                .transpose()?,
             optional_stats: OptionalStats::default(),
         };
         chunkservers::infer_removal_state(version, &report.chunks, &mut report.chunkservers);
         let now = report.info.clock_us.and_then(|us| u32::try_from(us / 1_000_000).ok());
         let stats = &mut report.optional_stats;
         if let Some(request) = quotas_request {
-            stats.quotas = stats.ok_or_record(quotas::decode_quotas(&request.receive_response(stream)?, now));
+            stats.quotas =
+                stats.ok_or_record(quotas::decode_quotas(&request.receive_response(stream)?, now));
         }
         if let Some(request) = classes_request {
-            stats.classes = stats.ok_or_record(classes::decode_classes(version, &request.receive_response(stream)?));
+            stats.classes = stats
+                .ok_or_record(classes::decode_classes(version, &request.receive_response(stream)?));
         }
-        stats.check_loop = stats.ok_or_record(loops::decode_file_check_loop(&loops::FILE_CHECK_REQUEST.receive_response(stream)?));
-        stats.chunk_loop = stats.ok_or_record(loops::decode_chunk_loop(&loops::CHUNK_LOOP_REQUEST.receive_response(stream)?));
+        stats.check_loop = stats.ok_or_record(loops::decode_file_check_loop(
+            &loops::FILE_CHECK_REQUEST.receive_response(stream)?,
+        ));
+        stats.chunk_loop = stats.ok_or_record(loops::decode_chunk_loop(
+            &loops::CHUNK_LOOP_REQUEST.receive_response(stream)?,
+        ));
         if report.chunks.all.missing > 0 && missing::is_supported_by(version) {
             let stats = &mut report.optional_stats;
-            stats.missing = stats.ok_or_record(missing::decode_missing_summary(&missing::REQUEST.exchange(stream)?));
-            let inodes: BTreeSet<u32> =
-                stats.missing.iter().flat_map(|m| &m.first).map(|m| m.inode).take(MAX_RESOLVED_MISSING_CHUNKS).collect();
+            stats.missing = stats
+                .ok_or_record(missing::decode_missing_summary(&missing::REQUEST.exchange(stream)?));
+            let inodes: BTreeSet<u32> = stats
+                .missing
+                .iter()
+                .flat_map(|m| &m.first)
+                .map(|m| m.inode)
+                .take(MAX_RESOLVED_MISSING_CHUNKS)
+                .collect();
             if !inodes.is_empty() {
-                let places = MasterClient::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
-                let paths =
-                    report.optional_stats.ok_or_record(places).into_iter().flat_map(BTreeMap::into_values).flatten().filter_map(|place| {
-                        match place {
-                            InodeLocation::Live(path) => Some(String::from_utf8_lossy(&path).replace(char::is_control, "?")),
-                            _ => None,
+                let places =
+                    MasterClient::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
+                let paths = report
+                    .optional_stats
+                    .ok_or_record(places)
+                    .into_iter()
+                    .flat_map(BTreeMap::into_values)
+                    .flatten()
+                    .filter_map(|place| match place {
+                        InodeLocation::Live(path) => {
+                            Some(String::from_utf8_lossy(&path).replace(char::is_control, "?"))
                         }
+                        _ => None,
                     });
                 report.optional_stats.missing_files = paths.collect();
             }
@@ -225,26 +280,37 @@ impl MasterClient {
     }
 
     /// Queries only the master's own status and the totals of the file system.
-    pub fn query_info<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<MasterInfo, ProtocolError> {
+    pub fn query_info<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<MasterInfo, ProtocolError> {
         info::decode_master_info(&info::REQUEST.exchange(stream)?)
     }
 
     /// Queries only the master's list of chunkservers.
-    pub fn query_chunkservers<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Vec<ChunkserverInfo>, ProtocolError> {
+    pub fn query_chunkservers<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<Vec<ChunkserverInfo>, ProtocolError> {
         let (version, _) = version::query_version(stream)?;
-        chunkservers::decode_chunkservers(version, &chunkservers::chunkservers_request_for(version).exchange(stream)?)
+        chunkservers::decode_chunkservers(
+            version,
+            &chunkservers::chunkservers_request_for(version).exchange(stream)?,
+        )
     }
 
     /// Queries only the counts of chunks by goal and by number of copies.
-    pub fn query_chunk_matrix<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<ChunkMatrix, ProtocolError> {
+    pub fn query_chunk_matrix<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<ChunkMatrix, ProtocolError> {
         matrix::decode_chunk_matrix(&matrix::REQUEST.exchange(stream)?)
     }
 }
 
 impl MasterClient {
-    /// Queries by how many bytes per day the master's memory use grew in the last three months. Returns `None` if the master has recorded
-    /// too few days.
-    pub fn query_memory_growth<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Option<u64>, ProtocolError> {
+    /// Queries by how many bytes per day the master's memory use grew in the last three months.
+    /// Returns `None` if the master has recorded too few days.
+    pub fn query_memory_growth<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<Option<u64>, ProtocolError> {
         charts::decode_memory_growth(&charts::MEMORY_REQUEST.exchange(stream)?)
     }
 }
@@ -254,14 +320,17 @@ pub struct ChunkserverClient;
 
 impl ChunkserverClient {
     /// Queries the list of a chunkserver's disks over a connection to its client port.
-    pub fn query_disks<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Vec<ChunkserverDisk>, ProtocolError> {
+    pub fn query_disks<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+    ) -> Result<Vec<ChunkserverDisk>, ProtocolError> {
         disks::decode_disks(&disks::REQUEST.exchange(stream)?)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests the decoders against captured responses and against what `mfscli` printed for the same clusters, and with malformed input.
+    //! Tests the decoders against captured responses and against what `mfscli` printed for the same
+    //! clusters, and with malformed input.
 
     use std::collections::VecDeque;
     use std::io::{self, Read, Write};
@@ -272,17 +341,26 @@ mod tests {
     use super::*;
 
     const VERSIONS: [&str; 2] = ["3.0.117", "4.59.2"];
-    const STATES: [&str; 4] = ["healthy", "one-in-maintenance", "one-stopped-gracefully", "one-stopped-one-killed"];
+    const STATES: [&str; 4] =
+        ["healthy", "one-in-maintenance", "one-stopped-gracefully", "one-stopped-one-killed"];
 
     fn read_fixture(version: &str, name: &str) -> String {
-        std::fs::read_to_string(format!("{}/../../tests/fixtures/wire/{version}/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+        std::fs::read_to_string(format!(
+            "{}/../../tests/fixtures/wire/{version}/{name}",
+            env!("CARGO_MANIFEST_DIR")
+        ))
+        .unwrap()
     }
 
     fn decode_hex(text: &str) -> Vec<u8> {
-        text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+        text.as_bytes()
+            .chunks(2)
+            .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+            .collect()
     }
 
-    /// A peer that responds with captured messages, a few bytes at a time and with NOPs between them.
+    /// A peer that responds with captured messages, a few bytes at a time and with NOPs between
+    /// them.
     struct ReplayPeer {
         messages: Vec<serde_json::Value>,
         input: Vec<u8>,
@@ -293,8 +371,14 @@ mod tests {
     impl ReplayPeer {
         /// Loads the capture of a cluster of this version in this state.
         fn new(version: &str, state: &str) -> Self {
-            let capture: serde_json::Value = serde_json::from_str(&read_fixture(version, &format!("{state}.json"))).unwrap();
-            Self { messages: capture["messages"].as_array().unwrap().clone(), input: Vec::new(), output: VecDeque::new(), step: 3 }
+            let capture: serde_json::Value =
+                serde_json::from_str(&read_fixture(version, &format!("{state}.json"))).unwrap();
+            Self {
+                messages: capture["messages"].as_array().unwrap().clone(),
+                input: Vec::new(),
+                output: VecDeque::new(),
+                step: 3,
+            }
         }
 
         /// Loads only the captured disk list of the chunkserver at `ip`.
@@ -317,9 +401,14 @@ mod tests {
                 let length = u32::from_be_bytes(self.input[4..8].try_into().unwrap()) as usize;
                 let frame: Vec<u8> = self.input.drain(..8 + length).collect();
                 let payload: String = frame[8..].iter().map(|b| format!("{b:02x}")).collect();
-                let capture = self.messages.iter().find(|m| m["command"] == command && m["payload"] == payload);
-                let capture = capture.unwrap_or_else(|| panic!("no capture of {command} {payload:?}"));
-                let data = decode_hex(capture["data"].as_str().expect("the master closed the connection"));
+                let capture = self
+                    .messages
+                    .iter()
+                    .find(|m| m["command"] == command && m["payload"] == payload);
+                let capture =
+                    capture.unwrap_or_else(|| panic!("no capture of {command} {payload:?}"));
+                let data =
+                    decode_hex(capture["data"].as_str().expect("the master closed the connection"));
                 self.queue_frame(0, b"");
                 self.queue_frame(command + 1, &data);
             }
@@ -349,9 +438,14 @@ mod tests {
         }
     }
 
-    /// Reads a fixture of `mfscli` output as rows of `|`-separated fields, of which the first is the label. Other lines are omitted.
+    /// Reads a fixture of `mfscli` output as rows of `|`-separated fields, of which the first is
+    /// the label. Other lines are omitted.
     fn read_mfscli_rows(version: &str, name: &str) -> Vec<Vec<String>> {
-        read_fixture(version, name).lines().filter(|l| l.contains('|')).map(|l| l.split('|').map(str::to_owned).collect()).collect()
+        read_fixture(version, name)
+            .lines()
+            .filter(|l| l.contains('|'))
+            .map(|l| l.split('|').map(str::to_owned).collect())
+            .collect()
     }
 
     fn yes_or_no(value: bool) -> &'static str {
@@ -362,7 +456,11 @@ mod tests {
     fn for_each_report(mut check: impl FnMut(&str, &str, MasterReport)) {
         for version in VERSIONS {
             for state in STATES {
-                check(version, state, MasterClient::query_report(&mut ReplayPeer::new(version, state)).unwrap());
+                check(
+                    version,
+                    state,
+                    MasterClient::query_report(&mut ReplayPeer::new(version, state)).unwrap(),
+                );
             }
         }
     }
@@ -377,7 +475,15 @@ mod tests {
                     MaintenanceMode::On => "maintenance_on",
                     MaintenanceMode::Temporary(_) => "maintenance_tmp_on",
                 };
-                let mut line = format!("{}|{}|{}|{}|{}|{}", s.address, s.port, s.id, s.labels, s.version.unwrap(), s.queue);
+                let mut line = format!(
+                    "{}|{}|{}|{}|{}|{}",
+                    s.address,
+                    s.port,
+                    s.id,
+                    s.labels,
+                    s.version.unwrap(),
+                    s.queue
+                );
                 if version.starts_with('4') {
                     assert_eq!(s.load, ChunkserverLoad::Normal);
                     line += "|Normal";
@@ -395,12 +501,17 @@ mod tests {
                     (MaintenanceMode::Off, false) => "maintenance_off".to_owned(),
                     (MaintenanceMode::Off, true) => "maintenance off".to_owned(),
                     (MaintenanceMode::Temporary(None), false) => "maintenance_temp_on".to_owned(),
-                    (MaintenanceMode::Temporary(Some(left)), true) => format!("maintenance on (temp ; {left} seconds left)"),
+                    (MaintenanceMode::Temporary(Some(left)), true) => {
+                        format!("maintenance on (temp ; {left} seconds left)")
+                    }
                     other => format!("{other:?}"),
                 };
                 lines.push(format!("{}|{}|{}|{maintenance}", s.address, s.port, s.id));
             }
-            let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.CS.txt")).iter().map(|l| l[1..].join("|")).collect();
+            let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.CS.txt"))
+                .iter()
+                .map(|l| l[1..].join("|"))
+                .collect();
             // mfscli ran a moment earlier or later, so the countdown may differ slightly.
             if let (Some(actual), Some(theirs)) = (lines.last_mut(), expected.last())
                 && let (Some(a), Some(b)) = (parse_seconds_left(actual), parse_seconds_left(theirs))
@@ -414,7 +525,8 @@ mod tests {
 
     #[test]
     fn old_masters_show_the_end_of_a_removal_in_their_counters() {
-        let mut report = MasterClient::query_report(&mut ReplayPeer::new("3.0.117", "healthy")).unwrap();
+        let mut report =
+            MasterClient::query_report(&mut ReplayPeer::new("3.0.117", "healthy")).unwrap();
         let mut removal = |master: ReleaseVersion, change: &dyn Fn(&mut ChunkMatrix)| {
             let mut chunks = report.chunks.clone();
             change(&mut chunks);
@@ -425,9 +537,19 @@ mod tests {
         };
         let old = ReleaseVersion::new(2, 0, 91);
         assert_eq!(removal(old, &|_| {}), DiskRemovalState::Ready);
-        assert_eq!(removal(old, &|chunks| chunks.regular.undergoal = 3), DiskRemovalState::InProgress);
-        assert_eq!(removal(old, &|chunks| chunks.progress.connecting = true), DiskRemovalState::Validating);
-        assert_eq!(removal(ReleaseVersion::new(3, 0, 97), &|_| {}), DiskRemovalState::Validating, "it tells that itself");
+        assert_eq!(
+            removal(old, &|chunks| chunks.regular.undergoal = 3),
+            DiskRemovalState::InProgress
+        );
+        assert_eq!(
+            removal(old, &|chunks| chunks.progress.connecting = true),
+            DiskRemovalState::Validating
+        );
+        assert_eq!(
+            removal(ReleaseVersion::new(3, 0, 97), &|_| {}),
+            DiskRemovalState::Validating,
+            "it tells that itself"
+        );
     }
 
     fn parse_seconds_left(line: &str) -> Option<u32> {
@@ -446,9 +568,15 @@ mod tests {
             assert_eq!(im[5].replace(' ', ""), info.metadata_version.to_string());
             assert_eq!(im.last().unwrap(), &format!("{:016X}", info.exports_checksum.unwrap()));
             assert_eq!(info.metadata_id.map(|id| format!("{id:016X}")), v4.then(|| im[6].clone()));
-            assert_eq!((info.last_save_time, info.last_save_duration_ms, info.last_save_status), (None, 0, MetadataSaveStatus::Background));
+            assert_eq!(
+                (info.last_save_time, info.last_save_duration_ms, info.last_save_status),
+                (None, 0, MetadataSaveStatus::Background)
+            );
             let clock: f64 = im[4].parse().unwrap();
-            assert!((info.clock_us.unwrap() as f64 / 1e6 - clock).abs() < 20.0, "{version} {state}");
+            assert!(
+                (info.clock_us.unwrap() as f64 / 1e6 - clock).abs() < 20.0,
+                "{version} {state}"
+            );
 
             let mut lines = vec![
                 ("master version", info.version.to_string()),
@@ -467,7 +595,10 @@ mod tests {
                 ("files", info.files.to_string()),
                 ("chunks", info.chunks.to_string()),
             ];
-            lines.push((if v4 { "all full chunk copies" } else { "all chunk copies" }, info.chunk_copies.to_string()));
+            lines.push((
+                if v4 { "all full chunk copies" } else { "all chunk copies" },
+                info.chunk_copies.to_string(),
+            ));
             let rows = read_mfscli_rows(version, &format!("{state}.IN.txt"));
             for (key, value) in lines {
                 let line = rows.iter().find(|l| l[1] == key).unwrap_or_else(|| panic!("{key}"));
@@ -500,8 +631,14 @@ mod tests {
             for line in rows.iter().filter(|l| l.len() == 5) {
                 // 4.x counts redundancy levels: one less than copies
                 let shift = usize::from(version.starts_with('4'));
-                let number = |word: &str| if word == "missing" { 0 } else { word.parse::<usize>().unwrap() + shift };
-                assert_eq!(chunks.table[number(&line[2])][number(&line[3])].to_string(), line[4], "{version} {state}");
+                let number = |word: &str| {
+                    if word == "missing" { 0 } else { word.parse::<usize>().unwrap() + shift }
+                };
+                assert_eq!(
+                    chunks.table[number(&line[2])][number(&line[3])].to_string(),
+                    line[4],
+                    "{version} {state}"
+                );
             }
         });
     }
@@ -537,8 +674,12 @@ mod tests {
     #[test]
     fn metaloggers_match_mfscli() {
         for_each_report(|version, state, report| {
-            let actual: Vec<String> = report.metaloggers.iter().map(|m| format!("{}|{}", m.address, m.version)).collect();
-            let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.MB.txt")).iter().map(|l| l[1..].join("|")).collect();
+            let actual: Vec<String> =
+                report.metaloggers.iter().map(|m| format!("{}|{}", m.address, m.version)).collect();
+            let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.MB.txt"))
+                .iter()
+                .map(|l| l[1..].join("|"))
+                .collect();
             assert_eq!(actual, expected);
         });
     }
@@ -546,8 +687,10 @@ mod tests {
     #[test]
     fn exports_match_mfscli() {
         for version in VERSIONS {
-            let report = MasterClient::query_report(&mut ReplayPeer::new(version, "healthy")).unwrap();
-            let mut actual: Vec<String> = report.exports.unwrap().iter().map(format_export_like_mfscli).collect();
+            let report =
+                MasterClient::query_report(&mut ReplayPeer::new(version, "healthy")).unwrap();
+            let mut actual: Vec<String> =
+                report.exports.unwrap().iter().map(format_export_like_mfscli).collect();
             let mut expected: Vec<String> = read_mfscli_rows(version, "healthy.EX.txt")
                 .iter()
                 .map(|l| {
@@ -562,15 +705,18 @@ mod tests {
         }
     }
 
-    /// The older formats are built from the newest one by removing the fields that were added later.
+    /// The older formats are built from the newest one by removing the fields that were added
+    /// later.
     #[test]
     fn exports_of_older_masters() {
         let newest = captured_response("3.0.117", "EXPORTS", "03");
         let expected = exports::decode_exports(ReleaseVersion::new(3, 0, 117), &newest).unwrap();
         assert!(!expected.is_empty());
-        for (version, form, umask) in
-            [(ReleaseVersion::new(3, 0, 97), 2, 2), (ReleaseVersion::new(3, 0, 71), 1, 0), (ReleaseVersion::new(2, 0, 91), 1, 0)]
-        {
+        for (version, form, umask) in [
+            (ReleaseVersion::new(3, 0, 97), 2, 2),
+            (ReleaseVersion::new(3, 0, 71), 1, 0),
+            (ReleaseVersion::new(2, 0, 91), 1, 0),
+        ] {
             let mut old = Vec::<u8>::new();
             let mut rest = newest.as_slice();
             while !rest.is_empty() {
@@ -638,7 +784,8 @@ mod tests {
         assert!(checked >= 8, "{checked}");
     }
 
-    /// With `MULTILAN_*` settings, the master lists a chunkserver at an address that it does not accept in commands.
+    /// With `MULTILAN_*` settings, the master lists a chunkserver at an address that it does not
+    /// accept in commands.
     #[test]
     fn mapped_chunkserver_keeps_its_registered_address() {
         let mut list = captured_response("4.59.2", "CSERV_LIST", "01");
@@ -676,7 +823,13 @@ mod tests {
         entry.extend(1_700_000_000_u32.to_be_bytes());
         entry.extend([0; 20]);
         let disk = decode_disk_entry(&entry);
-        assert!(disk.marked_for_removal && disk.invalid && !disk.damaged && !disk.scanning && !disk.is_ok());
+        assert!(
+            disk.marked_for_removal
+                && disk.invalid
+                && !disk.damaged
+                && !disk.scanning
+                && !disk.is_ok()
+        );
         assert_eq!(disk.last_error, Some(DiskError { chunk: 5, time: 1_700_000_000 }));
     }
 
@@ -690,8 +843,14 @@ mod tests {
         }
         let disk = decode_disk_entry(&entry);
         let DiskIoStats { bytes_read, bytes_written, read, write, fsync } = disk.last_minute_io;
-        assert_eq!((bytes_read, bytes_written, write), (64_000, 4096, LatencyStats { count: 1, sum: 700, longest: 700 }));
-        assert_eq!((read.average_micros(), fsync.average_micros(), fsync.longest), (Some(1_500_000), Some(20_000), 50_000));
+        assert_eq!(
+            (bytes_read, bytes_written, write),
+            (64_000, 4096, LatencyStats { count: 1, sum: 700, longest: 700 })
+        );
+        assert_eq!(
+            (read.average_micros(), fsync.average_micros(), fsync.longest),
+            (Some(1_500_000), Some(20_000), 50_000)
+        );
         assert_eq!(LatencyStats::default().average_micros(), None);
         assert_eq!((disk.last_minute_reads.count, disk.last_minute_reads.average_ms()), (2, 1500));
         assert_eq!((disk.earlier_reads.count, disk.earlier_reads.average_ms()), (3, 2000));
@@ -699,9 +858,13 @@ mod tests {
 
     #[test]
     fn versions_on_the_wire() {
-        for ((major, minor, last), text) in
-            [((3, 0, 234), "3.0.117"), ((4, 59, 4), "4.59.2"), ((4, 5, 3), "4.5.3"), ((2, 0, 179), "2.0.89"), ((1, 6, 27), "1.6.27")]
-        {
+        for ((major, minor, last), text) in [
+            ((3, 0, 234), "3.0.117"),
+            ((4, 59, 4), "4.59.2"),
+            ((4, 5, 3), "4.5.3"),
+            ((2, 0, 179), "2.0.89"),
+            ((1, 6, 27), "1.6.27"),
+        ] {
             assert_eq!(ReleaseVersion::from_wire(major, minor, last).to_string(), text);
         }
         assert!(ReleaseVersion::new(3, 0, 117) < ReleaseVersion::new(4, 0, 0));
@@ -711,24 +874,37 @@ mod tests {
     fn wrong_answers_are_errors_that_name_the_message() {
         let version: &[u8] = &[0, 3, 0, 0xea];
         let cases: [(&str, Box<ScriptedPeer>, &str); 7] = [
-            ("silence", ScriptedPeer::from_frames(&[]), "GET_VERSION: connection closed before the answer was complete"),
+            (
+                "silence",
+                ScriptedPeer::from_frames(&[]),
+                "GET_VERSION: connection closed before the answer was complete",
+            ),
             (
                 "ssh",
                 Box::new(ScriptedPeer::from_bytes(*b"SSH-2.0-OpenSSH_9.2p1\r\n")),
                 "GET_VERSION: answer of 841887789 bytes is over the limit of 536870911",
             ),
-            ("another answer", ScriptedPeer::from_frames(&[(501, b"")]), "GET_VERSION: answer 501 instead of 11"),
+            (
+                "another answer",
+                ScriptedPeer::from_frames(&[(501, b"")]),
+                "GET_VERSION: answer 501 instead of 11",
+            ),
             (
                 "a short version",
                 ScriptedPeer::from_frames(&[(11, b"\0")]),
-                "GET_VERSION: cannot read the answer of 1 bytes: 2 more bytes expected at byte 0, 1 left",
+                "GET_VERSION: cannot read the answer of 1 bytes: 2 more bytes expected at byte 0, \
+                 1 left",
             ),
             (
                 "an old master",
                 ScriptedPeer::from_frames(&[(11, &[0, 1, 6, 27])]),
                 "GET_VERSION: cannot read the answer of 4 bytes: version 1.6.27 is not supported",
             ),
-            ("only NOPs", ScriptedPeer::from_frames(&vec![(0, &b""[..]); 1100]), "GET_VERSION: answer 0 instead of 11"),
+            (
+                "only NOPs",
+                ScriptedPeer::from_frames(&vec![(0, &b""[..]); 1100]),
+                "GET_VERSION: answer 0 instead of 11",
+            ),
             (
                 "a new form",
                 ScriptedPeer::from_frames(&[(11, version), (511, &[0; 150])]),
@@ -736,7 +912,11 @@ mod tests {
             ),
         ];
         for (name, mut peer, expected) in cases {
-            assert_eq!(MasterClient::query_report(&mut peer).unwrap_err().to_string(), expected, "{name}");
+            assert_eq!(
+                MasterClient::query_report(&mut peer).unwrap_err().to_string(),
+                expected,
+                "{name}"
+            );
         }
     }
 
@@ -756,13 +936,21 @@ mod tests {
                 Ok(())
             }
         }
-        assert_eq!(ChunkserverClient::query_disks(&mut TimingOutStream).unwrap_err().to_string(), "HDD_LIST: timed out");
+        assert_eq!(
+            ChunkserverClient::query_disks(&mut TimingOutStream).unwrap_err().to_string(),
+            "HDD_LIST: timed out"
+        );
     }
 
-    /// Returns the captured response to the message `name` whose request had this hexadecimal payload.
+    /// Returns the captured response to the message `name` whose request had this hexadecimal
+    /// payload.
     fn captured_response(version: &str, name: &str, payload: &str) -> Vec<u8> {
         let replay = ReplayPeer::new(version, "one-stopped-gracefully");
-        let found = replay.messages.iter().find(|m| m["name"].as_str().unwrap().starts_with(name) && m["payload"] == payload).unwrap();
+        let found = replay
+            .messages
+            .iter()
+            .find(|m| m["name"].as_str().unwrap().starts_with(name) && m["payload"] == payload)
+            .unwrap();
         decode_hex(found["data"].as_str().unwrap())
     }
 
@@ -834,7 +1022,8 @@ mod tests {
     }
 
     mod optional_stats {
-        //! Tests the decoders of a master's supplementary data: storage classes, quotas, loops and missing chunks.
+        //! Tests the decoders of a master's supplementary data: storage classes, quotas, loops and
+        //! missing chunks.
 
         use super::super::{classes, loops, missing, quotas};
         use super::*;
@@ -842,7 +1031,11 @@ mod tests {
         /// Returns the captured response to a request with this command and an empty payload.
         fn captured_response_to(version: &str, state: &str, command: u64) -> Vec<u8> {
             let replay = ReplayPeer::new(version, state);
-            let found = replay.messages.iter().find(|m| m["command"] == command && m["payload"] == "").unwrap();
+            let found = replay
+                .messages
+                .iter()
+                .find(|m| m["command"] == command && m["payload"] == "")
+                .unwrap();
             decode_hex(found["data"].as_str().unwrap())
         }
 
@@ -852,8 +1045,12 @@ mod tests {
                 let stats = &report.optional_stats;
                 assert_eq!(stats.decode_errors, [] as [&str; 0], "{version} {state}");
                 assert_eq!(stats.quotas, Some(vec![]), "{version} {state}");
-                assert!(stats.check_loop.is_some() && stats.chunk_loop.is_some(), "{version} {state}");
-                // The list is queried only if the matrix counts missing chunks. In the captures, the check of all files had not listed them yet.
+                assert!(
+                    stats.check_loop.is_some() && stats.chunk_loop.is_some(),
+                    "{version} {state}"
+                );
+                // The list is queried only if the matrix counts missing chunks. In the captures,
+                // the check of all files had not listed them yet.
                 let missing = (report.chunks.all.missing > 0).then(MissingChunks::default);
                 assert_eq!(stats.missing, missing, "{version} {state}");
             });
@@ -864,7 +1061,8 @@ mod tests {
             for_each_report(|version, state, report| {
                 let classes = report.optional_stats.classes.unwrap();
                 let lines = read_mfscli_rows(version, &format!("{state}.SC.txt"));
-                let word = |fulfilled| if fulfilled == ClassFulfillment::Yes { "YES" } else { "NO" };
+                let word =
+                    |fulfilled| if fulfilled == ClassFulfillment::Yes { "YES" } else { "NO" };
                 if version.starts_with('3') {
                     assert_eq!(classes.len(), lines.len(), "{version} {state}");
                     for (class, line) in classes.iter().zip(&lines) {
@@ -889,25 +1087,56 @@ mod tests {
                             [line[16].as_str(), line[17].as_str()],
                             "{state} {line:?}"
                         );
-                        assert_eq!((class.keep_on.to_string(), &class.archive), (class.copies.to_string(), &None), "{state}");
+                        assert_eq!(
+                            (class.keep_on.to_string(), &class.archive),
+                            (class.copies.to_string(), &None),
+                            "{state}"
+                        );
                     }
                     return;
                 }
                 let common: Vec<&Vec<String>> = lines.iter().filter(|l| l[1] == "COMMON").collect();
                 assert_eq!(classes.len(), common.len(), "{version} {state}");
                 for (class, line) in classes.iter().zip(common) {
-                    let mine = format!("{}|{}|{}|{}", class.id, class.name, class.files, class.directories);
-                    assert_eq!(mine, [&line[2], &line[3], &line[12], &line[13]].map(String::as_str).join("|"), "{state}");
-                    let keep = lines.iter().find(|l| l[1] == "KEEP" && l[2] == class.id.to_string()).unwrap();
-                    let sum = |from: usize| keep[from].parse::<u64>().unwrap() + keep[from + 1].parse::<u64>().unwrap();
-                    assert_eq!((class.under, class.exact, class.over), (sum(3), sum(5), sum(7)), "{state} {keep:?}");
+                    let mine = format!(
+                        "{}|{}|{}|{}",
+                        class.id, class.name, class.files, class.directories
+                    );
+                    assert_eq!(
+                        mine,
+                        [&line[2], &line[3], &line[12], &line[13]].map(String::as_str).join("|"),
+                        "{state}"
+                    );
+                    let keep = lines
+                        .iter()
+                        .find(|l| l[1] == "KEEP" && l[2] == class.id.to_string())
+                        .unwrap();
+                    let sum = |from: usize| {
+                        keep[from].parse::<u64>().unwrap() + keep[from + 1].parse::<u64>().unwrap()
+                    };
+                    assert_eq!(
+                        (class.under, class.exact, class.over),
+                        (sum(3), sum(5), sum(7)),
+                        "{state} {keep:?}"
+                    );
                     assert_eq!(word(class.keep_fulfillment), keep[9], "{state} {keep:?}");
-                    assert!(keep[11].starts_with(&format!("COPIES: {}", class.copies)), "{state} {keep:?}");
-                    assert_eq!(class.keep_on, ChunkPlacement::parse(&keep[12]).unwrap(), "{state} {keep:?}");
-                    let archive = lines.iter().find(|l| l[1] == "ARCH" && l[2] == class.id.to_string());
+                    assert!(
+                        keep[11].starts_with(&format!("COPIES: {}", class.copies)),
+                        "{state} {keep:?}"
+                    );
+                    assert_eq!(
+                        class.keep_on,
+                        ChunkPlacement::parse(&keep[12]).unwrap(),
+                        "{state} {keep:?}"
+                    );
+                    let archive =
+                        lines.iter().find(|l| l[1] == "ARCH" && l[2] == class.id.to_string());
                     let archive = archive.map(|l| (l[11].replace("EC ", "EC"), line[9].clone()));
                     assert_eq!(
-                        class.archive.as_ref().map(|a| (a.placement.to_string(), format!("{}h", a.after_hours))),
+                        class
+                            .archive
+                            .as_ref()
+                            .map(|a| (a.placement.to_string(), format!("{}h", a.after_hours))),
                         archive,
                         "{state}"
                     );
@@ -931,9 +1160,14 @@ mod tests {
             };
             let standard = LabelMode::Standard;
             let strict = LabelMode::Strict;
-            let keep = [modes(1, 0xFF), modes(2, 0xFF), modes(1, 2), modes(2, 0)].map(|modes| modes[0]);
+            let keep =
+                [modes(1, 0xFF), modes(2, 0xFF), modes(1, 2), modes(2, 0)].map(|modes| modes[0]);
             assert_eq!(keep, [standard, strict, strict, LabelMode::Loose]);
-            assert_eq!(modes(2, 0)[1..], [strict; 3], "what is created, archived and deleted has that of the class");
+            assert_eq!(
+                modes(2, 0)[1..],
+                [strict; 3],
+                "what is created, archived and deleted has that of the class"
+            );
         }
 
         fn format_admin_only(only: bool) -> &'static str {
@@ -942,36 +1176,77 @@ mod tests {
 
         #[test]
         fn loops_of_all_versions_are_decoded() {
-            let idle = loops::decode_chunk_loop(&captured_response_to("3.0.117", "healthy", 514)).unwrap();
-            assert_eq!(idle, ChunkLoop { started: None, ended: None, copied: 0, moved: 0, deleted: 0, left_undone: Some(0) });
-            let busy = loops::decode_chunk_loop(&captured_response_to("3.0.117", "one-stopped-one-killed", 514)).unwrap();
-            assert_eq!((busy.ended, busy.deleted, busy.moved, busy.left_undone), (Some(1_795_346_838), 2, 2, Some(9)));
+            let idle =
+                loops::decode_chunk_loop(&captured_response_to("3.0.117", "healthy", 514)).unwrap();
+            assert_eq!(
+                idle,
+                ChunkLoop {
+                    started: None,
+                    ended: None,
+                    copied: 0,
+                    moved: 0,
+                    deleted: 0,
+                    left_undone: Some(0)
+                }
+            );
+            let busy = loops::decode_chunk_loop(&captured_response_to(
+                "3.0.117",
+                "one-stopped-one-killed",
+                514,
+            ))
+            .unwrap();
+            assert_eq!(
+                (busy.ended, busy.deleted, busy.moved, busy.left_undone),
+                (Some(1_795_346_838), 2, 2, Some(9))
+            );
             // fields in the order of MooseFS's own ChunkTestInfo96, each with its place as value
             let numbered: Vec<u8> = (0..24_u32).flat_map(u32::to_be_bytes).collect();
             let four = loops::decode_chunk_loop(&numbered).unwrap();
-            assert_eq!((four.ended, four.deleted, four.copied, four.moved), (Some(1), (4..=11).sum(), (12..=20).sum(), 23));
+            assert_eq!(
+                (four.ended, four.deleted, four.copied, four.moved),
+                (Some(1), (4..=11).sum(), (12..=20).sum(), 23)
+            );
             assert!(loops::decode_chunk_loop(&numbered[..92]).is_err());
             let two = loops::decode_chunk_loop(&numbered[..60]).unwrap();
-            assert_eq!((two.copied, two.moved, two.deleted, two.left_undone), (10, 12, 2 + 4 + 6 + 8, Some(3 + 5 + 7 + 9 + 11)));
+            assert_eq!(
+                (two.copied, two.moved, two.deleted, two.left_undone),
+                (10, 12, 2 + 4 + 6 + 8, Some(3 + 5 + 7 + 9 + 11))
+            );
 
-            let check = loops::decode_file_check_loop(&captured_response_to("4.59.2", "healthy", 512)).unwrap();
-            assert_eq!((check.started, check.ended, check.files, check.messages.len()), (None, Some(1_795_346_853), 0, 0));
+            let check =
+                loops::decode_file_check_loop(&captured_response_to("4.59.2", "healthy", 512))
+                    .unwrap();
+            assert_eq!(
+                (check.started, check.ended, check.files, check.messages.len()),
+                (None, Some(1_795_346_853), 0, 0)
+            );
             let mut payload: Vec<u8> = (1..=8_u32).flat_map(u32::to_be_bytes).collect();
             let words = "currently unavailable chunk\n".repeat(30);
             payload.extend(u32::try_from(words.len()).unwrap().to_be_bytes());
             payload.extend(words.as_bytes());
             let check = loops::decode_file_check_loop(&payload).unwrap();
-            assert_eq!((check.files, check.missing_files, check.chunks, check.missing_chunks, check.messages.len()), (3, 5, 6, 8, 20));
+            assert_eq!(
+                (
+                    check.files,
+                    check.missing_files,
+                    check.chunks,
+                    check.missing_chunks,
+                    check.messages.len()
+                ),
+                (3, 5, 6, 8, 20)
+            );
         }
 
-        /// Uses the layout that the length and the start of a capture prove: two quotas, on `/proj` and `/ec`, take 212 bytes. The first is in its
-        /// grace period.
+        /// Uses the layout that the length and the start of a capture prove: two quotas, on `/proj`
+        /// and `/ec`, take 212 bytes. The first is in its grace period.
         #[test]
         fn soft_and_hard_quotas_are_decoded() {
             let mut payload = Vec::new();
-            for (path, grace, flags, over, left) in
-                [("/proj", 604_800_u32, 0b0101_0001_u8, 0, 604_793_u32), ("/ec", 0, 0, 0, u32::MAX), ("/full", 60, 1, 3, 0)]
-            {
+            for (path, grace, flags, over, left) in [
+                ("/proj", 604_800_u32, 0b0101_0001_u8, 0, 604_793_u32),
+                ("/ec", 0, 0, 0, u32::MAX),
+                ("/full", 60, 1, 3, 0),
+            ] {
                 payload.extend(2_u32.to_be_bytes());
                 payload.extend(u32::try_from(path.len()).unwrap().to_be_bytes());
                 payload.extend(path.as_bytes());
@@ -980,20 +1255,35 @@ mod tests {
                 payload.extend(left.to_be_bytes());
                 for base in [10_u32, 20, 15] {
                     payload.extend(base.to_be_bytes());
-                    payload.extend((1..=3_u64).flat_map(|n| (u64::from(base) * 10 + n).to_be_bytes()));
+                    payload
+                        .extend((1..=3_u64).flat_map(|n| (u64::from(base) * 10 + n).to_be_bytes()));
                 }
             }
             assert_eq!(payload.len(), 212 + 107);
             let quotas = quotas::decode_quotas(&payload, Some(1_000_000)).unwrap();
-            assert_eq!(quotas.iter().map(|q| q.path.as_str()).collect::<Vec<_>>(), ["/ec", "/full", "/proj"]);
             assert_eq!(
-                (quotas[0].state.grace, quotas[0].since, quotas[0].exceeded, quotas[0].state.max_used_fraction()),
+                quotas.iter().map(|q| q.path.as_str()).collect::<Vec<_>>(),
+                ["/ec", "/full", "/proj"]
+            );
+            assert_eq!(
+                (
+                    quotas[0].state.grace,
+                    quotas[0].since,
+                    quotas[0].exceeded,
+                    quotas[0].state.max_used_fraction()
+                ),
                 (None, None, false, None)
             );
-            assert_eq!((quotas[1].blocked_in, quotas[1].since, quotas[1].exceeded), (Some(0), None, true));
+            assert_eq!(
+                (quotas[1].blocked_in, quotas[1].since, quotas[1].exceeded),
+                (Some(0), None, true)
+            );
             assert_eq!(quotas[1].state.grace, None, "that is the master's own");
             let proj = &quotas[2];
-            assert_eq!((proj.state.grace, proj.since, proj.exceeded, proj.blocked_in), (Some(604_800), Some(999_993), true, Some(604_793)));
+            assert_eq!(
+                (proj.state.grace, proj.since, proj.exceeded, proj.blocked_in),
+                (Some(604_800), Some(999_993), true, Some(604_793))
+            );
             assert_eq!(proj.state.inodes, QuotaUsage { used: 15, soft: Some(10), hard: Some(20) });
             assert_eq!(proj.state.length, QuotaUsage { used: 151, soft: None, hard: None });
             assert_eq!(proj.state.size, QuotaUsage { used: 152, soft: None, hard: Some(202) });
@@ -1002,7 +1292,9 @@ mod tests {
 
         #[test]
         fn only_the_first_missing_chunks_are_retained() {
-            let entry: Vec<u8> = [7_u64.to_be_bytes().as_slice(), &8_u32.to_be_bytes(), &9_u32.to_be_bytes()].concat();
+            let entry: Vec<u8> =
+                [7_u64.to_be_bytes().as_slice(), &8_u32.to_be_bytes(), &9_u32.to_be_bytes()]
+                    .concat();
             let many = missing::decode_missing_summary(&entry.repeat(250)).unwrap();
             assert_eq!((many.listed, many.first.len()), (250, 100));
             assert_eq!(many.first[99], MissingChunk { chunk: 7, inode: 8, index: 9 });
@@ -1013,22 +1305,37 @@ mod tests {
         fn missing_chunks_name_their_files() {
             for version in VERSIONS {
                 let mut replay = ReplayPeer::new(version, "one-stopped-one-killed");
-                let entry = |chunk: u64, inode: u32| [chunk.to_be_bytes().as_slice(), &inode.to_be_bytes(), &[0; 4]].concat();
+                let entry = |chunk: u64, inode: u32| {
+                    [chunk.to_be_bytes().as_slice(), &inode.to_be_bytes(), &[0; 4]].concat()
+                };
                 let place = |inode: u32, path: &[u8]| {
                     let sizes = [inode, path.len() as u32 + 4, path.len() as u32];
                     [sizes.map(u32::to_be_bytes).concat(), path.to_vec()].concat()
                 };
-                let hex = |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
+                let hex =
+                    |bytes: Vec<u8>| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
                 replay.messages.retain(|m| m["command"] != 544);
                 for (command, request, response) in [
                     (544, String::new(), [entry(7, 5), entry(8, 5), entry(9, 6)].concat()),
-                    (536, "0000000500000006".to_owned(), [place(5, b"db/two\nlines"), place(6, b"./TRASH (db/old)")].concat()),
+                    (
+                        536,
+                        "0000000500000006".to_owned(),
+                        [place(5, b"db/two\nlines"), place(6, b"./TRASH (db/old)")].concat(),
+                    ),
                 ] {
-                    replay.messages.push(serde_json::json!({ "command": command, "payload": request, "data": hex(response) }));
+                    replay.messages.push(serde_json::json!({
+                        "command": command,
+                        "payload": request,
+                        "data": hex(response),
+                    }));
                 }
                 let stats = MasterClient::query_report(&mut replay).unwrap().optional_stats;
                 assert_eq!(stats.missing.unwrap().listed, 3, "{version}");
-                assert_eq!(stats.missing_files, ["/db/two?lines"], "each once, without what is deleted: {version}");
+                assert_eq!(
+                    stats.missing_files,
+                    ["/db/two?lines"],
+                    "each once, without what is deleted: {version}"
+                );
             }
         }
 
@@ -1043,7 +1350,10 @@ mod tests {
                 report.optional_stats.decode_errors,
                 ["CHUNKSTEST_INFO: cannot read the answer of 2 bytes: 60, 72 or 96 bytes expected"]
             );
-            assert!(report.optional_stats.chunk_loop.is_none() && report.optional_stats.classes.is_some());
+            assert!(
+                report.optional_stats.chunk_loop.is_none()
+                    && report.optional_stats.classes.is_some()
+            );
         }
     }
 }

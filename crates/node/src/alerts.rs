@@ -1,7 +1,9 @@
-//! `mfs-alert`: delivers the HA agent's alerts by mail and webhook. The entry point is [`run_alert_command`]. See docs/watching.md.
+//! `mfs-alert`: delivers the HA agent's alerts by mail and webhook. The entry point is
+//! [`run_alert_command`]. See docs/watching.md.
 //!
-//! `mfs-ha` writes a small file to `RUN/in` and continues, so nothing here can delay a failover or make it fail. A systemd path unit then
-//! starts the worker, which keeps a copy on disk, sends the alert, and retries for five days.
+//! `mfs-ha` writes a small file to `RUN/in` and continues, so nothing here can delay a failover or
+//! make it fail. A systemd path unit then starts the worker, which keeps a copy on disk, sends the
+//! alert, and retries for five days.
 
 mod channel;
 mod cli;
@@ -46,9 +48,13 @@ enum AlertCommandError {
 
 /// Runs the `mfs-alert` command that `args` name.
 ///
-/// The exit status is 64 for wrong usage, 75 if the queue stays locked, 78 if the configuration is unreadable, and 1 for other failures.
+/// The exit status is 64 for wrong usage, 75 if the queue stays locked, 78 if the configuration is
+/// unreadable, and 1 for other failures.
 pub fn run_alert_command(args: &[String]) -> ExitCode {
-    let Some((command, rest)) = args.split_first().filter(|(first, _)| !matches!(first.as_str(), "" | "help" | "-h" | "--help")) else {
+    let Some((command, rest)) = args
+        .split_first()
+        .filter(|(first, _)| !matches!(first.as_str(), "" | "help" | "-h" | "--help"))
+    else {
         return crate::print_with_status((USAGE.to_owned(), 64));
     };
     rustix::process::umask(Mode::from_raw_mode(0o077));
@@ -58,7 +64,9 @@ pub fn run_alert_command(args: &[String]) -> ExitCode {
     };
     let result = match command.as_str() {
         "work" => worker::run_worker(&conf),
-        "save" => housekeeping::create_queue_directories(&conf).and_then(|()| inbox::drain_inbox(&conf)),
+        "save" => {
+            housekeeping::create_queue_directories(&conf).and_then(|()| inbox::drain_inbox(&conf))
+        }
         "send" => cli::run_send(&conf, rest),
         "queue" => cli::run_queue(&conf),
         "test" => cli::run_test(&conf),
@@ -69,7 +77,9 @@ pub fn run_alert_command(args: &[String]) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(AlertCommandError::Usage) => fail_with_message(USAGE, 64),
         Err(AlertCommandError::Busy) => ExitCode::from(75),
-        Err(AlertCommandError::Other(reason)) => fail_with_message(&format!("mfs-alert: {reason}"), 1),
+        Err(AlertCommandError::Other(reason)) => {
+            fail_with_message(&format!("mfs-alert: {reason}"), 1)
+        }
     }
 }
 
@@ -79,11 +89,15 @@ fn read_config() -> Result<AlertConfig, String> {
     Ok(AlertConfig::parse(&String::from_utf8_lossy(&text)))
 }
 
-/// Requests the heartbeat URL once. `scratch` is the base path for temporary files. The error contains no secret part of the URL.
+/// Requests the heartbeat URL once. `scratch` is the base path for temporary files. The error
+/// contains no secret part of the URL.
 pub fn send_heartbeat(scratch: &Path) -> Result<(), String> {
     let conf = read_config()?;
     let mut request = curl::CurlRequest::new(&conf, scratch);
-    request.set_option("url", conf.heartbeat_url.as_deref().ok_or("its URL is not configured: run `mfsctl provision`")?);
+    request.set_option(
+        "url",
+        conf.heartbeat_url.as_deref().ok_or("its URL is not configured: run `mfsctl provision`")?,
+    );
     request.trust_configured_ca().map_err(|error| error.to_string())?;
     let output = request.run();
     match webhook::parse_http_status(&output.server_reply) {
@@ -99,7 +113,8 @@ fn fail_with_message(message: &str, status: u8) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// Returns the seconds since boot. Backoff and rate limits use them, because they never jump as the wall clock may.
+/// Returns the seconds since boot. Backoff and rate limits use them, because they never jump as the
+/// wall clock may.
 fn uptime_seconds() -> i64 {
     i64::try_from(crate::machine::uptime_ms() / 1000).unwrap_or_default()
 }

@@ -1,7 +1,9 @@
-//! The `mfs-ha` commands that operators, mfsctl and keepalived run on a master. The entry point is [`dispatch_master_command`].
+//! The `mfs-ha` commands that operators, mfsctl and keepalived run on a master. The entry point is
+//! [`dispatch_master_command`].
 //!
-//! The failover core decides on holds, switchovers and planned stops. The other commands that change something write the files that the HA
-//! agent reads, and then wake the agent. Both kinds also take effect if the agent is not running yet.
+//! The failover core decides on holds, switchovers and planned stops. The other commands that
+//! change something write the files that the HA agent reads, and then wake the agent. Both kinds
+//! also take effect if the agent is not running yet.
 
 mod down;
 mod drbd_event;
@@ -56,26 +58,34 @@ impl<'a> CommandArguments<'a> {
         report::non_empty_or(self.0.get(index).map_or("", String::as_str), default)
     }
 
-    /// Parses the argument at `index` as an unsigned number, which saturates at `u64::MAX`. Returns `None` unless it consists of digits
-    /// only.
+    /// Parses the argument at `index` as an unsigned number, which saturates at `u64::MAX`. Returns
+    /// `None` unless it consists of digits only.
     fn number_at(self, index: usize) -> Option<u64> {
-        let digits = self.0.get(index).filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+        let digits = self.0.get(index).filter(|digits| {
+            !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+        })?;
         Some(digits.parse().unwrap_or(u64::MAX))
     }
 
-    /// Parses the first argument as a duration in seconds. A missing number, or one above `max_seconds`, is a usage error.
+    /// Parses the first argument as a duration in seconds. A missing number, or one above
+    /// `max_seconds`, is a usage error.
     fn duration_seconds(self, command: &str, max_seconds: u64) -> Result<u64, CommandRefusal> {
         match self.number_at(0) {
             None => usage_error(format!("{command}: give a number of seconds")),
-            Some(seconds) if seconds > max_seconds => usage_error(format!("{command}: at most {max_seconds} seconds")),
+            Some(seconds) if seconds > max_seconds => {
+                usage_error(format!("{command}: at most {max_seconds} seconds"))
+            }
             Some(seconds) => Ok(seconds),
         }
     }
 
-    /// Returns the second and third arguments, each as one line: the reason for the command, and who gave it. They default to `by hand` and
-    /// `root@NODE`.
+    /// Returns the second and third arguments, each as one line: the reason for the command, and
+    /// who gave it. They default to `by hand` and `root@NODE`.
     fn reason_and_operator(self, settings: &HaSettings) -> (String, String) {
-        (to_single_line(self.get_or(1, "by hand")), to_single_line(self.get_or(2, &format!("root@{}", settings.node))))
+        (
+            to_single_line(self.get_or(1, "by hand")),
+            to_single_line(self.get_or(2, &format!("root@{}", settings.node))),
+        )
     }
 }
 
@@ -84,9 +94,15 @@ fn uptime_seconds() -> u64 {
     crate::machine::uptime_ms() / 1000
 }
 
-/// Writes a file under `/run/mfs-ha` that `command` needs in order to take effect, and refuses the command if that fails.
+/// Writes a file under `/run/mfs-ha` that `command` needs in order to take effect, and refuses the
+/// command if that fails.
 fn write_run_file(settings: &HaSettings, command: &str, name: &str, text: &str) -> CommandResult {
-    let full = |_| refuse_command(format!("{command}: refused: {} cannot be written: is it full?", settings.run_dir.display()));
+    let full = |_| {
+        refuse_command(format!(
+            "{command}: refused: {} cannot be written: is it full?",
+            settings.run_dir.display()
+        ))
+    };
     files::write_atomically(&settings.run_dir.join(name), text).or_else(full)
 }
 
@@ -103,10 +119,12 @@ fn print_text(text: &str) {
 /// Implements `prepare`: fails unless both state directories of `mfs-ha` exist.
 fn check_state_directories(settings: &HaSettings) -> CommandResult {
     let missing = [&settings.run_dir, &settings.var_dir].into_iter().find(|dir| !dir.is_dir());
-    missing.map_or(Ok(()), |dir| refuse_command(format!("prepare: {} cannot be made", dir.display())))
+    missing
+        .map_or(Ok(()), |dir| refuse_command(format!("prepare: {} cannot be made", dir.display())))
 }
 
-/// Runs the command that `argv` names and returns its exit code, or `None` if the command does not belong to this module.
+/// Runs the command that `argv` names and returns its exit code, or `None` if the command does not
+/// belong to this module.
 pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option<ExitCode> {
     let (name, arguments) = argv.split_first()?;
     let arguments = CommandArguments(arguments);
@@ -114,7 +132,8 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
         print_text(&text);
         Ok(())
     };
-    // mfsctl runs these with its own program, also next to an installed release whose files must stay as they are.
+    // mfsctl runs these with its own program, also next to an installed release whose files must
+    // stay as they are.
     if !matches!(name.as_str(), "image-space" | "save-image" | "saved-image") {
         prepare_run_directory(settings);
     }
@@ -140,13 +159,17 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
         "side" => side::run_side(settings),
         "save-side" => saved::run_save_side(settings).and_then(print_output),
         "saved-side" => saved::run_saved_side(settings).and_then(print_output),
-        "salvage-volume" => salvage::run_salvage_volume(settings, arguments.get_or(0, ""), arguments.number_at(1)).and_then(print_output),
+        "salvage-volume" => {
+            salvage::run_salvage_volume(settings, arguments.get_or(0, ""), arguments.number_at(1))
+                .and_then(print_output)
+        }
         "image-space" => image::run_image_space(settings).and_then(print_output),
         "save-image" => image::run_save_image(settings).and_then(print_output),
         "saved-image" => image::run_saved_image(settings).and_then(print_output),
         "await" => {
             return Some(
-                wait::run_await(settings, arguments).unwrap_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status)),
+                wait::run_await(settings, arguments)
+                    .unwrap_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status)),
             );
         }
         "prove" => return Some(print_with_status(readiness::run_prove(settings))),
@@ -157,5 +180,8 @@ pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option
         "view" => return Some(volume_view::run_view(settings, std::env::args_os().skip(2))),
         _ => return None,
     };
-    Some(result.map_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status), |()| ExitCode::SUCCESS))
+    Some(result.map_or_else(
+        |CommandRefusal(reason, status)| log_failure(&reason, status),
+        |()| ExitCode::SUCCESS,
+    ))
 }

@@ -6,23 +6,27 @@ use std::sync::{Mutex, PoisonError};
 use std::thread::Builder;
 use std::time::Duration;
 
-/// How long a caller waits for its job. A disk that hangs costs this time once, and nothing more until it answers.
+/// How long a caller waits for its job. A disk that hangs costs this time once, and nothing more
+/// until it answers.
 const JOB_TIMEOUT: Duration = Duration::from_secs(1);
 
 static IS_ENABLED: AtomicBool = AtomicBool::new(false);
 
-/// Makes all workers of this process use their threads. Until then a job runs in its caller, which suits a command and a daemon's start.
+/// Makes all workers of this process use their threads. Until then a job runs in its caller, which
+/// suits a command and a daemon's start.
 pub fn enable() {
     IS_ENABLED.store(true, Ordering::Relaxed);
 }
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A thread that runs one job at a time. It is started for the first job and then stays, so it also works when no new thread can be started.
+/// A thread that runs one job at a time. It is started for the first job and then stays, so it also
+/// works when no new thread can be started.
 pub struct DiskWorker {
     jobs: Mutex<Option<Sender<Job>>>,
     busy: AtomicBool,
-    /// Locked while a caller waits for its job, so that another caller does not take a working disk for a hanging one.
+    /// Locked while a caller waits for its job, so that another caller does not take a working disk
+    /// for a hanging one.
     turn: Mutex<()>,
 }
 
@@ -36,14 +40,21 @@ impl DiskWorker {
         self.busy.load(Ordering::Acquire)
     }
 
-    /// Runs `job` and returns its result. Returns `None` if the job takes too long, in which case it keeps running, and also without
-    /// running it if an earlier job has taken too long and not ended, or there is no thread.
-    pub fn run<T: Send + 'static>(&'static self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    /// Runs `job` and returns its result. Returns `None` if the job takes too long, in which case
+    /// it keeps running, and also without running it if an earlier job has taken too long and not
+    /// ended, or there is no thread.
+    pub fn run<T: Send + 'static>(
+        &'static self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         if IS_ENABLED.load(Ordering::Relaxed) { self.run_in_thread(job) } else { Some(job()) }
     }
 
     /// Implements [`Self::run`] for a process whose workers are enabled.
-    fn run_in_thread<T: Send + 'static>(&'static self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    fn run_in_thread<T: Send + 'static>(
+        &'static self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         let jobs = self.job_sender()?;
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         if self.busy.swap(true, Ordering::AcqRel) {
@@ -64,7 +75,10 @@ impl DiskWorker {
         let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
         if jobs.is_none() {
             let (sender, receiver) = channel::<Job>();
-            *jobs = Builder::new().spawn(move || receiver.into_iter().for_each(|job| job())).ok().map(|_| sender);
+            *jobs = Builder::new()
+                .spawn(move || receiver.into_iter().for_each(|job| job()))
+                .ok()
+                .map(|_| sender);
         }
         jobs.clone()
     }

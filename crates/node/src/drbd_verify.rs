@@ -1,7 +1,8 @@
 //! DRBD's online verification, in short slices. The main type is [`VolumeVerifier`].
 //!
-//! DRBD can neither cancel a verification without disconnecting, nor limit its rate without also slowing a resync down. Slices with pauses
-//! between them do both, and leave no setting behind when the process is killed.
+//! DRBD can neither cancel a verification without disconnecting, nor limit its rate without also
+//! slowing a resync down. Slices with pauses between them do both, and leave no setting behind when
+//! the process is killed.
 
 use std::fmt::Display;
 use std::fs;
@@ -21,7 +22,8 @@ use crate::{files, system_path};
 const SECTOR_BYTES: u64 = 512;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 const SLICE_TIMEOUT: Duration = Duration::from_secs(600);
-/// The lock that is held during each slice. After mfsctl has taken the operator lock, it waits for this one.
+/// The lock that is held during each slice. After mfsctl has taken the operator lock, it waits for
+/// this one.
 const SLICE_LOCK: &str = "verify.lock";
 
 /// The reason why a slice was not compared.
@@ -41,7 +43,8 @@ pub struct SliceResult {
     pub is_last: bool,
 }
 
-/// Compares the masters' copies of the metadata volume, for as long as they are in sync and this node has the given role.
+/// Compares the masters' copies of the metadata volume, for as long as they are in sync and this
+/// node has the given role.
 pub struct VolumeVerifier<'a> {
     pub settings: &'a HaSettings,
     pub role: DrbdRole,
@@ -54,8 +57,11 @@ impl VolumeVerifier<'_> {
         let lock_file = run_dir.join(SLICE_LOCK);
         fs::create_dir_all(&run_dir).map_err(failed_at(&run_dir))?;
 
-        // The lock comes before the check for an operator, so that one of the two always sees the other.
-        let lock = files::acquire_lock_file(&lock_file, COMMAND_TIMEOUT).ok_or("it cannot be locked").map_err(failed_at(&lock_file))?;
+        // The lock comes before the check for an operator, so that one of the two always sees the
+        // other.
+        let lock = files::acquire_lock_file(&lock_file, COMMAND_TIMEOUT)
+            .ok_or("it cannot be locked")
+            .map_err(failed_at(&lock_file))?;
         if is_operator_at_work() {
             return Err(VerifyError::Postponed("mfsctl is changing the cluster".to_owned()));
         }
@@ -67,25 +73,41 @@ impl VolumeVerifier<'_> {
         if start < volume_bytes {
             self.run_and_wait(start, stop)?;
         }
-        let differing_kib = self.read_differing_kib().ok_or_else(|| VerifyError::Failed("DRBD does not report the result".to_owned()))?;
+        let differing_kib = self
+            .read_differing_kib()
+            .ok_or_else(|| VerifyError::Failed("DRBD does not report the result".to_owned()))?;
 
-        // The time tells mfsctl that its survey may have seen the slice. The peer needs a moment to learn of its end.
+        // The time tells mfsctl that its survey may have seen the slice. The peer needs a moment to
+        // learn of its end.
         thread::sleep(Duration::from_millis(200));
         lock.set_modified(SystemTime::now()).map_err(failed_at(&lock_file))?;
         Ok(SliceResult { differing_kib, is_last: stop >= volume_bytes })
     }
 
-    /// Returns how many KiB were found to differ. That is only known while the masters are in sync, and no slice is running.
+    /// Returns how many KiB were found to differ. That is only known while the masters are in sync,
+    /// and no slice is running.
     pub fn read_differing_kib(&self) -> Option<u64> {
         let table = fs::read_to_string(self.settings.proc.join("drbd")).ok()?;
-        let number_after = |text: &str, key: &str| text.split_whitespace().find_map(|word| word.strip_prefix(key))?.parse().ok();
+        let number_after = |text: &str, key: &str| {
+            text.split_whitespace().find_map(|word| word.strip_prefix(key))?.parse().ok()
+        };
 
         let kib = if drbd::is_drbd9(&table) {
             let arguments = ["status", &self.settings.resource, "--verbose", "--statistics"];
-            number_after(&run_with_timeout(Duration::from_secs(5), Command::new("drbdsetup").args(arguments)).ok()?, "out-of-sync:")
+            number_after(
+                &run_with_timeout(
+                    Duration::from_secs(5),
+                    Command::new("drbdsetup").args(arguments),
+                )
+                .ok()?,
+                "out-of-sync:",
+            )
         } else {
             let heading = format!("{}:", self.settings.minor);
-            number_after(table.lines().skip_while(|line| !line.trim_start().starts_with(&heading)).nth(1)?, "oos:")
+            number_after(
+                table.lines().skip_while(|line| !line.trim_start().starts_with(&heading)).nth(1)?,
+                "oos:",
+            )
         };
         kib.filter(|_| self.is_idle().unwrap_or(false))
     }
@@ -95,21 +117,38 @@ impl VolumeVerifier<'_> {
         let state = LocalMachine::new(&self.settings.proc).read_drbd_state(self.settings);
 
         match [&state.connection, &state.disk, &state.peer_disk].map(String::as_str) {
-            [link @ ("Connected" | "VerifyS" | "VerifyT"), "UpToDate", "UpToDate"] if state.role() == self.role => Ok(link == "Connected"),
-            [link, disk, peer_disk] => Err(VerifyError::Postponed(format!("DRBD is {}, {link}, {disk}/{peer_disk}", state.role))),
+            [link @ ("Connected" | "VerifyS" | "VerifyT"), "UpToDate", "UpToDate"]
+                if state.role() == self.role =>
+            {
+                Ok(link == "Connected")
+            }
+            [link, disk, peer_disk] => Err(VerifyError::Postponed(format!(
+                "DRBD is {}, {link}, {disk}/{peer_disk}",
+                state.role
+            ))),
         }
     }
 
     fn read_volume_bytes(&self) -> Result<u64, VerifyError> {
         let file = self.settings.sys.join(format!("block/drbd{}/size", self.settings.minor));
-        let sectors: u64 = fs::read_to_string(&file).map_err(failed_at(&file))?.trim().parse().map_err(failed_at(&file))?;
+        let sectors: u64 = fs::read_to_string(&file)
+            .map_err(failed_at(&file))?
+            .trim()
+            .parse()
+            .map_err(failed_at(&file))?;
         Ok(sectors * SECTOR_BYTES)
     }
 
     fn run_and_wait(&self, start: u64, stop: u64) -> Result<(), VerifyError> {
-        let range = [format!("--start={}s", start / SECTOR_BYTES), format!("--stop={}s", stop / SECTOR_BYTES)];
-        run_with_timeout(COMMAND_TIMEOUT, Command::new("drbdadm").arg("--").args(range).args(["verify", &self.settings.resource]))
-            .map_err(failed_at(Path::new("drbdadm")))?;
+        let range = [
+            format!("--start={}s", start / SECTOR_BYTES),
+            format!("--stop={}s", stop / SECTOR_BYTES),
+        ];
+        run_with_timeout(
+            COMMAND_TIMEOUT,
+            Command::new("drbdadm").arg("--").args(range).args(["verify", &self.settings.resource]),
+        )
+        .map_err(failed_at(Path::new("drbdadm")))?;
 
         let started_at = Instant::now();
         while started_at.elapsed() < SLICE_TIMEOUT {

@@ -1,5 +1,6 @@
-//! Reads and atomically replaces small files that other processes may read at any moment: settings, state files, and the health that
-//! keepalived tracks. Start with [`write_atomically`] and [`read_optional`].
+//! Reads and atomically replaces small files that other processes may read at any moment: settings,
+//! state files, and the health that keepalived tracks. Start with [`write_atomically`] and
+//! [`read_optional`].
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -10,13 +11,18 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 
-/// Reads a file that need not exist. Only a missing name is `None`: a read error, a dangling link and anything but a regular file are errors.
+/// Reads a file that need not exist. Only a missing name is `None`: a read error, a dangling link
+/// and anything but a regular file are errors.
 pub fn read_optional(path: &Path) -> io::Result<Option<String>> {
     match fs::metadata(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => {
+            return Ok(None);
+        }
         Err(error) => return Err(error),
         // A pipe would block its reader.
-        Ok(meta) if !meta.is_file() => return Err(io::Error::new(NOT_A_FILE, "it is not a regular file")),
+        Ok(meta) if !meta.is_file() => {
+            return Err(io::Error::new(NOT_A_FILE, "it is not a regular file"));
+        }
         Ok(_) => {}
     }
     match fs::read(path) {
@@ -28,36 +34,44 @@ pub fn read_optional(path: &Path) -> io::Result<Option<String>> {
 /// The kind of error that [`read_optional`] returns for a directory, a pipe or a socket.
 pub const NOT_A_FILE: io::ErrorKind = io::ErrorKind::InvalidInput;
 
-/// Returns whether an error proves that nothing is at a path. Every other error leaves that unknown.
+/// Returns whether an error proves that nothing is at a path. Every other error leaves that
+/// unknown.
 pub fn means_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Returns whether a name exists, or an error hides whether it does. [`Path::exists`] is false after an error.
+/// Returns whether a name exists, or an error hides whether it does. [`Path::exists`] is false
+/// after an error.
 pub fn may_exist(path: &Path) -> bool {
     !fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
-/// Returns the first line of a file, or `None` if the file is missing or unreadable, or that line is empty. Code that decides on a
-/// promotion, a vote or a deletion must use [`read_optional`] instead.
+/// Returns the first line of a file, or `None` if the file is missing or unreadable, or that line
+/// is empty. Code that decides on a promotion, a vote or a deletion must use [`read_optional`]
+/// instead.
 pub fn read_first_line(path: &Path) -> Option<String> {
     let text = fs::read(path).ok()?;
     String::from_utf8_lossy(&text).lines().next().filter(|line| !line.is_empty()).map(str::to_owned)
 }
 
-/// Returns a temporary path next to `path` for its next content. Each call gives another one, because commands and the HA agent's threads
-/// write the same files concurrently.
+/// Returns a temporary path next to `path` for its next content. Each call gives another one,
+/// because commands and the HA agent's threads write the same files concurrently.
 fn unique_temp_path(path: &Path) -> PathBuf {
     static NEXT_SEQUENCE_NUMBER: AtomicU32 = AtomicU32::new(0);
     let mut name = path.as_os_str().to_owned();
-    name.push(format!(".new.{}.{}", std::process::id(), NEXT_SEQUENCE_NUMBER.fetch_add(1, Ordering::Relaxed)));
+    name.push(format!(
+        ".new.{}.{}",
+        std::process::id(),
+        NEXT_SEQUENCE_NUMBER.fetch_add(1, Ordering::Relaxed)
+    ));
     name.into()
 }
 
-/// Replaces a file with `text` and a newline, so that a reader sees either the old or the new content. The file is not synced.
+/// Replaces a file with `text` and a newline, so that a reader sees either the old or the new
+/// content. The file is not synced.
 ///
-/// If there is no space for a second file, the existing one is overwritten in place. That lets an unhealthy master step down even when
-/// `/run` is full.
+/// If there is no space for a second file, the existing one is overwritten in place. That lets an
+/// unhealthy master step down even when `/run` is full.
 pub fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
     let temp_path = unique_temp_path(path);
     let text = format!("{text}\n");
@@ -69,8 +83,8 @@ pub fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
     })
 }
 
-/// Atomically replaces a file with `text` and a newline, and syncs the file and its directory, so that it survives a power cut. Unlike
-/// [`write_atomically`], it never overwrites in place.
+/// Atomically replaces a file with `text` and a newline, and syncs the file and its directory, so
+/// that it survives a power cut. Unlike [`write_atomically`], it never overwrites in place.
 pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
     write_bytes_durably(path, format!("{text}\n").as_bytes())
 }
@@ -89,18 +103,20 @@ pub fn write_bytes_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     written.and_then(|()| sync_parent_directory(path))
 }
 
-/// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that name durable.
+/// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that
+/// name durable.
 pub fn sync_parent_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-/// Creates a file and takes an exclusive `flock` on it, which is held until the returned file is dropped. Returns `None` if the file cannot
-/// be created, or cannot be locked within `timeout`.
+/// Creates a file and takes an exclusive `flock` on it, which is held until the returned file is
+/// dropped. Returns `None` if the file cannot be created, or cannot be locked within `timeout`.
 pub fn acquire_lock_file(path: &Path, timeout: Duration) -> Option<File> {
     File::create(path).ok().filter(|file| try_lock_within(file, timeout))
 }
 
-/// Takes an exclusive `flock` on an open file. Returns false if that does not succeed within `timeout`.
+/// Takes an exclusive `flock` on an open file. Returns false if that does not succeed within
+/// `timeout`.
 pub fn try_lock_within(file: &File, timeout: Duration) -> bool {
     let begin = Instant::now();
     let mut delay = Duration::from_millis(1);
@@ -116,22 +132,26 @@ pub fn try_lock_within(file: &File, timeout: Duration) -> bool {
 
 /// Removes a file. It is no error if the file does not exist.
 pub fn remove_if_exists(path: &Path) -> io::Result<()> {
-    fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    fs::remove_file(path)
+        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// Creates a directory with its parents if necessary, and sets its mode to 0700, so that only root can enter it.
+/// Creates a directory with its parents if necessary, and sets its mode to 0700, so that only root
+/// can enter it.
 pub fn create_private_directory(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     fs::set_permissions(dir, PermissionsExt::from_mode(0o700))
 }
 
-/// Gives `file` the owner and the group of `reference`. If `file` is a link, its target stays as it is.
+/// Gives `file` the owner and the group of `reference`. If `file` is a link, its target stays as it
+/// is.
 pub fn copy_ownership(file: &Path, reference: &Path) -> io::Result<()> {
     let owner = fs::metadata(reference)?;
     lchown(file, Some(owner.uid()), Some(owner.gid()))
 }
 
-/// Replaces all control characters with spaces, so that `text` fits into a file or a message that is read line by line.
+/// Replaces all control characters with spaces, so that `text` fits into a file or a message that
+/// is read line by line.
 pub fn to_single_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
@@ -161,7 +181,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("file"), "").unwrap();
         std::os::unix::fs::symlink("loop", dir.path().join("loop")).unwrap();
-        let is_absent = |name: &str| means_absent(&fs::metadata(dir.path().join(name)).unwrap_err());
+        let is_absent =
+            |name: &str| means_absent(&fs::metadata(dir.path().join(name)).unwrap_err());
         assert_eq!(["missing", "file/child", "loop"].map(is_absent), [true, true, false]);
     }
 

@@ -1,7 +1,9 @@
-//! The HA agent: the event loop that passes a tick each second, and every event in between, to the failover core, and executes its actions.
-//! The entry points are [`run_agent_command`] and [`HaAgent::run_once`].
+//! The HA agent: the event loop that passes a tick each second, and every event in between, to the
+//! failover core, and executes its actions. The entry points are [`run_agent_command`] and
+//! [`HaAgent::run_once`].
 //!
-//! If the agent is not running, a command runs the same loop in its own process, for its own request only.
+//! If the agent is not running, a command runs the same loop in its own process, for its own
+//! request only.
 
 mod actions;
 mod checkpoint_failures;
@@ -32,7 +34,8 @@ use std::time::Duration;
 pub use commands::{run_agent_command, submit_operator_request};
 use control_socket::ControlRequest;
 use failover_core::{
-    CoreEvent, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
+    CoreEvent, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation,
+    OperatorCommand, RequestedRole, WitnessSet,
 };
 pub use operator_request::OperatorRequest;
 use stop_marker::StopMarkerResult;
@@ -71,17 +74,19 @@ enum AgentMessage {
     StopMarkerWritten(u64, OperatorRequest, StopMarkerResult),
 }
 
-/// The purpose for which this process runs the failover core. It limits the steps that the process may run.
+/// The purpose for which this process runs the failover core. It limits the steps that the process
+/// may run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum AgentMode {
     /// The HA agent itself.
     Daemon,
     /// A command that stands in for the agent to promote, demote or check the node.
     RoleCommand,
-    /// A command about votes or faults that stands in for the agent. It may move only the virtual IP.
+    /// A command about votes or faults that stands in for the agent. It may move only the virtual
+    /// IP.
     VotesCommand,
-    /// A command for a hold, a switchover or a planned stop that stands in for the agent. It only stores the core's decision, and runs no
-    /// step.
+    /// A command for a hold, a switchover or a planned stop that stands in for the agent. It only
+    /// stores the core's decision, and runs no step.
     StateCommand,
 }
 
@@ -123,39 +128,56 @@ struct HaAgent {
 }
 
 impl HaAgent {
-    /// Runs one iteration of the event loop: handles a queued event, a due tick or the next message, and then responds to finished
-    /// requests. A due tick comes before messages, so that no flood can delay it.
+    /// Runs one iteration of the event loop: handles a queued event, a due tick or the next
+    /// message, and then responds to finished requests. A due tick comes before messages, so that
+    /// no flood can delay it.
     fn run_once(&mut self) {
         let now = uptime_ms();
         self.queue_saved_checkpoint();
         if let Some(event) = self.queued_events.pop_front() {
             self.dispatch_event(event);
         } else if now >= self.next_tick_at {
-            self.next_tick_at = (self.next_tick_at + TICK_INTERVAL_MS).max(now + TICK_INTERVAL_MS / 2);
+            self.next_tick_at =
+                (self.next_tick_at + TICK_INTERVAL_MS).max(now + TICK_INTERVAL_MS / 2);
             self.tick();
         } else {
-            let awaits_write = !self.files.is_persistent_state_saved() && (self.mode != AgentMode::Daemon || self.requests.has_waiting());
+            let awaits_write = !self.files.is_persistent_state_saved()
+                && (self.mode != AgentMode::Daemon || self.requests.has_waiting());
             let max_wait = match () {
                 () if awaits_write => PERSIST_POLL_INTERVAL_MS,
                 () if self.machine.receives_drbd_events() => TICK_INTERVAL_MS,
                 () => DRBD_POLL_INTERVAL_MS,
             };
-            match self.inbox.recv_timeout(Duration::from_millis(max_wait.min(self.next_tick_at - now))) {
+            match self
+                .inbox
+                .recv_timeout(Duration::from_millis(max_wait.min(self.next_tick_at - now)))
+            {
                 Ok(AgentMessage::StateFilesChanged) => self.handle_wakeup(),
-                Ok(AgentMessage::ControlRequest(request, stream)) => self.accept_request(request, Some(stream)),
+                Ok(AgentMessage::ControlRequest(request, stream)) => {
+                    self.accept_request(request, Some(stream))
+                }
                 Ok(AgentMessage::ForCore(event)) => self.dispatch_event(event),
                 Ok(AgentMessage::StepFinished(step, result)) => self.on_step_finished(step, result),
-                Ok(AgentMessage::StopMarkerWritten(id, request, result)) => self.on_stop_marker_written(id, &request, result),
+                Ok(AgentMessage::StopMarkerWritten(id, request, result)) => {
+                    self.on_stop_marker_written(id, &request, result)
+                }
                 Err(_) if uptime_ms() >= self.next_tick_at => {}
-                Ok(AgentMessage::DrbdEvent) | Err(_) if self.machine.may_drbd_state_have_changed(&self.settings) => self.handle_wakeup(),
-                Ok(AgentMessage::DrbdEvent) | Err(_) if awaits_write => self.files.load_core_state(&mut self.core, &self.tokens),
+                Ok(AgentMessage::DrbdEvent) | Err(_)
+                    if self.machine.may_drbd_state_have_changed(&self.settings) =>
+                {
+                    self.handle_wakeup()
+                }
+                Ok(AgentMessage::DrbdEvent) | Err(_) if awaits_write => {
+                    self.files.load_core_state(&mut self.core, &self.tokens)
+                }
                 Ok(AgentMessage::DrbdEvent) | Err(_) => {}
             }
         }
         self.send_ready_responses();
     }
 
-    /// Does the work of each second: expires timers, sends the core a tick and heartbeats to waiting commands, and runs the monitors.
+    /// Does the work of each second: expires timers, sends the core a tick and heartbeats to
+    /// waiting commands, and runs the monitors.
     fn tick(&mut self) {
         self.files.refresh();
         self.files.remove_expired_timers(uptime_ms() / 1000);
@@ -166,16 +188,21 @@ impl HaAgent {
         if self.mode == AgentMode::Daemon {
             self.ensure_control_endpoints();
             self.ensure_peer_listener();
-            // A command that demotes this node would otherwise have to kill the agent to unmount the volume.
+            // A command that demotes this node would otherwise have to kill the agent to unmount
+            // the volume.
             if self.core.externally_controlled {
                 readers::interrupt_all_readers();
             }
             self.save_standalone_cause();
-            self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
+            self.with_monitors(|monitors, tick, core, machine| {
+                monitors.on_tick(tick, core, machine)
+            });
             self.restart_master_if_changes_missing();
             self.advance_crash_verification();
-            // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog is needed most.
-            let may_be_primary = self.observed.is_primary() || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
+            // A `drbdsetup` that times out leaves the role unknown, and that is when the watchdog
+            // is needed most.
+            let may_be_primary = self.observed.is_primary()
+                || (self.observed.role == DrbdRole::Unknown && self.observed.mounted);
             // During an operator's hold nobody would take over from a node that reboots.
             let should_arm_watchdog = may_be_primary && uptime_ms() >= self.core.runtime.hold_until;
             self.supervision.on_tick_completed(&self.settings, should_arm_watchdog);
@@ -198,7 +225,8 @@ impl HaAgent {
         self.finish_event();
     }
 
-    /// Brings the core up to date for `event`. A new request from keepalived is passed first, so that nothing is done for an outdated one.
+    /// Brings the core up to date for `event`. A new request from keepalived is passed first, so
+    /// that nothing is done for an outdated one.
     fn prepare_event(&mut self, event: CoreEvent) {
         self.refresh_observation(event);
         let role = self.files.requested_role();
@@ -220,8 +248,8 @@ impl HaAgent {
         self.supervision.renew_lease(&self.settings);
     }
 
-    /// Moves this node to its requested role unless failover is paused. Unlike a tick, this also starts mfsmaster if nothing else is
-    /// missing.
+    /// Moves this node to its requested role unless failover is paused. Unlike a tick, this also
+    /// starts mfsmaster if nothing else is missing.
     fn reconcile(&mut self) {
         self.refresh_observation(CoreEvent::Wakeup);
         if !self.core.is_paused() {
@@ -229,12 +257,14 @@ impl HaAgent {
         }
     }
 
-    /// Discards the timeline of an idle promotion and the marker of an abandoned switchover when keepalived requests another role.
+    /// Discards the timeline of an idle promotion and the marker of an abandoned switchover when
+    /// keepalived requests another role.
     fn on_requested_role_changed(&mut self) {
         if !self.steps.has_running_step() {
             self.steps.role_change.abandon_promotion();
         }
-        // This node was elected again after an abandoned switchover, so a later demotion has another cause.
+        // This node was elected again after an abandoned switchover, so a later demotion has
+        // another cause.
         if self.requested_role == RequestedRole::Master
             && self.observed.master_listening
             && self.files.active_timer("yield", uptime_ms() / 1000).is_none()
@@ -243,11 +273,17 @@ impl HaAgent {
         }
     }
 
-    /// Changes the stored role from `undecided` to `backup` once the core has decided that keepalived did not confirm this node within one
-    /// election. A notification that arrives at this moment is not overwritten.
+    /// Changes the stored role from `undecided` to `backup` once the core has decided that
+    /// keepalived did not confirm this node within one election. A notification that arrives at
+    /// this moment is not overwritten.
     fn record_election_timeout(&mut self) {
-        if self.requested_role == RequestedRole::Undecided && self.core.runtime.requested_role == RequestedRole::Backup {
-            let _lock = files::acquire_lock_file(&self.settings.run_dir.join("wish.lock"), Duration::from_secs(1));
+        if self.requested_role == RequestedRole::Undecided
+            && self.core.runtime.requested_role == RequestedRole::Backup
+        {
+            let _lock = files::acquire_lock_file(
+                &self.settings.run_dir.join("wish.lock"),
+                Duration::from_secs(1),
+            );
             self.files.refresh();
             if self.files.requested_role() == RequestedRole::Undecided {
                 self.files.write_value("wish", "backup");
@@ -256,8 +292,12 @@ impl HaAgent {
         }
     }
 
-    /// Calls `call` with the monitors, which handle everything outside the core's scope, and a snapshot of the current state.
-    fn with_monitors<T>(&mut self, call: impl FnOnce(&mut AgentMonitors, &TickContext, &FailoverCore, &LocalMachine) -> T) -> T {
+    /// Calls `call` with the monitors, which handle everything outside the core's scope, and a
+    /// snapshot of the current state.
+    fn with_monitors<T>(
+        &mut self,
+        call: impl FnOnce(&mut AgentMonitors, &TickContext, &FailoverCore, &LocalMachine) -> T,
+    ) -> T {
         let now = uptime_ms();
         let tick = TickContext {
             now: now / 1000,
@@ -270,7 +310,11 @@ impl HaAgent {
             problem: &self.health_message,
             has_votes: self.core.persistent.held_votes.is_some(),
             stopped_on_purpose: self.core.persistent.stay_down,
-            peer_lost_for: self.core.runtime.peer_lost_at.map(|tick| now.saturating_sub(tick) / 1000),
+            peer_lost_for: self
+                .core
+                .runtime
+                .peer_lost_at
+                .map(|tick| now.saturating_sub(tick) / 1000),
             busy: self.core.has_job() || self.core.externally_controlled,
         };
         call(&mut self.monitors, &tick, &self.core, &self.machine)

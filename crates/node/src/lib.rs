@@ -1,5 +1,6 @@
-//! The node program: one static binary that contains the HA agent of the masters, the witness, the sender of alerts, the scheduled jobs,
-//! and mfsctl's work on metadata. The entry point is [`main`].
+//! The node program: one static binary that contains the HA agent of the masters, the witness, the
+//! sender of alerts, the scheduled jobs, and mfsctl's work on metadata. The entry point is
+//! [`main`].
 
 mod alert;
 mod alerts;
@@ -54,29 +55,40 @@ use std::time::Duration;
 use settings::HaSettings;
 
 const CONFIG_PATH: &str = "/etc/mfs-ha.conf";
-/// Where the program is installed. Only an executable outside this prefix lets the environment redirect its settings.
+/// Where the program is installed. Only an executable outside this prefix lets the environment
+/// redirect its settings.
 const INSTALL_PREFIX: &str = "/usr/local/";
 
-/// Returns `default_path`, or for tests the path in the environment variable `variable`. The installed program ignores the variable.
+/// Returns `default_path`, or for tests the path in the environment variable `variable`. The
+/// installed program ignores the variable.
 fn resolve_config_path(default_path: &str, variable: &str) -> String {
-    let is_outside_prefix = std::env::current_exe().is_ok_and(|program| !program.starts_with(INSTALL_PREFIX));
-    std::env::var(variable).ok().filter(|_| is_outside_prefix).unwrap_or_else(|| default_path.to_owned())
+    let is_outside_prefix =
+        std::env::current_exe().is_ok_and(|program| !program.starts_with(INSTALL_PREFIX));
+    std::env::var(variable)
+        .ok()
+        .filter(|_| is_outside_prefix)
+        .unwrap_or_else(|| default_path.to_owned())
 }
 
-/// Returns the path of a system file that background jobs use. Tests put these files below another root.
+/// Returns the path of a system file that background jobs use. Tests put these files below another
+/// root.
 fn system_path(path: &str) -> PathBuf {
     (resolve_config_path("", "MFS_JOBS_ROOT") + path).into()
 }
 
-/// Whether messages must go through logger(1) to reach the journal. It is false for what systemd has started, whose standard error is the
-/// journal.
+/// Whether messages must go through logger(1) to reach the journal. It is false for what systemd
+/// has started, whose standard error is the journal.
 static LOG_VIA_LOGGER: AtomicBool = AtomicBool::new(false);
 
-/// Writes a message to the journal, which adds the time, and also to standard error if that is a terminal.
+/// Writes a message to the journal, which adds the time, and also to standard error if that is a
+/// terminal.
 fn log_message(message: &str) {
     let via_logger = LOG_VIA_LOGGER.load(Ordering::Relaxed);
     if via_logger {
-        let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("logger").args(["-t", "mfs-ha", "--", message]));
+        let _ = subprocess::run_with_timeout(
+            Duration::from_secs(5),
+            Command::new("logger").args(["-t", "mfs-ha", "--", message]),
+        );
     }
     if !via_logger || std::io::stderr().is_terminal() {
         journal::write_line(message);
@@ -89,7 +101,8 @@ fn print_with_status((output, status): (String, u8)) -> ExitCode {
     ExitCode::from(status)
 }
 
-/// Reports a refusal or a failure to the journal and to the caller's standard error, and returns `status` as an exit code.
+/// Reports a refusal or a failure to the journal and to the caller's standard error, and returns
+/// `status` as an exit code.
 fn log_failure(reason: &str, status: u8) -> ExitCode {
     log_message(reason);
     let mut stderr = std::io::stderr();
@@ -105,19 +118,22 @@ fn exit_code_for(result: Result<(), String>, context: &str) -> ExitCode {
     log_failure(&format!("{context}: {reason}"), 1)
 }
 
-/// Identifies the sources from which this program was built. `provision` replaces an installed program that was built from other sources.
+/// Identifies the sources from which this program was built. `provision` replaces an installed
+/// program that was built from other sources.
 const VERSION: &str = match option_env!("MFS_HA_VERSION") {
     Some(version) => version,
     None => "unbuilt",
 };
 
-/// Runs the node program with the arguments of this process. It is in a library so that `cargo install --git` finds only one program in
-/// this repository.
+/// Runs the node program with the arguments of this process. It is in a library so that
+/// `cargo install --git` finds only one program in this repository.
 pub fn main() -> ExitCode {
-    let argv: Vec<String> = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
+    let argv: Vec<String> =
+        std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
     match argv.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("version", _)) => print_with_status((VERSION.to_owned(), 0)),
-        // mfs-ha.service asks this. Older versions, which do not ping systemd's watchdog, exit with 64.
+        // mfs-ha.service asks this. Older versions, which do not ping systemd's watchdog, exit
+        // with 64.
         Some(("pings-watchdog", _)) => ExitCode::SUCCESS,
         Some(("alert", rest)) => alerts::run_alert_command(rest),
         Some(("chunks", rest)) => chunks::run_chunks_command(rest),
@@ -126,17 +142,21 @@ pub fn main() -> ExitCode {
         Some(("metadata", rest)) => restore::run_metadata_command(rest),
         Some(("probe-address", rest)) => arp_probe::run_probe_address(rest),
         Some(("witness", rest)) => witness_server::run_witness(rest),
-        None | Some(("help" | "-h" | "--help", _)) => print_with_status((commands::USAGE.to_owned(), 64)),
+        None | Some(("help" | "-h" | "--help", _)) => {
+            print_with_status((commands::USAGE.to_owned(), 64))
+        }
         Some((command, _)) => run_ha_command(command, &argv),
     }
 }
 
-/// Reads `/etc/mfs-ha.conf` and runs the `mfs-ha` command `command` on a master. `argv` includes the command's name. The exit code is 78
-/// for unusable settings, and 64 for an unknown command.
+/// Reads `/etc/mfs-ha.conf` and runs the `mfs-ha` command `command` on a master. `argv` includes
+/// the command's name. The exit code is 78 for unusable settings, and 64 for an unknown command.
 fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
     let conf = resolve_config_path(CONFIG_PATH, "MFS_HA_CONF");
     let text = std::fs::read_to_string(&conf).map_err(|_| format!("cannot read {conf}"));
-    let settings = match text.and_then(|text| HaSettings::parse(&text).map_err(|reason| format!("{conf}: {reason}"))) {
+    let settings = match text
+        .and_then(|text| HaSettings::parse(&text).map_err(|reason| format!("{conf}: {reason}")))
+    {
         Ok(settings) => settings,
         Err(reason) => {
             log_message(&format!("mfs-ha: {reason}"));
@@ -144,17 +164,25 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
         }
     };
     alert::init_inbox_directories(&settings);
-    let started_by_systemd = matches!(command, "worker" | "agent" | "before-master" | "exec-master" | "bring-up" | "warm-standby");
+    let started_by_systemd = matches!(
+        command,
+        "worker" | "agent" | "before-master" | "exec-master" | "bring-up" | "warm-standby"
+    );
     LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
     let _ = std::fs::create_dir_all(&settings.run_dir);
     if !settings.var_dir.is_dir() {
         let _ = files::create_private_directory(&settings.var_dir);
     }
     match command {
-        "before-master" => exit_code_for(start::run_before_master(&settings), "mfsmaster not started"),
+        "before-master" => {
+            exit_code_for(start::run_before_master(&settings), "mfsmaster not started")
+        }
         "exec-master" => match warm::promote_warm_master(&settings) {
             Ok(true) => ExitCode::SUCCESS,
-            Ok(false) => exit_code_for(Err(start::exec_master(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
+            Ok(false) => exit_code_for(
+                Err(start::exec_master(&settings)),
+                &format!("mfs-ha: {}", settings.master_bin),
+            ),
             Err(reason) => exit_code_for(Err(reason), "mfsmaster not started"),
         },
         "warm-standby" => {
@@ -168,15 +196,20 @@ fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
         }
         "refused" => {
             let master_output = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
-            let (reason, should_retry) = start::refused::record_failed_start(&settings, &master_output);
+            let (reason, should_retry) =
+                start::refused::record_failed_start(&settings, &master_output);
             print_with_status((reason, u8::from(!should_retry)))
         }
-        _ => [ha_agent::run_agent_command, steps::run_step_command, commands::dispatch_master_command]
-            .iter()
-            .find_map(|dispatch| dispatch(&settings, argv))
-            .unwrap_or_else(|| {
-                let _ = write!(std::io::stderr(), "{}", commands::USAGE);
-                ExitCode::from(64)
-            }),
+        _ => [
+            ha_agent::run_agent_command,
+            steps::run_step_command,
+            commands::dispatch_master_command,
+        ]
+        .iter()
+        .find_map(|dispatch| dispatch(&settings, argv))
+        .unwrap_or_else(|| {
+            let _ = write!(std::io::stderr(), "{}", commands::USAGE);
+            ExitCode::from(64)
+        }),
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps a daemon running on a machine that is out of memory. The entry point is [`protect_this_process`].
+//! Keeps a daemon running on a machine that is out of memory. The entry point is
+//! [`protect_this_process`].
 
 use std::fs;
 use std::process::Child;
@@ -9,20 +10,24 @@ use rustix::process::{Resource, getrlimit};
 
 static IS_EXEMPT_FROM_OOM_KILLER: AtomicBool = AtomicBool::new(false);
 
-/// Locks this process's memory and exempts it from the OOM killer, as far as the machine permits. Call it before any thread is started.
+/// Locks this process's memory and exempts it from the OOM killer, as far as the machine permits.
+/// Call it before any thread is started.
 pub fn protect_this_process() {
-    IS_EXEMPT_FROM_OOM_KILLER.store(fs::write("/proc/self/oom_score_adj", "-1000\n").is_ok(), Ordering::Relaxed);
+    IS_EXEMPT_FROM_OOM_KILLER
+        .store(fs::write("/proc/self/oom_score_adj", "-1000\n").is_ok(), Ordering::Relaxed);
     // Under a limit, locked memory would make later allocations fail. The units set none.
     if getrlimit(Resource::Memlock).current.is_some() {
         return;
     }
     // This loads the whole program, so that code which has not run yet needs no disk later.
     let _ = mlockall(MlockAllFlags::CURRENT);
-    // Later memory is locked only when it is used, because each thread reserves 2 MiB for its stack. Linux before 4.4 refuses this.
+    // Later memory is locked only when it is used, because each thread reserves 2 MiB for its
+    // stack. Linux before 4.4 refuses this.
     let _ = mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT);
 }
 
-/// Removes the exemption from the OOM killer that a child process has inherited. Memory locks are not inherited.
+/// Removes the exemption from the OOM killer that a child process has inherited. Memory locks are
+/// not inherited.
 pub fn unprotect_child(child: &Child) {
     if IS_EXEMPT_FROM_OOM_KILLER.load(Ordering::Relaxed) {
         let _ = fs::write(format!("/proc/{}/oom_score_adj", child.id()), "0\n");

@@ -1,8 +1,8 @@
-//! Checks and repairs the metadata before each start of mfsmaster, and decides what it starts from. The entry point is
-//! [`prepare_metadata_for_start`].
+//! Checks and repairs the metadata before each start of mfsmaster, and decides what it starts from.
+//! The entry point is [`prepare_metadata_for_start`].
 //!
-//! mfsmaster cannot be left to do that itself: it skips a whole changelog whose last line is incomplete, and continues despite missing
-//! changes.
+//! mfsmaster cannot be left to do that itself: it skips a whole changelog whose last line is
+//! incomplete, and continues despite missing changes.
 
 pub mod base;
 pub mod changes;
@@ -30,7 +30,8 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::settings::REFUSED_CHANGES_FILE;
 use crate::{files, log_message};
 
-/// `mfsmaster -a` divides by zero if this divides the version of its metadata and more than one change follows (merger.c, `merger_loop`).
+/// `mfsmaster -a` divides by zero if this divides the version of its metadata and more than one
+/// change follows (merger.c, `merger_loop`).
 const FATAL_DIVISOR: u64 = 2497;
 
 /// The directories and the facts about this node that the check of the metadata needs.
@@ -53,7 +54,8 @@ pub struct MetadataEnvironment {
 
 /// How mfsmaster is to be started.
 pub struct StartDecision {
-    /// Whether mfsmaster gets `-a`, with which it looks for the best metadata and replays the changes after them.
+    /// Whether mfsmaster gets `-a`, with which it looks for the best metadata and replays the
+    /// changes after them.
     pub needs_recovery: bool,
     /// What mfsmaster starts from, as text for the log.
     pub description: String,
@@ -64,11 +66,13 @@ pub struct StartDecision {
     pub uses_emergency_metadata: bool,
 }
 
-/// A callback that examines the emergency metadata which an mfsmaster left outside the volume, and returns the files that the start may
-/// use.
-pub type EmergencyMetadataSelector<'a> = dyn FnMut(&StartFiles) -> Result<Vec<PathBuf>, String> + 'a;
+/// A callback that examines the emergency metadata which an mfsmaster left outside the volume, and
+/// returns the files that the start may use.
+pub type EmergencyMetadataSelector<'a> =
+    dyn FnMut(&StartFiles) -> Result<Vec<PathBuf>, String> + 'a;
 
-/// Decides how mfsmaster starts, then repairs its files. A refusal changes no changelog, so the next attempt reaches the same decision.
+/// Decides how mfsmaster starts, then repairs its files. A refusal changes no changelog, so the
+/// next attempt reaches the same decision.
 ///
 /// # Errors
 /// Why mfsmaster must not start, and what to do.
@@ -82,31 +86,45 @@ pub fn prepare_metadata_for_start(
     let (best, clean_metadata) = base::try_find_newest_base(data_dir, None)?;
     let Some(mut best) = best else {
         let empty = data_dir.join("metadata.mfs.empty").exists();
-        let more = if empty { " (metadata.mfs.empty would start an EMPTY file system)" } else { "" };
+        let more =
+            if empty { " (metadata.mfs.empty would start an EMPTY file system)" } else { "" };
         return Err(format!("no valid metadata in {}{more}", data_dir.display()));
     };
-    let mut plan = ChangelogRepairPlan::new(environment, &best, clean_metadata.as_ref().map(|clean_metadata| clean_metadata.version))?;
-    let has_write_locks =
-        || locks::find_writes_in_progress(data_dir, plan.changes.next_id).is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty());
-    let recovers = clean_metadata.as_ref().is_none_or(|clean_metadata| clean_metadata.version < plan.changes.next_id) || has_write_locks();
+    let mut plan = ChangelogRepairPlan::new(
+        environment,
+        &best,
+        clean_metadata.as_ref().map(|clean_metadata| clean_metadata.version),
+    )?;
+    let has_write_locks = || {
+        locks::find_writes_in_progress(data_dir, plan.changes.next_id)
+            .is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty())
+    };
+    let recovers = clean_metadata
+        .as_ref()
+        .is_none_or(|clean_metadata| clean_metadata.version < plan.changes.next_id)
+        || has_write_locks();
     let mut emergency_files = Vec::new();
     let mut fatal_version = None;
     let mut refused = None;
     if recovers {
         emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
-        if emergency_files.is_empty() && best.version.is_multiple_of(FATAL_DIVISOR) && plan.changes.next_id > best.version + 1 {
+        if emergency_files.is_empty()
+            && best.version.is_multiple_of(FATAL_DIVISOR)
+            && plan.changes.next_id > best.version + 1
+        {
             fatal_version = Some(best.version);
             (best, plan) = plan_from_earlier_base(environment, best.version, plan.changes.next_id)?;
         }
         let refusals_file = environment.agent_dir.join(REFUSED_CHANGES_FILE);
-        refused = files::read_optional(&refusals_file).map_err(|e| format!("cannot read {}: {e}: delete it", refusals_file.display()))?;
+        refused = files::read_optional(&refusals_file)
+            .map_err(|e| format!("cannot read {}: {e}: delete it", refusals_file.display()))?;
         if let Some(refused) = &refused {
             plan.add_corrections(environment, refused.lines().last().unwrap_or_default())?;
         }
     }
 
-    // The start is allowed. The changelogs come last, so that they are unchanged if another file cannot be moved. With -a, mfsmaster would
-    // take `metadata.mfs.empty` for metadata.
+    // The start is allowed. The changelogs come last, so that they are unchanged if another file
+    // cannot be moved. With -a, mfsmaster would take `metadata.mfs.empty` for metadata.
     quarantine.move_file_in(&data_dir.join("metadata.mfs.empty"))?;
     if clean_metadata.is_none() && files::may_exist(&data_dir.join("metadata.mfs")) {
         log_message("metadata: metadata.mfs is incomplete: moved away");
@@ -116,30 +134,57 @@ pub fn prepare_metadata_for_start(
         quarantine_metadata_from_version(data_dir, quarantine, version, &best)?;
     }
     plan.apply(environment, quarantine, &best)?;
-    flushed_length::settle_last_batch(data_dir).map_err(|e| format!("cannot flush the changelog in {}: {e}", data_dir.display()))?;
+    flushed_length::settle_last_batch(data_dir)
+        .map_err(|e| format!("cannot flush the changelog in {}: {e}", data_dir.display()))?;
 
     let ChangelogRepairPlan { mut changes, sessions, .. } = plan;
     let may_append = recovers && !best.version.is_multiple_of(FATAL_DIVISOR);
-    if may_append && let Err(reason) = locks::release_write_locks(data_dir, &best.name, find_nonexistent_chunks, &mut changes) {
-        log_message(&format!("metadata: writes that were in progress stay locked for two minutes: {reason}"));
+    if may_append
+        && let Err(reason) =
+            locks::release_write_locks(data_dir, &best.name, find_nonexistent_chunks, &mut changes)
+    {
+        log_message(&format!(
+            "metadata: writes that were in progress stay locked for two minutes: {reason}"
+        ));
     }
-    if let Err(reason) = sessions::protect_sessions(environment, &best, &emergency_files, &sessions, may_append, &mut changes) {
-        log_message(&format!("metadata: clients may lose their file locks if the load takes more than two minutes: {reason}"));
+    if let Err(reason) = sessions::protect_sessions(
+        environment,
+        &best,
+        &emergency_files,
+        &sessions,
+        may_append,
+        &mut changes,
+    ) {
+        log_message(&format!(
+            "metadata: clients may lose their file locks if the load takes more than two minutes: \
+             {reason}"
+        ));
     }
-    // These appends are optional, but one that failed and could not be undone would make mfsmaster skip the whole changelog.
+    // These appends are optional, but one that failed and could not be undone would make mfsmaster
+    // skip the whole changelog.
     let current = ChangelogFile::current(data_dir).path;
     if may_append && files::may_exist(&current) {
-        let (_, last) = changes::read_last_line(&current).map_err(|e| format!("cannot read {}: {e}", current.display()))?;
+        let (_, last) = changes::read_last_line(&current)
+            .map_err(|e| format!("cannot read {}: {e}", current.display()))?;
         if !last.is_empty() && !last.ends_with(b"\n") {
-            return Err(format!("a write to {} failed halfway: check the disk; the next start repairs the line", current.display()));
+            return Err(format!(
+                "a write to {} failed halfway: check the disk; the next start repairs the line",
+                current.display()
+            ));
         }
     }
     let from = if recovers {
         quarantine.link_current_files(data_dir, refused.is_none());
         if let Err(error) = replace_incomplete_save(data_dir, &best) {
-            log_message(&format!("metadata: metaloggers and the standby get no usable metadata until the next save: {error}"));
+            log_message(&format!(
+                "metadata: metaloggers and the standby get no usable metadata until the next save: \
+                 {error}"
+            ));
         }
-        format!("{} at version {} and changelogs up to version {}", best.name, best.version, changes.next_id)
+        format!(
+            "{} at version {} and changelogs up to version {}",
+            best.name, best.version, changes.next_id
+        )
     } else if best.is_fresh {
         "a new, empty file system".to_owned()
     } else {
@@ -164,12 +209,16 @@ pub struct StartFiles {
 
 impl StartFiles {
     fn new(base: &BaseMetadata, changes: &ChangeSequence) -> Self {
-        Self { base: base.name.clone(), version: base.version, changelog_numbers: changes.changelog_numbers.clone() }
+        Self {
+            base: base.name.clone(),
+            version: base.version,
+            changelog_numbers: changes.changelog_numbers.clone(),
+        }
     }
 }
 
-/// Plans a start from the newest metadata before `fatal_version`, a version from which mfsmaster would crash. Fails unless the changes
-/// after those metadata lead to the same version `next`.
+/// Plans a start from the newest metadata before `fatal_version`, a version from which mfsmaster
+/// would crash. Fails unless the changes after those metadata lead to the same version `next`.
 fn plan_from_earlier_base(
     environment: &MetadataEnvironment,
     fatal_version: u64,
@@ -184,20 +233,23 @@ fn plan_from_earlier_base(
         .filter(|plan| plan.changes.next_id == next);
     earlier.zip(plan).ok_or_else(|| {
         format!(
-            "mfsmaster divides by zero when it starts from version {fatal_version} of the metadata, and there is none before: \
-             mfsctl restore-meta can use it"
+            "mfsmaster divides by zero when it starts from version {fatal_version} of the \
+             metadata, and there is none before: mfsctl restore-meta can use it"
         )
     })
 }
 
-/// Moves all metadata files of `fatal_version` or later into the quarantine, so that mfsmaster loads `earlier`.
+/// Moves all metadata files of `fatal_version` or later into the quarantine, so that mfsmaster
+/// loads `earlier`.
 fn quarantine_metadata_from_version(
     data: &Path,
     quarantine: &QuarantineDirectory,
     fatal_version: u64,
     earlier: &BaseMetadata,
 ) -> Result<(), String> {
-    for name in base::list_metadata_files(data).map_err(|e| format!("cannot read {}: {e}", data.display()))? {
+    for name in base::list_metadata_files(data)
+        .map_err(|e| format!("cannot read {}: {e}", data.display()))?
+    {
         if base::read_base(data, &name).is_some_and(|base| base.version >= fatal_version) {
             quarantine.move_file_in(&data.join(name))?;
         }
@@ -205,20 +257,26 @@ fn quarantine_metadata_from_version(
     // Metaloggers ask for this name.
     let usual = data.join("metadata.mfs.back");
     if !usual.exists() {
-        fs::hard_link(data.join(&earlier.name), &usual).map_err(|e| format!("{}: {e}", usual.display()))?;
+        fs::hard_link(data.join(&earlier.name), &usual)
+            .map_err(|e| format!("{}: {e}", usual.display()))?;
     }
-    log_message(&format!("metadata: mfsmaster cannot start from version {fatal_version}: moved away"));
+    log_message(&format!(
+        "metadata: mfsmaster cannot start from version {fatal_version}: moved away"
+    ));
     Ok(())
 }
 
-/// Makes `metadata.mfs.back` another name of `best` if that is an earlier save, and the last one is incomplete or missing.
+/// Makes `metadata.mfs.back` another name of `best` if that is an earlier save, and the last one is
+/// incomplete or missing.
 ///
-/// mfsmaster does not flush a save, so a power cut soon after the full hour leaves it incomplete. Metaloggers and the warm standby can
-/// download no other file.
+/// mfsmaster does not flush a save, so a power cut soon after the full hour leaves it incomplete.
+/// Metaloggers and the warm standby can download no other file.
 fn replace_incomplete_save(data: &Path, best: &BaseMetadata) -> std::io::Result<()> {
     const LAST_SAVE: &str = "metadata.mfs.back";
     let path = data.join(LAST_SAVE);
-    if !best.name.starts_with("metadata.mfs.back.") || (files::may_exist(&path) && base::try_read_base(data, LAST_SAVE)?.is_some()) {
+    if !best.name.starts_with("metadata.mfs.back.")
+        || (files::may_exist(&path) && base::try_read_base(data, LAST_SAVE)?.is_some())
+    {
         return Ok(());
     }
     files::remove_if_exists(&path)?;
@@ -227,10 +285,18 @@ fn replace_incomplete_save(data: &Path, best: &BaseMetadata) -> std::io::Result<
     Ok(())
 }
 
-/// Appends `new`, pairs of a time and a change, to `changelog.0.mfs`, and updates `changes`. It appends all of them or none. The changelog
-/// gets the owner of the metadata file `base`.
-pub(crate) fn append_changes(data: &Path, base: &str, changes: &mut ChangeSequence, new: &[(u64, String)]) -> Result<(), String> {
-    let text: String = (changes.next_id..).zip(new).map(|(id, (time, change))| format!("{id}: {time}|{change}\n")).collect();
+/// Appends `new`, pairs of a time and a change, to `changelog.0.mfs`, and updates `changes`. It
+/// appends all of them or none. The changelog gets the owner of the metadata file `base`.
+pub(crate) fn append_changes(
+    data: &Path,
+    base: &str,
+    changes: &mut ChangeSequence,
+    new: &[(u64, String)],
+) -> Result<(), String> {
+    let text: String = (changes.next_id..)
+        .zip(new)
+        .map(|(id, (time, change))| format!("{id}: {time}|{change}\n"))
+        .collect();
     let path = ChangelogFile::current(data).path;
     edit::append_all_or_nothing(&path, &data.join(base), text.as_bytes())
         .map_err(|e| format!("cannot write to {}: {e}", path.display()))?;
@@ -246,9 +312,14 @@ pub(crate) fn append_changes(data: &Path, base: &str, changes: &mut ChangeSequen
 pub fn reachable_version(data: &Path) -> Result<u64, String> {
     let best = base::find_newest_base(data, None).0.ok_or("no valid metadata on the volume")?;
     let missing = |gap: changes::ChangelogGap| {
-        format!("changes {} to {} are missing before changelog.{}.mfs", gap.missing.from, gap.missing.to, gap.following_changelog)
+        format!(
+            "changes {} to {} are missing before changelog.{}.mfs",
+            gap.missing.from, gap.missing.to, gap.following_changelog
+        )
     };
-    changes::read_change_sequence(data, best.version).map(|changes| changes.next_id).map_err(missing)
+    changes::read_change_sequence(data, best.version)
+        .map(|changes| changes.next_id)
+        .map_err(missing)
 }
 
 /// Logs a repair of the metadata and raises an alert about it.

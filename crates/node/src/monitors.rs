@@ -1,5 +1,5 @@
-//! The monitors that the HA agent runs in addition to the failover core: alerts, the standby's readiness, and repairs that change no role.
-//! The entry point is [`AgentMonitors`].
+//! The monitors that the HA agent runs in addition to the failover core: alerts, the standby's
+//! readiness, and repairs that change no role. The entry point is [`AgentMonitors`].
 
 mod dispatch;
 pub mod drbd_resource;

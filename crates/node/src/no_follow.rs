@@ -1,7 +1,8 @@
-//! Opens files without following a symbolic link in the last component of their path. Start with [`options`].
+//! Opens files without following a symbolic link in the last component of their path. Start with
+//! [`options`].
 //!
-//! Root must use these functions in every directory that mfsmaster's account can write. A link there would otherwise let that account
-//! read, overwrite or take over any file.
+//! Root must use these functions in every directory that mfsmaster's account can write. A link
+//! there would otherwise let that account read, overwrite or take over any file.
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata, OpenOptions, Permissions};
@@ -20,16 +21,22 @@ pub fn options() -> OpenOptions {
     options
 }
 
-/// Works like [`File::open`]. It follows a link only if this process's own user has made it, as an operator may for a restore.
+/// Works like [`File::open`]. It follows a link only if this process's own user has made it, as an
+/// operator may for a restore.
 pub fn open(path: &Path) -> io::Result<File> {
     const MAX_LINKS: usize = 40;
-    let target = std::iter::successors(Some(path.to_owned()), |path| read_own_link(path)).take(MAX_LINKS).last();
+    let target = std::iter::successors(Some(path.to_owned()), |path| read_own_link(path))
+        .take(MAX_LINKS)
+        .last();
     options().read(true).open(target.as_deref().unwrap_or(path))
 }
 
-/// Returns the target of a link that belongs to this process's user. The owner and the target are read from one descriptor.
+/// Returns the target of a link that belongs to this process's user. The owner and the target are
+/// read from one descriptor.
 fn read_own_link(path: &Path) -> Option<PathBuf> {
-    let link = rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty()).ok()?;
+    let link =
+        rustix::fs::open(path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())
+            .ok()?;
     let target = rustix::fs::readlinkat(&link, "", Vec::new()).ok()?;
 
     let is_own = rustix::fs::fstat(&link).ok()?.st_uid == rustix::process::geteuid().as_raw();
@@ -57,12 +64,17 @@ pub fn permissions_of(original: &Metadata) -> Permissions {
     Permissions::from_mode(original.permissions().mode() & 0o777)
 }
 
-/// An open directory. Its [`path`](Self::path) stays valid even if somebody replaces the directory with a link.
+/// An open directory. Its [`path`](Self::path) stays valid even if somebody replaces the directory
+/// with a link.
 pub struct PinnedDirectory(File);
 
 impl PinnedDirectory {
     pub fn open(path: &Path) -> io::Result<Self> {
-        File::options().read(true).custom_flags((OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed()).open(path).map(Self)
+        File::options()
+            .read(true)
+            .custom_flags((OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed())
+            .open(path)
+            .map(Self)
     }
 
     pub fn path(&self) -> PathBuf {
@@ -92,10 +104,15 @@ mod tests {
 
         assert!(append_all_or_nothing(&link, &plain, b"more").is_err());
         for (from, to) in [(&link, &plain), (&plain, &link)] {
-            assert!(copy(from, to).is_err() && write_edited_copy(from, std::iter::empty(), to).is_err());
+            assert!(
+                copy(from, to).is_err() && write_edited_copy(from, std::iter::empty(), to).is_err()
+            );
         }
 
-        assert_eq!([&secret, &plain].map(|file| fs::read_to_string(file).unwrap()), ["secret", "plain"]);
+        assert_eq!(
+            [&secret, &plain].map(|file| fs::read_to_string(file).unwrap()),
+            ["secret", "plain"]
+        );
         assert_eq!(secret.metadata().unwrap().uid(), 0);
     }
 

@@ -1,10 +1,12 @@
-//! The channel over which each master reports its checkpoint to the other. The entry points are [`query_peer`] and [`serve_peer`].
+//! The channel over which each master reports its checkpoint to the other. The entry points are
+//! [`query_peer`] and [`serve_peer`].
 //!
 //! It uses the witnesses' port, secret and [framing](crate::sealed_channel). The request is
 //! `checkpoint RESOURCE NODE REPORT JOURNAL_END`, and the response is
 //! `KNOWN_REPORT OWN_CHECKPOINT HAS_JOURNAL_END IS_SAFE_SOURCE HAS_NEWEST_DATA_ON_FAILED_DISK`.
 //!
-//! The other requests have the form `VERB RESOURCE NODE`. An older agent that does not know the verb closes the connection.
+//! The other requests have the form `VERB RESOURCE NODE`. An older agent that does not know the
+//! verb closes the connection.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
@@ -16,7 +18,8 @@ use failover_core::{Checkpoint, MasterReport, PeerReply};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
 use crate::checkpoint_format::{
-    WIRE_SEPARATOR, format_checkpoint, format_report, parse_checkpoint, parse_report, read_report, store_report,
+    WIRE_SEPARATOR, format_checkpoint, format_report, parse_checkpoint, parse_report, read_report,
+    store_report,
 };
 use crate::sealed_channel::{EMPTY_FIELD, LineChannel, Transcript, parse_optional_field};
 use crate::settings::HaSettings;
@@ -30,7 +33,8 @@ const TRUST_VERB: &str = "volume-trusted";
 /// Tells the peer that a complete verification has found no difference.
 const EQUAL_COPIES_VERB: &str = "copies-equal";
 const VERIFICATION_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The feature of an agent that can tell a torn batch of group commit from damage to acknowledged changes.
+/// The feature of an agent that can tell a torn batch of group commit from damage to acknowledged
+/// changes.
 const TORN_BATCH_FEATURE: &str = "torn-batch";
 /// The file in the persistent state directory that holds the peer's report.
 const PEER_REPORT_FILE: &str = "peer-checkpoint";
@@ -38,7 +42,8 @@ const PEER_REPORT_FILE: &str = "peer-checkpoint";
 const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
 const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Where the journal of a rolled-back disk ends, and what it contains there. A peer that has the same has all changes of that disk.
+/// Where the journal of a rolled-back disk ends, and what it contains there. A peer that has the
+/// same has all changes of that disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct JournalEnd {
     pub offset: u64,
@@ -57,7 +62,8 @@ pub struct OwnDataState {
 pub trait ResyncSource {
     /// Returns the current state of this node's data.
     fn data_state(&self) -> OwnDataState;
-    /// Returns whether this node's journal is known to have the same content before the same offset.
+    /// Returns whether this node's journal is known to have the same content before the same
+    /// offset.
     fn has_journal_end(&self, end: JournalEnd) -> bool;
 }
 
@@ -67,15 +73,31 @@ fn parse_journal_end(text: &str) -> Option<JournalEnd> {
     Some(JournalEnd { offset: offset.parse().ok()?, fingerprint: fingerprint.to_owned() })
 }
 
-/// Returns this node's address and the peer's, or `None` if the settings lack one of them or the secret.
+/// Returns this node's address and the peer's, or `None` if the settings lack one of them or the
+/// secret.
 fn channel_addresses(settings: &HaSettings) -> Option<(IpAddr, IpAddr)> {
-    settings.address.parse().ok().zip(settings.peer_address.parse().ok()).filter(|_| !settings.witness_secret.is_empty())
+    settings
+        .address
+        .parse()
+        .ok()
+        .zip(settings.peer_address.parse().ok())
+        .filter(|_| !settings.witness_secret.is_empty())
 }
 
-/// Connects from the address `source`, because the peer accepts no other, and the route may prefer the virtual IP.
-fn connect_from(source: IpAddr, destination: SocketAddr, timeout: Duration) -> io::Result<TcpStream> {
+/// Connects from the address `source`, because the peer accepts no other, and the route may prefer
+/// the virtual IP.
+fn connect_from(
+    source: IpAddr,
+    destination: SocketAddr,
+    timeout: Duration,
+) -> io::Result<TcpStream> {
     let family = if source.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let stream = TcpStream::from(rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?);
+    let stream = TcpStream::from(rustix::net::socket_with(
+        family,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC,
+        None,
+    )?);
     rustix::net::bind(&stream, &SocketAddr::new(source, 0))?;
     // On Linux this timeout also limits `connect`.
     stream.set_write_timeout(Some(timeout))?;
@@ -83,11 +105,14 @@ fn connect_from(source: IpAddr, destination: SocketAddr, timeout: Duration) -> i
     Ok(stream)
 }
 
-/// Sends a request to the peer's HA agent. Returns the fields of its response, or `None` unless an authentic one arrives within `timeout`.
+/// Sends a request to the peer's HA agent. Returns the fields of its response, or `None` unless an
+/// authentic one arrives within `timeout`.
 fn send_request(settings: &HaSettings, request: &str, timeout: Duration) -> Option<Vec<String>> {
     let (own_address, peer_address) = channel_addresses(settings)?;
     let deadline = Instant::now() + timeout;
-    let stream = connect_from(own_address, SocketAddr::new(peer_address, settings.witness_port), timeout).ok()?;
+    let stream =
+        connect_from(own_address, SocketAddr::new(peer_address, settings.witness_port), timeout)
+            .ok()?;
 
     let mut channel = LineChannel::new(stream, deadline)?;
     let nonce = channel.receive()?;
@@ -96,12 +121,14 @@ fn send_request(settings: &HaSettings, request: &str, timeout: Duration) -> Opti
 
 /// Returns whether the peer's HA agent confirms within `timeout` that it can recover a torn batch.
 pub fn peer_recovers_batches(settings: &HaSettings, timeout: Duration) -> bool {
-    send_verb(settings, FEATURES_VERB, timeout).is_some_and(|features| features.iter().any(|feature| feature == TORN_BATCH_FEATURE))
+    send_verb(settings, FEATURES_VERB, timeout)
+        .is_some_and(|features| features.iter().any(|feature| feature == TORN_BATCH_FEATURE))
 }
 
 /// Returns whether the peer confirms that it has not crashed since its volume was last verified.
 pub fn is_peer_volume_trusted(settings: &HaSettings) -> bool {
-    send_verb(settings, TRUST_VERB, VERIFICATION_REQUEST_TIMEOUT).is_some_and(|response| response == ["true"])
+    send_verb(settings, TRUST_VERB, VERIFICATION_REQUEST_TIMEOUT)
+        .is_some_and(|response| response == ["true"])
 }
 
 /// Spares a peer that has crashed too a verification of its own.
@@ -123,13 +150,28 @@ fn answer_verb(settings: &HaSettings, verb: &str) -> Option<String> {
     }
 }
 
-/// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply arrives within `timeout`.
-pub fn query_peer(settings: &HaSettings, report: MasterReport, journal_end: Option<JournalEnd>, timeout: Duration) -> Option<PeerReply> {
-    let journal_end = journal_end.map_or(EMPTY_FIELD.to_owned(), |end| format!("{}{WIRE_SEPARATOR}{}", end.offset, end.fingerprint));
-    let request = format!("{VERB} {} {} {} {journal_end}", settings.resource, settings.node, format_report(report, WIRE_SEPARATOR));
+/// Sends this node's report to the peer's HA agent. Returns `None` unless an authentic reply
+/// arrives within `timeout`.
+pub fn query_peer(
+    settings: &HaSettings,
+    report: MasterReport,
+    journal_end: Option<JournalEnd>,
+    timeout: Duration,
+) -> Option<PeerReply> {
+    let journal_end = journal_end.map_or(EMPTY_FIELD.to_owned(), |end| {
+        format!("{}{WIRE_SEPARATOR}{}", end.offset, end.fingerprint)
+    });
+    let request = format!(
+        "{VERB} {} {} {} {journal_end}",
+        settings.resource,
+        settings.node,
+        format_report(report, WIRE_SEPARATOR)
+    );
 
     let response = send_request(settings, &request, timeout)?;
-    let [known_report, checkpoint, has_journal_end, is_safe_source, has_newest_data_on_failed_disk] = &response[..] else {
+    let [known_report, checkpoint, has_journal_end, is_safe_source, has_newest_data_on_failed_disk] =
+        &response[..]
+    else {
         return None;
     };
     let checkpoint = parse_checkpoint(checkpoint, WIRE_SEPARATOR)?;
@@ -152,8 +194,14 @@ pub fn serve_peer(settings: &HaSettings, source: &impl ResyncSource) {
         match listener.accept() {
             Ok((stream, from)) if from.ip() == peer_address => {
                 let result = answer_and_store(settings, stream, &path, source);
-                if let (Err(error), false) = (&result, std::mem::replace(&mut was_failing, result.is_err())) {
-                    log_message(&format!("cannot keep the checkpoint of {} in {}: {error}", settings.peer, path.display()));
+                if let (Err(error), false) =
+                    (&result, std::mem::replace(&mut was_failing, result.is_err()))
+                {
+                    log_message(&format!(
+                        "cannot keep the checkpoint of {} in {}: {error}",
+                        settings.peer,
+                        path.display()
+                    ));
                 }
             }
             Ok(_) => {}
@@ -163,24 +211,35 @@ pub fn serve_peer(settings: &HaSettings, source: &impl ResyncSource) {
     }
 }
 
-/// Listens on `address` as soon as that is possible. The address may appear long after the boot, so only other errors are logged, once.
+/// Listens on `address` as soon as that is possible. The address may appear long after the boot, so
+/// only other errors are logged, once.
 fn bind_with_retries(address: SocketAddr) -> TcpListener {
     let mut is_logged = false;
     loop {
         match TcpListener::bind(address) {
             Ok(listener) => return listener,
-            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable || std::mem::replace(&mut is_logged, true) => {}
-            Err(error) => log_message(&format!("cannot listen on {address} for the peer's checkpoints: {error}")),
+            Err(error)
+                if error.kind() == io::ErrorKind::AddrNotAvailable
+                    || std::mem::replace(&mut is_logged, true) => {}
+            Err(error) => log_message(&format!(
+                "cannot listen on {address} for the peer's checkpoints: {error}"
+            )),
         }
         thread::sleep(BIND_RETRY_INTERVAL);
     }
 }
 
-/// Answers one connection with the report that is stored at `path`, and then merges the new one into it. An invalid request is ignored.
+/// Answers one connection with the report that is stored at `path`, and then merges the new one
+/// into it. An invalid request is ignored.
 ///
 /// # Errors
 /// The stored report cannot be read, so that the peer gets no answer, or it cannot be written.
-fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, source: &impl ResyncSource) -> io::Result<()> {
+fn answer_and_store(
+    settings: &HaSettings,
+    stream: TcpStream,
+    path: &Path,
+    source: &impl ResyncSource,
+) -> io::Result<()> {
     let known_report = format_report(read_report(path)?, WIRE_SEPARATOR);
     let exchange = || {
         let mut channel = LineChannel::new(stream, Instant::now() + SERVER_TIMEOUT)?;
@@ -198,12 +257,18 @@ fn answer_and_store(settings: &HaSettings, stream: TcpStream, path: &Path, sourc
         }
 
         let [VERB, resource, node, report, journal_end] = request[..] else { return None };
-        let report = parse_report(report, WIRE_SEPARATOR).filter(|_| resource == settings.resource && node == settings.peer)?;
+        let report = parse_report(report, WIRE_SEPARATOR)
+            .filter(|_| resource == settings.resource && node == settings.peer)?;
         let journal_end = parse_optional_field(journal_end, parse_journal_end)?;
-        let OwnDataState { checkpoint, is_safe_source, has_newest_data_on_failed_disk } = source.data_state();
-        let has_journal_end = is_safe_source && journal_end.is_some_and(|end| source.has_journal_end(end));
+        let OwnDataState { checkpoint, is_safe_source, has_newest_data_on_failed_disk } =
+            source.data_state();
+        let has_journal_end =
+            is_safe_source && journal_end.is_some_and(|end| source.has_journal_end(end));
         let checkpoint = format_checkpoint(checkpoint, WIRE_SEPARATOR);
-        let response = format!("{known_report} {checkpoint} {has_journal_end} {is_safe_source} {has_newest_data_on_failed_disk}");
+        let response = format!(
+            "{known_report} {checkpoint} {has_journal_end} {is_safe_source} \
+             {has_newest_data_on_failed_disk}"
+        );
         channel.send(&transcript.seal(&response));
         Some(report)
     };
@@ -228,17 +293,28 @@ mod tests {
         }
     }
 
-    /// Lets the listener of `m1` answer one connection, on which `client` gets the nonce. Returns the client's result and the stored file.
-    fn exchange<T: Send>(stored: Option<&str>, client: impl FnOnce(&TcpStream, &mut LineChannel, &str) -> T + Send) -> (Option<T>, String) {
+    /// Lets the listener of `m1` answer one connection, on which `client` gets the nonce. Returns
+    /// the client's result and the stored file.
+    fn exchange<T: Send>(
+        stored: Option<&str>,
+        client: impl FnOnce(&TcpStream, &mut LineChannel, &str) -> T + Send,
+    ) -> (Option<T>, String) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(PEER_REPORT_FILE);
         stored.inspect(|text| std::fs::write(&path, text).unwrap());
-        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=127.0.0.9 WITNESS_SECRET=secret").unwrap();
+        let settings =
+            HaSettings::parse("NODE=m1 PEER=m2 VIP=127.0.0.9 WITNESS_SECRET=secret").unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let result = thread::scope(|scope| {
-            scope.spawn(|| answer_and_store(&settings, listener.accept().unwrap().0, &path, &ServingMaster));
-            let mut channel = LineChannel::new(stream.try_clone().unwrap(), Instant::now() + Duration::from_secs(20)).unwrap();
+            scope.spawn(|| {
+                answer_and_store(&settings, listener.accept().unwrap().0, &path, &ServingMaster)
+            });
+            let mut channel = LineChannel::new(
+                stream.try_clone().unwrap(),
+                Instant::now() + Duration::from_secs(20),
+            )
+            .unwrap();
             channel.receive().map(|nonce| client(&stream, &mut channel, &nonce))
         });
         (result, std::fs::read_to_string(&path).unwrap_or_default())
@@ -246,13 +322,21 @@ mod tests {
 
     fn request(resource: &str, node: &str, journal_end: &str) -> String {
         let checkpoint = Checkpoint { sequence: 5, ..Checkpoint::default() };
-        format!("{VERB} {resource} {node} {} {journal_end}", format_report(MasterReport { witness_epoch: 1, checkpoint }, WIRE_SEPARATOR))
+        format!(
+            "{VERB} {resource} {node} {} {journal_end}",
+            format_report(MasterReport { witness_epoch: 1, checkpoint }, WIRE_SEPARATOR)
+        )
     }
 
     #[test]
     fn only_an_authentic_report_of_the_peer_is_answered_and_stored() {
-        let send = |secret: &str, fields: &str| exchange(None, |_, channel, nonce| channel.request(secret, nonce, fields).is_some());
-        assert_eq!(send("secret", &request("mfs", "m2", "-")), (Some(true), "1 5 0 0 0\n".to_owned()));
+        let send = |secret: &str, fields: &str| {
+            exchange(None, |_, channel, nonce| channel.request(secret, nonce, fields).is_some())
+        };
+        assert_eq!(
+            send("secret", &request("mfs", "m2", "-")),
+            (Some(true), "1 5 0 0 0\n".to_owned())
+        );
         assert_eq!(send("wrong", &request("mfs", "m2", "-")), (Some(false), String::new()));
         let extra_field = format!("{} more", request("mfs", "m2", "-"));
         for fields in [
@@ -270,7 +354,9 @@ mod tests {
 
     #[test]
     fn only_the_peer_is_told_the_features() {
-        let send = |fields: &str| exchange(None, |_, channel, nonce| channel.request("secret", nonce, fields)).0.flatten();
+        let send = |fields: &str| {
+            exchange(None, |_, channel, nonce| channel.request("secret", nonce, fields)).0.flatten()
+        };
 
         assert_eq!(send("features mfs m2"), Some(vec!["torn-batch".to_owned()]));
         assert_eq!(send("features other m2"), None);
@@ -278,8 +364,12 @@ mod tests {
 
     #[test]
     fn only_the_same_end_of_the_journal_is_confirmed() {
-        for (journal_end, expected) in [("7.abc", "true"), ("8.abc", "false"), ("7.abd", "false"), ("-", "false")] {
-            let (reply, _) = exchange(None, |_, channel, nonce| channel.request("secret", nonce, &request("mfs", "m2", journal_end)));
+        for (journal_end, expected) in
+            [("7.abc", "true"), ("8.abc", "false"), ("7.abd", "false"), ("-", "false")]
+        {
+            let (reply, _) = exchange(None, |_, channel, nonce| {
+                channel.request("secret", nonce, &request("mfs", "m2", journal_end))
+            });
             assert_eq!(reply.flatten().unwrap()[2], expected, "{journal_end}");
         }
     }

@@ -1,6 +1,8 @@
-//! Starts mfsmaster with the library for group commit, where that is allowed. The entry point is [`prepare_start`].
+//! Starts mfsmaster with the library for group commit, where that is allowed. The entry point is
+//! [`prepare_start`].
 //!
-//! `docs/develop/group-commit.md` describes the design. The trial is in `start::trial`, and the agent's part in `monitors::group_commit`.
+//! `docs/develop/group-commit.md` describes the design. The trial is in `start::trial`, and the
+//! agent's part in `monitors::group_commit`.
 
 pub mod control_file;
 pub mod imports;
@@ -19,12 +21,15 @@ use crate::machine::config;
 use crate::settings::HaSettings;
 use crate::{files, log_message};
 
-/// The marker in the persistent state directory that the peer has confirmed that it can recover a torn batch.
+/// The marker in the persistent state directory that the peer has confirmed that it can recover a
+/// torn batch.
 pub const PEER_CONFIRMED_MARKER: &str = "peer-recovers-batches";
 /// The explanation for an mfsmaster that was started with the library, but does not use it.
-pub const NOT_LOADED_REASON: &str = "mfsmaster has not loaded the library: a noexec mount or a security policy may prevent that";
+pub const NOT_LOADED_REASON: &str = "mfsmaster has not loaded the library: a noexec mount or a \
+                                     security policy may prevent that";
 
-/// How an mfsmaster is started. Each kind has its own files, because a cold start may overlap with a warm process.
+/// How an mfsmaster is started. Each kind has its own files, because a cold start may overlap with
+/// a warm process.
 #[derive(Clone, Copy)]
 pub enum StartKind {
     Cold,
@@ -42,7 +47,8 @@ impl StartKind {
         })
     }
 
-    /// Returns the path of the file with `PID REASON`, which explains why that process may lack the library despite a passed trial.
+    /// Returns the path of the file with `PID REASON`, which explains why that process may lack the
+    /// library despite a passed trial.
     fn note_path(self, settings: &HaSettings) -> PathBuf {
         self.control_path(settings).with_extension("preload")
     }
@@ -56,23 +62,32 @@ pub struct PreloadObstacle {
 
 /// Fails if the operator's settings rule group commit out.
 pub fn check_enabled(settings: &HaSettings) -> Result<(), PreloadObstacle> {
-    let disabled = |reason: &str| Err(PreloadObstacle { state: GroupCommitState::Disabled, reason: reason.to_owned() });
+    let disabled = |reason: &str| {
+        Err(PreloadObstacle { state: GroupCommitState::Disabled, reason: reason.to_owned() })
+    };
     if !settings.group_commit {
         return disabled("ha.group_commit is no");
     }
-    if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref() != Some("2") {
+    if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref()
+        != Some("2")
+    {
         return disabled("CHANGELOG_SAVE_MODE is not 2");
     }
     Ok(())
 }
 
-/// Fails unless the next mfsmaster may get the library. Returns whether that mfsmaster lacks calls of `fsync`.
+/// Fails unless the next mfsmaster may get the library. Returns whether that mfsmaster lacks calls
+/// of `fsync`.
 pub fn check_usable(settings: &HaSettings) -> Result<bool, PreloadObstacle> {
     check_enabled(settings)?;
 
     match verdict::read_verdict(settings) {
-        Some(TrialVerdict::Passed { lacks_fsync }) if is_library_installed(settings) => Ok(lacks_fsync),
-        Some(TrialVerdict::Failed(reason)) => Err(PreloadObstacle { state: GroupCommitState::Unsupported, reason }),
+        Some(TrialVerdict::Passed { lacks_fsync }) if is_library_installed(settings) => {
+            Ok(lacks_fsync)
+        }
+        Some(TrialVerdict::Failed(reason)) => {
+            Err(PreloadObstacle { state: GroupCommitState::Unsupported, reason })
+        }
         _ => Err(PreloadObstacle {
             state: GroupCommitState::Untested,
             reason: "it has not been tested with the installed mfsmaster yet".to_owned(),
@@ -89,7 +104,8 @@ fn is_library_installed(settings: &HaSettings) -> bool {
     fs::read(&settings.preload_library).is_ok_and(|content| content == LIBRARY)
 }
 
-/// Installs the embedded library unless it is there already. A running mfsmaster keeps the file that it has mapped.
+/// Installs the embedded library unless it is there already. A running mfsmaster keeps the file
+/// that it has mapped.
 pub fn install_library(settings: &HaSettings) -> io::Result<()> {
     if is_library_installed(settings) {
         return Ok(());
@@ -97,7 +113,8 @@ pub fn install_library(settings: &HaSettings) -> io::Result<()> {
     files::write_bytes_durably(&settings.preload_library, LIBRARY)
 }
 
-/// Returns the command that runs its further arguments with the library and the control file at `control_path`.
+/// Returns the command that runs its further arguments with the library and the control file at
+/// `control_path`.
 pub fn command_prefix(settings: &HaSettings, control_path: &Path) -> Vec<String> {
     vec![
         "/usr/bin/env".to_owned(),
@@ -109,10 +126,12 @@ pub fn command_prefix(settings: &HaSettings, control_path: &Path) -> Vec<String>
 
 /// The decision on the library for one start of mfsmaster.
 pub struct PreparedStart {
-    /// The words in front of mfsmaster's command line. There are none if it runs without the library.
+    /// The words in front of mfsmaster's command line. There are none if it runs without the
+    /// library.
     pub command_prefix: Vec<String>,
     note_path: PathBuf,
-    /// What `status` says if this process lacks the library. `None` if [`check_usable`] explains that.
+    /// What `status` says if this process lacks the library. `None` if [`check_usable`] explains
+    /// that.
     reason_if_missing: Option<String>,
 }
 
@@ -126,9 +145,14 @@ impl PreparedStart {
     }
 }
 
-/// Decides whether mfsmaster gets the library, and creates its control file. After any error, mfsmaster runs without it.
+/// Decides whether mfsmaster gets the library, and creates its control file. After any error,
+/// mfsmaster runs without it.
 pub fn prepare_start(settings: &HaSettings, kind: StartKind) -> PreparedStart {
-    let mut start = PreparedStart { command_prefix: Vec::new(), note_path: kind.note_path(settings), reason_if_missing: None };
+    let mut start = PreparedStart {
+        command_prefix: Vec::new(),
+        note_path: kind.note_path(settings),
+        reason_if_missing: None,
+    };
     let Ok(lacks_fsync) = check_usable(settings) else { return start };
 
     match prepare_preload(settings, kind, lacks_fsync) {
@@ -144,8 +168,13 @@ pub fn prepare_start(settings: &HaSettings, kind: StartKind) -> PreparedStart {
     start
 }
 
-/// Creates the control file and returns the command prefix, or the reason why this start cannot use the library.
-fn prepare_preload(settings: &HaSettings, kind: StartKind, lacks_fsync: bool) -> Result<Vec<String>, String> {
+/// Creates the control file and returns the command prefix, or the reason why this start cannot use
+/// the library.
+fn prepare_preload(
+    settings: &HaSettings,
+    kind: StartKind,
+    lacks_fsync: bool,
+) -> Result<Vec<String>, String> {
     // Another library may have threads or its own way to send, and was not part of the trial.
     if std::env::var_os("LD_PRELOAD").is_some_and(|libraries| !libraries.is_empty()) {
         return Err("mfsmaster's unit sets its own LD_PRELOAD".to_owned());
@@ -168,7 +197,9 @@ pub fn explain_missing_library(settings: &HaSettings, pid: u32) -> Option<String
 ///
 /// The page cache may then hold changes that are on no disk, so no mfsmaster may start from it.
 pub fn find_flush_error(settings: &HaSettings) -> Option<io::Error> {
-    StartKind::ALL.into_iter().find_map(|kind| ControlFile::open(&kind.control_path(settings)).ok()?.flush_error())
+    StartKind::ALL
+        .into_iter()
+        .find_map(|kind| ControlFile::open(&kind.control_path(settings)).ok()?.flush_error())
 }
 
 /// Forgets a failed flush. Call it only while the volume is not mounted.

@@ -1,7 +1,8 @@
-//! Lets a demotion interrupt this process's own reads of the metadata volume. Long reads go through [`InterruptibleFile`].
+//! Lets a demotion interrupt this process's own reads of the metadata volume. Long reads go through
+//! [`InterruptibleFile`].
 //!
-//! An open file keeps the volume busy. Other processes that hold it are killed, but a thread of the agent that scans gigabytes of changelogs
-//! has to end by itself.
+//! An open file keeps the volume busy. Other processes that hold it are killed, but a thread of the
+//! agent that scans gigabytes of changelogs has to end by itself.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,7 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static INTERRUPTIONS: AtomicU64 = AtomicU64::new(0);
 
 thread_local! {
-    /// The number of interruptions when this thread first read. Each background task has a thread of its own.
+    /// The number of interruptions when this thread first read. Each background task has a thread
+    /// of its own.
     static AT_FIRST_READ: u64 = INTERRUPTIONS.load(Ordering::Relaxed);
 }
 
@@ -36,6 +38,10 @@ impl InterruptibleFile {
 
 impl Read for InterruptibleFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if was_interrupted() { Err(io::Error::other("the volume is being unmounted")) } else { self.0.read(buffer) }
+        if was_interrupted() {
+            Err(io::Error::other("the volume is being unmounted"))
+        } else {
+            self.0.read(buffer)
+        }
     }
 }

@@ -1,11 +1,13 @@
-//! `program metadata COMMAND…`: mfsctl's work on metadata, on masters and metaloggers. The entry point is [`run_metadata_command`]. See
-//! docs/backup.md.
+//! `program metadata COMMAND…`: mfsctl's work on metadata, on masters and metaloggers. The entry
+//! point is [`run_metadata_command`]. See docs/backup.md.
 //!
-//! The commands read copies, rebuild the metadata from what is left, and install the result. They do not need the settings of the HA agent.
+//! The commands read copies, rebuild the metadata from what is left, and install the result. They
+//! do not need the settings of the HA agent.
 //!
-//! A restore has one directory, WORK, on each node that it touches. Every command may be interrupted at any point and run again: what it
-//! creates gets its final name only once it is complete, and the metadata that it replaces are kept. The one exception is the older
-//! metadata of a metalogger whose disk lacks space.
+//! A restore has one directory, WORK, on each node that it touches. Every command may be
+//! interrupted at any point and run again: what it creates gets its final name only once it is
+//! complete, and the metadata that it replaces are kept. The one exception is the older metadata of
+//! a metalogger whose disk lacks space.
 
 mod changelogs;
 mod copy;
@@ -35,7 +37,8 @@ pub use verify::run_verify_in_background;
 /// The result of a `metadata` command. The error is a sentence for the operator.
 type RestoreResult<T> = std::result::Result<T, String>;
 
-/// Runs the `metadata` command that `args` name and prints its report. On failure it prints the reason to standard error and exits with 1.
+/// Runs the `metadata` command that `args` name and prints its report. On failure it prints the
+/// reason to standard error and exits with 1.
 pub fn run_metadata_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
@@ -57,44 +60,65 @@ fn dispatch_metadata_command(args: &[&str]) -> RestoreResult<String> {
         ["gather", dir] => gather::run_gather(&programs, &resolve_source_path(dir)?).map(no_report),
         ["kept", ref dirs @ ..] => gather::run_gather_saved_copies(&programs, dirs).map(no_report),
         ["backups", dir, cluster, named] => {
-            gather::run_gather_backups(path(dir), cluster, optional_argument(named).map(path)).map(no_report)
+            gather::run_gather_backups(path(dir), cluster, optional_argument(named).map(path))
+                .map(no_report)
         }
         ["verify", scratch, seconds] => verify::run_verify(path(scratch), parse_number(seconds)?),
-        ["begin", home, run, plan] => records::record_restore_begin(path(home), run, plan).map(no_report),
-        ["finish", home, run, how] => records::record_restore_end(path(home), run, how).map(no_report),
+        ["begin", home, run, plan] => {
+            records::record_restore_begin(path(home), run, plan).map(no_report)
+        }
+        ["finish", home, run, how] => {
+            records::record_restore_end(path(home), run, how).map(no_report)
+        }
         ["forget", home, run] => records::remove_rehearsal(path(home), run).map(no_report),
         ["keep", work, from, name, how] => {
             let from = resolve_source_path(from)?;
             let how = how.parse()?;
-            with_work_directory_lock(work, |work| Ok(preserve::preserve_copy(work, &from, name, how)?.render_report()))
+            with_work_directory_lock(work, |work| {
+                Ok(preserve::preserve_copy(work, &from, name, how)?.render_report())
+            })
         }
-        ["receive", work, name, bytes] => {
-            with_work_directory_lock(work, |work| copy::prepare_to_receive_copy(work, name, parse_number(bytes)?))
-        }
-        ["arrived", work, name] => with_work_directory_lock(work, |work| copy::accept_received_copy(&work.join(name))).map(no_report),
-        ["build", work, config, id, version, base, extension, ref metadata @ ..] => with_work_directory_lock(work, |work| {
-            let request = rebuild::RebuildRequest {
-                work,
-                config: path(config),
-                file_system_id: optional_argument(id),
-                target_version: parse_number(version.trim_start_matches('='))?,
-                stop_at_target: version.starts_with('='),
-                base: work.join(base),
-                extension: optional_argument(extension).map(|name| work.join(name)),
-            };
-            request.build_metadata(&programs, metadata)
+        ["receive", work, name, bytes] => with_work_directory_lock(work, |work| {
+            copy::prepare_to_receive_copy(work, name, parse_number(bytes)?)
         }),
-        ["install", work, data, archive, user, group] => with_work_directory_lock(work, |work| {
-            install::install_metadata(&programs, work, path(data), path(archive), &format!("{user}:{group}"))
-        }),
-        ["untouched", work, data, archive] => install::check_untouched(path(work), path(data), path(archive)).map(no_report),
-        ["afresh", work, unit, dir] => {
-            with_work_directory_lock(work, |work| metalogger::reset_metalogger(&programs, work, unit, path(dir))).map(no_report)
-        }
-        ["follow", work, unit, dir, seconds] => {
-            with_work_directory_lock(work, |work| metalogger::resync_metalogger(&programs, work, unit, path(dir), parse_number(seconds)?))
+        ["arrived", work, name] => {
+            with_work_directory_lock(work, |work| copy::accept_received_copy(&work.join(name)))
                 .map(no_report)
         }
+        ["build", work, config, id, version, base, extension, ref metadata @ ..] => {
+            with_work_directory_lock(work, |work| {
+                let request = rebuild::RebuildRequest {
+                    work,
+                    config: path(config),
+                    file_system_id: optional_argument(id),
+                    target_version: parse_number(version.trim_start_matches('='))?,
+                    stop_at_target: version.starts_with('='),
+                    base: work.join(base),
+                    extension: optional_argument(extension).map(|name| work.join(name)),
+                };
+                request.build_metadata(&programs, metadata)
+            })
+        }
+        ["install", work, data, archive, user, group] => with_work_directory_lock(work, |work| {
+            install::install_metadata(
+                &programs,
+                work,
+                path(data),
+                path(archive),
+                &format!("{user}:{group}"),
+            )
+        }),
+        ["untouched", work, data, archive] => {
+            install::check_untouched(path(work), path(data), path(archive)).map(no_report)
+        }
+        ["afresh", work, unit, dir] => with_work_directory_lock(work, |work| {
+            metalogger::reset_metalogger(&programs, work, unit, path(dir))
+        })
+        .map(no_report),
+        ["follow", work, unit, dir, seconds] => with_work_directory_lock(work, |work| {
+            metalogger::resync_metalogger(&programs, work, unit, path(dir), parse_number(seconds)?)
+        })
+        .map(no_report),
         _ => Err(format!("mfs-restore: unknown command {}", args.join(" "))),
     }
 }
@@ -104,7 +128,9 @@ fn resolve_source_path(arg: &str) -> RestoreResult<PathBuf> {
     if arg != "@VIEW" {
         return Ok(arg.into());
     }
-    std::env::var_os("VIEW").map(PathBuf::from).ok_or_else(|| "@VIEW is known only under `mfs-ha view`".to_owned())
+    std::env::var_os("VIEW")
+        .map(PathBuf::from)
+        .ok_or_else(|| "@VIEW is known only under `mfs-ha view`".to_owned())
 }
 
 /// Returns `arg`, or `None` if it is the placeholder `-`.
@@ -120,7 +146,9 @@ fn parse_number<T: FromStr>(arg: &str) -> RestoreResult<T> {
 /// Writes `text` to standard output and flushes it.
 fn print_report(text: &str) -> RestoreResult<()> {
     let mut out = std::io::stdout();
-    out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| format!("the answer cannot be given: {error}"))
+    out.write_all(text.as_bytes())
+        .and_then(|()| out.flush())
+        .map_err(|error| format!("the answer cannot be given: {error}"))
 }
 
 /// Writes `message` to standard error, and ignores write errors.

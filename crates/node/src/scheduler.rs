@@ -1,6 +1,8 @@
-//! `mfs-jobs`: scheduled jobs, and alerts about the health of the data. The entry point is [`run_jobs_command`]. See docs/develop/jobs.md.
+//! `mfs-jobs`: scheduled jobs, and alerts about the health of the data. The entry point is
+//! [`run_jobs_command`]. See docs/develop/jobs.md.
 //!
-//! A systemd timer runs `tick` every 15 seconds. It starts each job that is due as a unit of its own, which runs `run NAME`.
+//! A systemd timer runs `tick` every 15 seconds. It starts each job that is due as a unit of its
+//! own, which runs `run NAME`.
 
 mod backup_disk;
 mod backup_expiry;
@@ -34,22 +36,32 @@ usage: mfs-jobs COMMAND
 /// The exit status of a job that cannot run now, and is tried again by the timer.
 const POSTPONED_STATUS: u8 = 75;
 
-/// Runs the `mfs-jobs` command that `args` name. The exit status is 64 for wrong usage, 75 for a postponed job, and 1 for a failure.
+/// Runs the `mfs-jobs` command that `args` name. The exit status is 64 for wrong usage, 75 for a
+/// postponed job, and 1 for a failure.
 pub fn run_jobs_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let with_context = |command: &dyn Fn(&JobContext) -> Result<(), JobError>| command(&JobContext::load()?);
+    let with_context =
+        |command: &dyn Fn(&JobContext) -> Result<(), JobError>| command(&JobContext::load()?);
     let result = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["tick"] => with_context(&run_tick),
         ["send-state"] => with_context(&exchange::send_state),
         ["run", name] => with_context(&|context| run_job(context, name).map(drop)),
         ["run", "--json", name] => with_context(&|context| {
-            let result = context.own_jobs().any(|job| job.name == name).then(|| run_job(context, name)).transpose()?;
+            let result = context
+                .own_jobs()
+                .any(|job| job.name == name)
+                .then(|| run_job(context, name))
+                .transpose()?;
             crate::print_with_status((serde_json::to_string(&result)?, 0));
             Ok(())
         }),
-        ["set-pause", pause] => with_context(&|context| set_pause(context, &serde_json::from_str(pause)?)),
+        ["set-pause", pause] => {
+            with_context(&|context| set_pause(context, &serde_json::from_str(pause)?))
+        }
         ["list"] => with_context(&|context| {
-            let lines = context.own_jobs().map(|job| format!("{:18} {}, {}\n", job.name, job.description(), job.schedule));
+            let lines = context
+                .own_jobs()
+                .map(|job| format!("{:18} {}, {}\n", job.name, job.description(), job.schedule));
             crate::print_with_status((lines.collect(), 0));
             Ok(())
         }),
@@ -57,25 +69,44 @@ pub fn run_jobs_command(args: &[String]) -> ExitCode {
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(JobError::Postponed(reason)) => crate::log_failure(&format!("{}: postponed: {reason}", args.join(" ")), POSTPONED_STATUS),
-        Err(JobError::Failed(reason)) => crate::log_failure(&format!("{}: {reason}", args.join(" ")), 1),
+        Err(JobError::Postponed(reason)) => crate::log_failure(
+            &format!("{}: postponed: {reason}", args.join(" ")),
+            POSTPONED_STATUS,
+        ),
+        Err(JobError::Failed(reason)) => {
+            crate::log_failure(&format!("{}: {reason}", args.join(" ")), 1)
+        }
     }
 }
 
-/// Copies the state of the other nodes, starts the jobs that are due, and checks the health of the data on the active master.
+/// Copies the state of the other nodes, starts the jobs that are due, and checks the health of the
+/// data on the active master.
 fn run_tick(context: &JobContext) -> Result<(), JobError> {
-    let other_states = if context.config.is_master() { exchange::fetch_states(&context.config) } else { Vec::new() };
+    let other_states = if context.config.is_master() {
+        exchange::fetch_states(&context.config)
+    } else {
+        Vec::new()
+    };
     let now = unix_time();
     let state = context.update_state(|state| {
         other_states.into_iter().for_each(|other| state.merge(other));
         state.register_jobs(&context.config.jobs, now);
         state.clone()
     })?;
-    let is_due = |job: &&Job| state.records[&job.key()].is_due(job.schedule.latest_due_time(now, utc_offset(now)), now);
-    let units: Vec<String> = context.own_jobs().filter(is_due).map(|job| format!("mfs-job@{}.service", job.name)).collect();
+    let is_due = |job: &&Job| {
+        state.records[&job.key()].is_due(job.schedule.latest_due_time(now, utc_offset(now)), now)
+    };
+    let units: Vec<String> = context
+        .own_jobs()
+        .filter(is_due)
+        .map(|job| format!("mfs-job@{}.service", job.name))
+        .collect();
     // Starting a unit that is already running has no effect.
     if !units.is_empty()
-        && let Err(output) = run_with_timeout(Duration::from_secs(10), Command::new("systemctl").args(["start", "--no-block"]).args(&units))
+        && let Err(output) = run_with_timeout(
+            Duration::from_secs(10),
+            Command::new("systemctl").args(["start", "--no-block"]).args(&units),
+        )
     {
         log_message(&format!("{} cannot be started: {output}", units.join(", ")));
     }
@@ -92,7 +123,9 @@ fn set_pause(context: &JobContext, pause: &ExpiryPause) -> Result<(), JobError> 
         state.pause.is_paused()
     })?;
     if is_paused != pause.is_paused() {
-        return Err(JobError::Failed("somebody has changed the pause meanwhile: run the command again".to_owned()));
+        return Err(JobError::Failed(
+            "somebody has changed the pause meanwhile: run the command again".to_owned(),
+        ));
     }
     Ok(())
 }
@@ -100,9 +133,13 @@ fn set_pause(context: &JobContext, pause: &ExpiryPause) -> Result<(), JobError> 
 /// Runs one job, and records its start and its result.
 fn run_job(context: &JobContext, name: &str) -> Result<JobResult, JobError> {
     let job = context.own_jobs().find(|job| job.name == name);
-    let job =
-        job.ok_or_else(|| JobError::Failed("this node does not run such a job in its current role: see `mfs-jobs list`".to_owned()))?;
-    let lock = files::acquire_lock_file(&context.run_dir.join(format!("job-{name}.lock")), Duration::ZERO);
+    let job = job.ok_or_else(|| {
+        JobError::Failed(
+            "this node does not run such a job in its current role: see `mfs-jobs list`".to_owned(),
+        )
+    })?;
+    let lock =
+        files::acquire_lock_file(&context.run_dir.join(format!("job-{name}.lock")), Duration::ZERO);
     let _lock = lock.ok_or_else(|| JobError::Postponed("it is already running".to_owned()))?;
     context.update_record(job, |record| {
         record.attempts = record.attempts.saturating_add(1);
@@ -144,11 +181,16 @@ fn run_task(context: &JobContext, job: &Job) -> Result<JobResult, JobError> {
         JobTask::Backup(task) => backups::make_backup(context, job, task),
         JobTask::BackupCheck(directory) => backups::check_stored_backups(context, directory),
         JobTask::TestRestore(directory) => test_restore::run_test_restore(context, directory),
-        JobTask::Verify { rate, resync_rate } => verify::verify_volume(context, job, *rate, *resync_rate),
-        JobTask::Snapshot { path, keep } => snapshots::make_snapshot(context, job, Path::new(path), *keep),
+        JobTask::Verify { rate, resync_rate } => {
+            verify::verify_volume(context, job, *rate, *resync_rate)
+        }
+        JobTask::Snapshot { path, keep } => {
+            snapshots::make_snapshot(context, job, Path::new(path), *keep)
+        }
         JobTask::Heartbeat => {
             context.query_serving_master()?;
-            crate::alerts::send_heartbeat(&context.run_dir.join("heartbeat")).map_err(JobError::Failed)?;
+            crate::alerts::send_heartbeat(&context.run_dir.join("heartbeat"))
+                .map_err(JobError::Failed)?;
             Ok(JobResult::default())
         }
     }

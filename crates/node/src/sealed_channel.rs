@@ -1,7 +1,9 @@
-//! The framing that the witness protocol and the peer channel share. The main type is [`LineChannel`].
+//! The framing that the witness protocol and the peer channel share. The main type is
+//! [`LineChannel`].
 //!
-//! The server sends a nonce, the client one line of fields, and the server one line in response. Each of these two lines ends with a seal:
-//! a hash over the nonce and all fields so far, which proves knowledge of the secret without sending it.
+//! The server sends a nonce, the client one line of fields, and the server one line in response.
+//! Each of these two lines ends with a seal: a hash over the nonce and all fields so far, which
+//! proves knowledge of the secret without sending it.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Take, Write};
 use std::net::TcpStream;
@@ -15,7 +17,8 @@ pub const MAX_MESSAGE_BYTES: u64 = 4096;
 /// Stands for a field without a value.
 pub const EMPTY_FIELD: &str = "-";
 
-/// Returns the hash that authenticates `text` with the shared `secret`: the SHA-256 of `SECRET|TEXT|SECRET` and a newline, in hex.
+/// Returns the hash that authenticates `text` with the shared `secret`: the SHA-256 of
+/// `SECRET|TEXT|SECRET` and a newline, in hex.
 fn compute_seal(secret: &str, text: &str) -> String {
     sha256_hex(format!("{secret}|{text}|{secret}\n").as_bytes())
 }
@@ -42,7 +45,8 @@ impl<'a> Transcript<'a> {
         format!("{fields} {}", self.append(fields))
     }
 
-    /// Returns the fields of a received line, or `None` if its seal is wrong. The time does not reveal how much of the seal was right.
+    /// Returns the fields of a received line, or `None` if its seal is wrong. The time does not
+    /// reveal how much of the seal was right.
     pub fn open<'line>(&mut self, line: &'line str) -> Option<Vec<&'line str>> {
         let (fields, seal) = line.rsplit_once(' ')?;
         let is_authentic: bool = self.append(fields).as_bytes().ct_eq(seal.as_bytes()).into();
@@ -51,7 +55,10 @@ impl<'a> Transcript<'a> {
 }
 
 /// Parses a field that may be [`EMPTY_FIELD`]. Returns `None` if it is neither empty nor valid.
-pub fn parse_optional_field<T>(field: &str, parse: impl Fn(&str) -> Option<T>) -> Option<Option<T>> {
+pub fn parse_optional_field<T>(
+    field: &str,
+    parse: impl Fn(&str) -> Option<T>,
+) -> Option<Option<T>> {
     if field == EMPTY_FIELD { Some(None) } else { parse(field).map(Some) }
 }
 
@@ -63,7 +70,10 @@ struct DeadlineStream {
 
 impl DeadlineStream {
     fn time_left(&self) -> std::io::Result<Duration> {
-        self.deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()).ok_or(ErrorKind::TimedOut.into())
+        self.deadline
+            .checked_duration_since(Instant::now())
+            .filter(|left| !left.is_zero())
+            .ok_or(ErrorKind::TimedOut.into())
     }
 }
 
@@ -97,7 +107,8 @@ impl LineChannel {
         connection.stream.write_all(format!("{line}\n").as_bytes()).ok()
     }
 
-    /// Sends the `fields` of a request in reply to `nonce`, and returns the fields of the response if it is authentic.
+    /// Sends the `fields` of a request in reply to `nonce`, and returns the fields of the response
+    /// if it is authentic.
     pub fn request(&mut self, secret: &str, nonce: &str, fields: &str) -> Option<Vec<String>> {
         let mut transcript = Transcript::new(secret, nonce);
         self.send(&transcript.seal(fields))?;
@@ -117,7 +128,10 @@ mod tests {
 
         for index in "a b ".len()..line.len() {
             assert_eq!(transcript().open(&line[..index]), None);
-            assert_eq!(transcript().open(&format!("{}x{}", &line[..index], &line[index + 1..])), None);
+            assert_eq!(
+                transcript().open(&format!("{}x{}", &line[..index], &line[index + 1..])),
+                None
+            );
         }
     }
 }

@@ -1,13 +1,15 @@
-//! Parses `/etc/mfs-ha.conf`, a file of shell assignments that mfsctl writes. The entry point is [`HaSettings::parse`].
+//! Parses `/etc/mfs-ha.conf`, a file of shell assignments that mfsctl writes. The entry point is
+//! [`HaSettings::parse`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use failover_core::FailoverTimeouts;
 
-/// The directories, in addition to its account's home, where mfsmaster leaves metadata that it cannot save in its own
-/// (mfsmaster/metadata.c, `meta_emergency_locations`).
-pub const EMERGENCY_DIRECTORIES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
+/// The directories, in addition to its account's home, where mfsmaster leaves metadata that it
+/// cannot save in its own (mfsmaster/metadata.c, `meta_emergency_locations`).
+pub const EMERGENCY_DIRECTORIES: &str =
+    "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
 
 /// The name of the HA agent's directory on the volume.
 pub const AGENT_DIRECTORY: &str = ".mfs-ha";
@@ -15,7 +17,8 @@ pub const AGENT_DIRECTORY: &str = ".mfs-ha";
 pub const RESERVE_FILE: &str = "reserve";
 /// The file in [`AGENT_DIRECTORY`] that lists the changes at which mfsmaster has refused to start.
 pub const REFUSED_CHANGES_FILE: &str = "unreadable";
-/// The file in [`AGENT_DIRECTORY`] with the metadata version at the last start that has corrected the changelogs.
+/// The file in [`AGENT_DIRECTORY`] with the metadata version at the last start that has corrected
+/// the changelogs.
 pub const LAST_CORRECTION_FILE: &str = "last-correction";
 
 /// Whether the standby keeps the metadata in memory.
@@ -69,7 +72,8 @@ pub struct HaSettings {
     /// The watchdog device that is armed while this node is Primary.
     pub watchdog_device: Option<PathBuf>,
     pub warm_standby: WarmStandbyMode,
-    /// Whether mfsmaster may use group commit. The settings of older releases lack the key, and do not allow it.
+    /// Whether mfsmaster may use group commit. The settings of older releases lack the key, and do
+    /// not allow it.
     pub group_commit: bool,
     /// Where the library for group commit is installed.
     pub preload_library: PathBuf,
@@ -81,7 +85,8 @@ pub struct HaSettings {
     pub interface: Option<String>,
     pub master_port: u16,
     pub witnesses: Vec<String>,
-    /// The previous witnesses, while the witnesses are being changed. An empty list is a valid list, and differs from `None`.
+    /// The previous witnesses, while the witnesses are being changed. An empty list is a valid
+    /// list, and differs from `None`.
     pub earlier_witnesses: Option<Vec<String>>,
     /// Grows with every change of the witnesses.
     pub witness_epoch: u64,
@@ -107,7 +112,8 @@ pub struct HaSettings {
 }
 
 impl HaSettings {
-    /// Parses the text of the settings file. Optional settings that are missing or empty get their defaults.
+    /// Parses the text of the settings file. Optional settings that are missing or empty get their
+    /// defaults.
     ///
     /// # Errors
     /// The name of a required setting that is missing, or of one that is not a valid number.
@@ -115,10 +121,20 @@ impl HaSettings {
         let values = parse_shell_assignments(text);
         let value_of = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
         let required = |name: &str| value_of(name).ok_or_else(|| format!("{name} is missing"));
-        let value_or = |name: &str, default: &str| value_of(name).unwrap_or_else(|| default.to_owned());
-        let port = |name: &str, default: &str| value_or(name, default).parse().map_err(|_| format!("{name} is no port"));
-        let number = |name: &str, default: &str| value_or(name, default).parse().map_err(|_| format!("{name} is no number"));
-        let list = |text: String| text.split_whitespace().filter(|value_of| *value_of != "none").map(str::to_owned).collect();
+        let value_or =
+            |name: &str, default: &str| value_of(name).unwrap_or_else(|| default.to_owned());
+        let port = |name: &str, default: &str| {
+            value_or(name, default).parse().map_err(|_| format!("{name} is no port"))
+        };
+        let number = |name: &str, default: &str| {
+            value_or(name, default).parse().map_err(|_| format!("{name} is no number"))
+        };
+        let list = |text: String| {
+            text.split_whitespace()
+                .filter(|value_of| *value_of != "none")
+                .map(str::to_owned)
+                .collect()
+        };
         Ok(Self {
             node: required("NODE")?,
             peer: required("PEER")?,
@@ -131,7 +147,10 @@ impl HaSettings {
             master_cfg: value_or("MASTER_CFG", "/etc/mfs/mfsmaster.cfg").into(),
             metalogger_cfg: value_or("METALOGGER_CFG", "/etc/mfs/mfsmetalogger.cfg").into(),
             reserve_mib: value_of("RESERVE").and_then(|mib| mib.parse().ok()),
-            emergency_directories: value_or("EMERGENCY_PLACES", EMERGENCY_DIRECTORIES).split_whitespace().map(PathBuf::from).collect(),
+            emergency_directories: value_or("EMERGENCY_PLACES", EMERGENCY_DIRECTORIES)
+                .split_whitespace()
+                .map(PathBuf::from)
+                .collect(),
             passwd: value_or("PASSWD", "/etc/passwd").into(),
             proc: value_or("PROC", "/proc").into(),
             sys: value_or("SYS", "/sys").into(),
@@ -164,7 +183,8 @@ impl HaSettings {
                 _ => WarmStandbyMode::No,
             },
             group_commit: value_or("GROUP_COMMIT", "no") == "auto",
-            preload_library: value_or("PRELOAD_LIBRARY", "/usr/local/lib/mfs-ha/group-commit.so").into(),
+            preload_library: value_or("PRELOAD_LIBRARY", "/usr/local/lib/mfs-ha/group-commit.so")
+                .into(),
             election_address: value_or("ELECTED", ""),
             address: value_or("ADDRESS", ""),
             peer_address: value_or("PEER_ADDRESS", ""),
@@ -186,8 +206,8 @@ impl HaSettings {
     }
 }
 
-/// Returns every `NAME=value` among the shell words of `text`. It understands comments, and quotes as mfsctl writes them, such as
-/// `'it'\''s'`, also across several lines.
+/// Returns every `NAME=value` among the shell words of `text`. It understands comments, and quotes
+/// as mfsctl writes them, such as `'it'\''s'`, also across several lines.
 pub fn parse_shell_assignments(text: &str) -> BTreeMap<String, String> {
     let mut values = BTreeMap::new();
     let mut word = String::new();
@@ -196,7 +216,9 @@ pub fn parse_shell_assignments(text: &str) -> BTreeMap<String, String> {
     while let Some(character) = characters.next() {
         match (character, open_quote) {
             (' ' | '\t' | '\n', None) => {
-                values.extend(word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+                values.extend(
+                    word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())),
+                );
                 word.clear();
             }
             ('#', None) if word.is_empty() => drop(characters.find(|character| *character == '\n')),
@@ -227,30 +249,48 @@ mod tests {
 
     #[test]
     fn parses_file_as_mfsctl_writes_it() {
-        let text = "# Written by mfsctl\nNODE=m1\nPEER=m2\nVIP=10.0.0.9\nWITNESSES='10.0.0.3 10.0.0.4'\nEARLIER=none\n\
-                    WITNESS_SECRET='it'\\''s $HOME'\nMASTER_PORT=9421\nINTERFACE=\n";
+        let text = "# Written by mfsctl\n\
+                    NODE=m1\n\
+                    PEER=m2\n\
+                    VIP=10.0.0.9\n\
+                    WITNESSES='10.0.0.3 10.0.0.4'\n\
+                    EARLIER=none\n\
+                    WITNESS_SECRET='it'\\''s $HOME'\n\
+                    MASTER_PORT=9421\n\
+                    INTERFACE=\n";
         let settings = HaSettings::parse(text).unwrap();
-        assert_eq!((settings.node.as_str(), settings.witness_secret.as_str()), ("m1", "it's $HOME"));
+        assert_eq!(
+            (settings.node.as_str(), settings.witness_secret.as_str()),
+            ("m1", "it's $HOME")
+        );
         assert_eq!((settings.witnesses.len(), settings.earlier_witnesses), (2, Some(Vec::new())));
         assert_eq!((settings.master_port, settings.witness_port), (9421, 9479));
     }
 
     #[test]
     fn parses_several_assignments_on_one_line() {
-        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN='/a b' VAR=\"/c\"\nexport NODE\n").unwrap();
+        let settings =
+            HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN='/a b' VAR=\"/c\"\nexport NODE\n")
+                .unwrap();
         assert_eq!((settings.run_dir, settings.var_dir), ("/a b".into(), "/c".into()));
     }
 
     #[test]
     fn values_may_span_lines_and_comments_may_contain_quotes() {
         let values = parse_shell_assignments("# it's a comment\nA='one\n# two' B=#3 # C=4");
-        assert_eq!(Vec::from_iter(values), [("A".to_owned(), "one\n# two".to_owned()), ("B".to_owned(), "#3".to_owned())]);
+        assert_eq!(
+            Vec::from_iter(values),
+            [("A".to_owned(), "one\n# two".to_owned()), ("B".to_owned(), "#3".to_owned())]
+        );
     }
 
     #[test]
     fn error_names_missing_or_invalid_setting() {
         assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\n").unwrap_err(), "VIP is missing");
-        assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\nVIP=1.2.3.4\nMASTER_PORT=x\n").unwrap_err(), "MASTER_PORT is no port");
+        assert_eq!(
+            HaSettings::parse("NODE=m1\nPEER=m2\nVIP=1.2.3.4\nMASTER_PORT=x\n").unwrap_err(),
+            "MASTER_PORT is no port"
+        );
     }
 
     /// mfsctl derives `SETTLE` from the advert interval, and always writes it.

@@ -1,7 +1,8 @@
 //! The steps of a promotion and a demotion. The entry point is [`execute_step`].
 //!
-//! Each step ends within its own timeout and returns the reason of a failure. The failover core or an operator decides whether and when it
-//! runs. Clients wait meanwhile and every process takes time, so no program is run for what the kernel's files show.
+//! Each step ends within its own timeout and returns the reason of a failure. The failover core or
+//! an operator decides whether and when it runs. Clients wait meanwhile and every process takes
+//! time, so no program is run for what the kernel's files show.
 
 mod blocking_processes;
 mod client_hold;
@@ -39,7 +40,8 @@ use crate::machine::uptime_ms;
 use crate::settings::HaSettings;
 use crate::{log_message, subprocess};
 
-/// The number of stops of mfsmaster that the HA agent has begun. A start that began before the latest stop is cancelled.
+/// The number of stops of mfsmaster that the HA agent has begun. A start that began before the
+/// latest stop is cancelled.
 static STOP_COUNT: AtomicU64 = AtomicU64::new(0);
 
 /// Whether a change of role is a promotion or a demotion.
@@ -53,12 +55,14 @@ impl RoleChangeDirection {
     /// Returns the direction to which `step` belongs, or `None` for a step that changes no role.
     fn of_step(step: FailoverStep) -> Option<Self> {
         match step {
-            FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume | FailoverStep::StartMaster => {
-                Some(Self::Promotion)
-            }
-            FailoverStep::StopMaster | FailoverStep::RemoveVip | FailoverStep::UnmountVolume | FailoverStep::DemoteDrbd => {
-                Some(Self::Demotion)
-            }
+            FailoverStep::PromoteDrbd
+            | FailoverStep::AddVip
+            | FailoverStep::MountVolume
+            | FailoverStep::StartMaster => Some(Self::Promotion),
+            FailoverStep::StopMaster
+            | FailoverStep::RemoveVip
+            | FailoverStep::UnmountVolume
+            | FailoverStep::DemoteDrbd => Some(Self::Demotion),
             FailoverStep::DrbdUp
             | FailoverStep::DrbdDown
             | FailoverStep::KillMaster
@@ -70,16 +74,17 @@ impl RoleChangeDirection {
     }
 }
 
-/// Tracks when the current promotion or demotion began, so that each step can log its elapsed time. Operators read these times, and mfsctl
-/// shows them after a switchover.
+/// Tracks when the current promotion or demotion began, so that each step can log its elapsed time.
+/// Operators read these times, and mfsctl shows them after a switchover.
 #[derive(Default)]
 pub struct RoleChangeTimeline {
     current: Option<(Millis, RoleChangeDirection)>,
 }
 
 impl RoleChangeTimeline {
-    /// Returns a closure that runs `step`, and starts a new timeline if the step begins a change of role. A step that runs `in_place`, to
-    /// restart mfsmaster or to restore the virtual IP, belongs to no change of role.
+    /// Returns a closure that runs `step`, and starts a new timeline if the step begins a change of
+    /// role. A step that runs `in_place`, to restart mfsmaster or to restore the virtual IP,
+    /// belongs to no change of role.
     pub fn prepare_step(
         &mut self,
         step: FailoverStep,
@@ -93,7 +98,9 @@ impl RoleChangeTimeline {
         let mut context = StepContext::new(Arc::clone(settings), self.started_at(direction));
         context.in_place = in_place;
         // The virtual IP is also removed on its own, outside a demotion.
-        if let Some(direction) = direction.filter(|_| context.role_change_started_at.is_none() && step != FailoverStep::RemoveVip) {
+        if let Some(direction) = direction
+            .filter(|_| context.role_change_started_at.is_none() && step != FailoverStep::RemoveVip)
+        {
             let now = uptime_ms();
             self.current = Some((now, direction));
             context.begin_role_change(now, direction);
@@ -106,9 +113,10 @@ impl RoleChangeTimeline {
 
     /// Ends the timeline if `step` has completed or failed the change of role to which it belongs.
     pub fn on_step_finished(&mut self, step: FailoverStep, succeeded: bool, _: &HaSettings) {
-        // Becoming Primary is retried for a while. An aborted start ends only after the demotion has begun, and must not end its timeline.
-        let is_last =
-            matches!(step, FailoverStep::StartMaster | FailoverStep::DemoteDrbd) || (!succeeded && step != FailoverStep::PromoteDrbd);
+        // Becoming Primary is retried for a while. An aborted start ends only after the demotion
+        // has begun, and must not end its timeline.
+        let is_last = matches!(step, FailoverStep::StartMaster | FailoverStep::DemoteDrbd)
+            || (!succeeded && step != FailoverStep::PromoteDrbd);
         if is_last && self.started_at(RoleChangeDirection::of_step(step)).is_some() {
             self.current = None;
         }
@@ -121,18 +129,28 @@ impl RoleChangeTimeline {
 
     /// Returns when the current change of role began, if it has this direction.
     fn started_at(&self, direction: Option<RoleChangeDirection>) -> Option<Millis> {
-        self.current.filter(|(_, current_direction)| Some(*current_direction) == direction).map(|(began, _)| began)
+        self.current
+            .filter(|(_, current_direction)| Some(*current_direction) == direction)
+            .map(|(began, _)| began)
     }
 }
 
 /// Runs one step under its lock in the calling thread, outside the HA agent's timeline.
-pub fn run_standalone_step(step: FailoverStep, settings: &HaSettings, role_change_started_at: Option<Millis>) -> Result<(), String> {
-    run_step_with_deadline(step, &StepContext::new(Arc::new(settings.clone()), role_change_started_at), execute_step_with_lock)
-        .map_err(|error| error.to_string())
+pub fn run_standalone_step(
+    step: FailoverStep,
+    settings: &HaSettings,
+    role_change_started_at: Option<Millis>,
+) -> Result<(), String> {
+    run_step_with_deadline(
+        step,
+        &StepContext::new(Arc::new(settings.clone()), role_change_started_at),
+        execute_step_with_lock,
+    )
+    .map_err(|error| error.to_string())
 }
 
-/// Completes, at the start of the HA agent, what an earlier process or version has left undone: restores the huge page setting, and records
-/// a configured virtual IP and a running mfsmaster.
+/// Completes, at the start of the HA agent, what an earlier process or version has left undone:
+/// restores the huge page setting, and records a configured virtual IP and a running mfsmaster.
 pub fn resume_after_restart(settings: &Arc<HaSettings>) {
     let context = StepContext::new(Arc::clone(settings), None);
     master_start::restore_huge_pages_setting(settings);
@@ -154,17 +172,24 @@ fn run_step_with_deadline(
         return run(step, context);
     }
     let supervised = context.clone();
-    deadline::supervise_demotion_step(&context.settings, &context.deadline, move || run(step, &supervised))
+    deadline::supervise_demotion_step(&context.settings, &context.deadline, move || {
+        run(step, &supervised)
+    })
 }
 
-/// Waits for the lock that `step` needs, and executes the step. Fails if the demotion's deadline has expired, or the node has stopped being
-/// Primary, during that wait.
+/// Waits for the lock that `step` needs, and executes the step. Fails if the demotion's deadline
+/// has expired, or the node has stopped being Primary, during that wait.
 fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let lock = match step {
         // Restarting keepalived demotes this node, which needs the lock itself.
-        FailoverStep::KillMaster | FailoverStep::RemoveVip | FailoverStep::RestartKeepalived => None,
-        // Replication must not wait for an mfsmaster that loads for minutes, nor a failover for a `drbdadm` that hangs.
-        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => Some(StepLock::acquire(&context.settings, lock::UP_LOCK_FILE)),
+        FailoverStep::KillMaster | FailoverStep::RemoveVip | FailoverStep::RestartKeepalived => {
+            None
+        }
+        // Replication must not wait for an mfsmaster that loads for minutes, nor a failover for a
+        // `drbdadm` that hangs.
+        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => {
+            Some(StepLock::acquire(&context.settings, lock::UP_LOCK_FILE))
+        }
         _ => Some(StepLock::acquire(&context.settings, lock::ROLE_LOCK_FILE)),
     };
     if context.deadline.has_expired() {
@@ -172,7 +197,10 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
     }
     // An operator may have demoted this node meanwhile.
     if lock.as_ref().is_some_and(StepLock::had_to_wait)
-        && matches!(step, FailoverStep::AddVip | FailoverStep::MountVolume | FailoverStep::StartMaster)
+        && matches!(
+            step,
+            FailoverStep::AddVip | FailoverStep::MountVolume | FailoverStep::StartMaster
+        )
         && !context.is_primary()
     {
         return Err(StepError::Failed("this node is not Primary any more".to_owned()));
@@ -183,12 +211,17 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
 /// Executes one step. The caller holds the necessary lock.
 fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let result = match step {
-        FailoverStep::PromoteDrbd => return replication::try_promote_drbd(context).map(|()| context.log_promotion("primary")),
+        FailoverStep::PromoteDrbd => {
+            return replication::try_promote_drbd(context)
+                .map(|()| context.log_promotion("primary"));
+        }
         FailoverStep::AddVip if context.in_place => vip::restore_missing_vip(context),
-        FailoverStep::AddVip => master_stop::kill_foreign_masters_if_unmounted(context).and_then(|()| vip::add_vip_for_promotion(context)),
+        FailoverStep::AddVip => master_stop::kill_foreign_masters_if_unmounted(context)
+            .and_then(|()| vip::add_vip_for_promotion(context)),
         // The active master passes this step when it restarts mfsmaster.
         FailoverStep::MountVolume if context.is_mounted() => volume::mount_volume(context),
-        FailoverStep::MountVolume => replication::require_readable_state(context).and_then(|()| volume::mount_volume(context)),
+        FailoverStep::MountVolume => replication::require_readable_state(context)
+            .and_then(|()| volume::mount_volume(context)),
         FailoverStep::StartMaster if context.in_place => master_start::start_master(context, drop),
         FailoverStep::StartMaster => master_start::start_master(context, |peers| {
             for marker in ["silence", "mute", "hung"] {
@@ -196,14 +229,19 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
             }
             vip::announce_vips(context, 5, peers);
         }),
-        FailoverStep::StopMaster => master_stop::stop_master(context).map(|()| master_stop::record_saved_metadata_state(context)),
+        FailoverStep::StopMaster => master_stop::stop_master(context)
+            .map(|()| master_stop::record_saved_metadata_state(context)),
         FailoverStep::RemoveVip => {
             vip::remove_vips(context);
             Ok(())
         }
         FailoverStep::UnmountVolume => volume::unmount_volume(context),
-        FailoverStep::DemoteDrbd => replication::demote_drbd(context).map(|()| context.log_demotion("done")),
-        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => replication::bring_resource_up(context),
+        FailoverStep::DemoteDrbd => {
+            replication::demote_drbd(context).map(|()| context.log_demotion("done"))
+        }
+        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => {
+            replication::bring_resource_up(context)
+        }
         FailoverStep::DrbdDown => context.run_drbdadm(30, "down"),
         FailoverStep::FullResync => rollback::discard_disk(context),
         FailoverStep::KeepRolledBackDisk => rollback::keep_disk(context),
@@ -213,17 +251,28 @@ fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepErr
     result.map_err(StepError::Failed)
 }
 
-/// Restarts a running keepalived that takes no part in elections, and raises an alert. Does nothing if its unit is not active.
+/// Restarts a running keepalived that takes no part in elections, and raises an alert. Does nothing
+/// if its unit is not active.
 fn restart_keepalived(context: &StepContext) -> Result<(), String> {
-    // A stopped keepalived was stopped on purpose, and one that has crashed is restarted by systemd.
-    if context::run_with_timeout(10, "systemctl", &["is-active", "keepalived"]).as_deref() != Ok("active") {
+    // A stopped keepalived was stopped on purpose, and one that has crashed is restarted by
+    // systemd.
+    if context::run_with_timeout(10, "systemctl", &["is-active", "keepalived"]).as_deref()
+        != Ok("active")
+    {
         return Ok(());
     }
-    let requested_role = context.state_files().read_value("wish").unwrap_or_else(|| "none".to_owned());
-    let message =
-        format!("keepalived would not elect this node although it is healthy (its last message: {requested_role}): restarting keepalived");
+    let requested_role =
+        context.state_files().read_value("wish").unwrap_or_else(|| "none".to_owned());
+    let message = format!(
+        "keepalived would not elect this node although it is healthy (its last message: \
+         {requested_role}): restarting keepalived"
+    );
     log_message(&message);
     raise_alert(AlertSeverity::Warning, "keepalived-restarted", &message);
-    let restarted = context::run_with_timeout(context.settings.stop_timeout + 100, "systemctl", &["restart", "keepalived"]);
+    let restarted = context::run_with_timeout(
+        context.settings.stop_timeout + 100,
+        "systemctl",
+        &["restart", "keepalived"],
+    );
     restarted.map(drop).map_err(|output| format!("systemctl restart keepalived: {output}"))
 }

@@ -1,8 +1,9 @@
-//! What watches the HA agent: systemd's watchdog, the health lease and an optional watchdog device. The agent's entry point is
-//! [`AgentSupervision`].
+//! What watches the HA agent: systemd's watchdog, the health lease and an optional watchdog device.
+//! The agent's entry point is [`AgentSupervision`].
 //!
-//! systemd restarts an agent that has been silent for 15 seconds. If that does not help, the lease expires after 30 seconds, and keepalived
-//! leaves the election. The watchdog device reboots a Primary after the device's own timeout.
+//! systemd restarts an agent that has been silent for 15 seconds. If that does not help, the lease
+//! expires after 30 seconds, and keepalived leaves the election. The watchdog device reboots a
+//! Primary after the device's own timeout.
 
 pub mod lease;
 pub mod lease_guard;
@@ -21,8 +22,8 @@ use crate::settings::HaSettings;
 /// The shortest time between two renewals of the lease, and between two pings of systemd.
 const REPORT_INTERVAL_MS: Millis = 1_900;
 
-/// Reports to the agent's supervisors that its event loop runs. The default value, for a command that stands in for the agent, reports to
-/// nobody.
+/// Reports to the agent's supervisors that its event loop runs. The default value, for a command
+/// that stands in for the agent, reports to nobody.
 #[derive(Default)]
 pub struct AgentSupervision {
     systemd: Option<SystemdWatchdog>,
@@ -44,15 +45,16 @@ impl AgentSupervision {
         }
     }
 
-    /// Tells systemd that the agent is alive. It renews nothing else, so it also suits a wait in which the node's health is not checked.
+    /// Tells systemd that the agent is alive. It renews nothing else, so it also suits a wait in
+    /// which the node's health is not checked.
     pub fn ping_systemd(&mut self) {
         if let Some(systemd) = &mut self.systemd {
             systemd.ping();
         }
     }
 
-    /// Keeps the agent alive while another process runs the failover core. A watchdog device that is still armed is fed only as long as
-    /// the lease lasts, because that process may hang too.
+    /// Keeps the agent alive while another process runs the failover core. A watchdog device that
+    /// is still armed is fed only as long as the lease lasts, because that process may hang too.
     pub fn on_waiting_for_core_lock(&mut self, settings: &HaSettings) {
         self.ping_systemd();
         if let Some(device) = &mut self.device
@@ -72,9 +74,14 @@ impl AgentSupervision {
         }
     }
 
-    /// Renews the lease if that is due. An agent that crashes or hangs at every start never completes a tick, and so renews nothing.
+    /// Renews the lease if that is due. An agent that crashes or hangs at every start never
+    /// completes a tick, and so renews nothing.
     pub fn renew_lease(&mut self, settings: &HaSettings) {
-        if let Some(installation) = self.installation.as_ref().filter(|_| self.has_ticked && uptime_ms() >= self.next_renewal_at) {
+        if let Some(installation) = self
+            .installation
+            .as_ref()
+            .filter(|_| self.has_ticked && uptime_ms() >= self.next_renewal_at)
+        {
             self.next_renewal_at = uptime_ms() + REPORT_INTERVAL_MS;
             HealthLease::renew(settings, installation);
         }

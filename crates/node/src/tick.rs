@@ -1,5 +1,5 @@
-//! Support for the HA agent's monitors, which handle what the failover core does not know of. Each gets a [`TickContext`] once per tick,
-//! and runs slow work as a [`BackgroundTask`].
+//! Support for the HA agent's monitors, which handle what the failover core does not know of. Each
+//! gets a [`TickContext`] once per tick, and runs slow work as a [`BackgroundTask`].
 
 use std::path::Path;
 use std::sync::Arc;
@@ -41,13 +41,15 @@ impl TickContext<'_> {
         format!("({role}, {connection}, {disk}/{peer_disk})")
     }
 
-    /// Returns the remaining seconds and the reason of an operator's pause of failover, if one is in force.
+    /// Returns the remaining seconds and the reason of an operator's pause of failover, if one is
+    /// in force.
     pub fn operator_hold(&self) -> Option<(u64, String)> {
         self.files.active_timer("hold", self.now)
     }
 }
 
-/// Runs work that may take long or wait for a disk in a background thread, at most one run at a time.
+/// Runs work that may take long or wait for a disk in a background thread, at most one run at a
+/// time.
 #[derive(Clone, Default)]
 pub struct BackgroundTask(Arc<AtomicBool>);
 
@@ -74,15 +76,19 @@ impl BackgroundTask {
     }
 }
 
-/// Rate-limits a notification: returns whether `subject` should be sent now, and if so records that in `record_file`.
+/// Rate-limits a notification: returns whether `subject` should be sent now, and if so records that
+/// in `record_file`.
 ///
-/// It should be sent if it differs from the recorded subject, or was last sent at least `interval` seconds ago. If `/run` is full, the file
-/// stays empty and only one notification is sent.
+/// It should be sent if it differs from the recorded subject, or was last sent at least `interval`
+/// seconds ago. If `/run` is full, the file stays empty and only one notification is sent.
 pub fn claim_notification_slot(record_file: &Path, now: u64, interval: u64, subject: &str) -> bool {
     if record_file.exists() {
         let record = files::read_first_line(record_file).unwrap_or_default();
         let (sent_at, last_subject) = record.split_once(' ').unwrap_or_default();
-        if last_subject == subject && sent_at.parse().is_ok_and(|sent_at: u64| now < sent_at + interval) || record.is_empty() {
+        if last_subject == subject
+            && sent_at.parse().is_ok_and(|sent_at: u64| now < sent_at + interval)
+            || record.is_empty()
+        {
             return false;
         }
     }
@@ -101,7 +107,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let note = dir.path().join("told");
         let due = |now, what| claim_notification_slot(&note, now, 3600, what);
-        assert_eq!([due(100, "a"), due(3699, "a"), due(3700, "a"), due(3701, "b"), due(3702, "b")], [true, false, true, true, false]);
+        assert_eq!(
+            [due(100, "a"), due(3699, "a"), due(3700, "a"), due(3701, "b"), due(3702, "b")],
+            [true, false, true, true, false]
+        );
         std::fs::write(&note, "").unwrap();
         assert!(!due(9_999_999, "c"));
     }

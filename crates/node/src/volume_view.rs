@@ -1,11 +1,14 @@
-//! Reads this side's data directory without changing it. The entry point is [`with_data_directory`].
+//! Reads this side's data directory without changing it. The entry point is
+//! [`with_data_directory`].
 //!
-//! If the volume is mounted, that is the directory itself. Otherwise DRBD holds the logical volume, and its device cannot be opened on a
-//! Secondary. So a second, read-only mapping of the same blocks is created, with a snapshot on top whose writes go to a file, so that the
-//! file system's journal can be replayed there. That needs no space in the volume group, and touches neither DRBD nor LVM.
+//! If the volume is mounted, that is the directory itself. Otherwise DRBD holds the logical volume,
+//! and its device cannot be opened on a Secondary. So a second, read-only mapping of the same
+//! blocks is created, with a snapshot on top whose writes go to a file, so that the file system's
+//! journal can be replayed there. That needs no space in the volume group, and touches neither DRBD
+//! nor LVM.
 //!
-//! The snapshot is valid only as long as nothing writes to the volume. For a connected Secondary, that requires that its peer is Secondary
-//! too, and that nothing was received meanwhile.
+//! The snapshot is valid only as long as nothing writes to the volume. For a connected Secondary,
+//! that requires that its peer is Secondary too, and that nothing was received meanwhile.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -23,20 +26,23 @@ use crate::{exit_code_for, files, log_failure, log_message, signals};
 
 const SNAPSHOT_MAPPING: &str = "mfs-ha-view";
 const ORIGIN_MAPPING: &str = "mfs-ha-view-base";
-/// The space that the replay of the file system's journal may take. With less, an intact volume would look broken.
+/// The space that the replay of the file system's journal may take. With less, an intact volume
+/// would look broken.
 const REQUIRED_FREE_MIB: u64 = 16;
 /// The timeout is long because the device mapper waits for udev, which is slow on a busy machine.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs `view PROGRAM...`, which runs a program with the path of this side's data directory in `VIEW`, for reading. `VIEW_HOW` describes
-/// where that directory comes from.
+/// Runs `view PROGRAM...`, which runs a program with the path of this side's data directory in
+/// `VIEW`, for reading. `VIEW_HOW` describes where that directory comes from.
 pub fn run_view(settings: &HaSettings, mut argv: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(program) = argv.next() else { return log_failure("view: give a program", 64) };
     let mut reader = Command::new(&program);
     reader.args(argv);
     let read = with_data_directory(settings, |directory, source| {
-        let exit_status = signals::with_signals_unblocked(|| reader.env("VIEW", directory).env("VIEW_HOW", source).spawn())
-            .and_then(|mut child| child.wait());
+        let exit_status = signals::with_signals_unblocked(|| {
+            reader.env("VIEW", directory).env("VIEW_HOW", source).spawn()
+        })
+        .and_then(|mut child| child.wait());
         match exit_status {
             Ok(status) if status.success() => Ok(()),
             Ok(_) => Err("it cannot be read".to_owned()),
@@ -46,16 +52,23 @@ pub fn run_view(settings: &HaSettings, mut argv: impl Iterator<Item = OsString>)
     exit_code_for(read, "view")
 }
 
-/// Calls `reader` with this side's data directory and a description of its source, and returns the result. The source is the mounted
-/// volume, or else a temporary snapshot.
+/// Calls `reader` with this side's data directory and a description of its source, and returns the
+/// result. The source is the mounted volume, or else a temporary snapshot.
 ///
 /// # Errors
-/// Why the directory cannot be read, or why what was read is invalid because the volume may have changed meanwhile.
-pub fn with_data_directory<T>(settings: &HaSettings, reader: impl FnOnce(&Path, &str) -> Result<T, String>) -> Result<T, String> {
+/// Why the directory cannot be read, or why what was read is invalid because the volume may have
+/// changed meanwhile.
+pub fn with_data_directory<T>(
+    settings: &HaSettings,
+    reader: impl FnOnce(&Path, &str) -> Result<T, String>,
+) -> Result<T, String> {
     let mut machine = LocalMachine::new(&settings.proc);
     if let Some(source) = find_mount_source(&machine.read_mount_table(), &settings.mount_point) {
         if source != settings.device {
-            return Err(format!("{source} is mounted on {}, not {}", settings.mount_point, settings.device));
+            return Err(format!(
+                "{source} is mounted on {}, not {}",
+                settings.mount_point, settings.device
+            ));
         }
         return reader(&settings.data_path, "the mounted volume");
     }
@@ -65,22 +78,33 @@ pub fn with_data_directory<T>(settings: &HaSettings, reader: impl FnOnce(&Path, 
     }
     let received_before = volume.may_be_connected().then(|| received_counter(settings));
     if received_before.is_some()
-        && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str()) != ("Secondary", "Secondary", "UpToDate")
+        && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str())
+            != ("Secondary", "Secondary", "UpToDate")
     {
         let DrbdResourceState { connection, disk, peer_role, .. } = &volume;
-        return Err(format!("it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"));
+        return Err(format!(
+            "it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"
+        ));
     }
     if received_before.as_ref().is_some_and(String::is_empty) {
-        return Err("DRBD's count of received data cannot be read, so a write by the peer would go unnoticed".to_owned());
+        return Err(
+            "DRBD's count of received data cannot be read, so a write by the peer would go \
+             unnoticed"
+                .to_owned(),
+        );
     }
-    let _lock = files::acquire_lock_file(&settings.run_dir.join("view.lock"), Duration::from_secs(30)).ok_or("another view is open")?;
+    let _lock =
+        files::acquire_lock_file(&settings.run_dir.join("view.lock"), Duration::from_secs(30))
+            .ok_or("another view is open")?;
     let _until_it_is_closed = signals::DeferredSignals::begin();
     let snapshot = VolumeSnapshot { settings };
     snapshot.unmount_and_remove();
     let read = reader(&snapshot.create_and_mount()?, "a snapshot of the volume")?;
     let volume_after = machine.read_drbd_state(settings);
     match received_before {
-        None if volume_after.may_be_connected() => Err(format!("it became {} while it was read", volume_after.connection)),
+        None if volume_after.may_be_connected() => {
+            Err(format!("it became {} while it was read", volume_after.connection))
+        }
         Some(received_before)
             if volume_after.role != "Secondary"
                 || volume_after.peer_role != "Secondary"
@@ -92,21 +116,26 @@ pub fn with_data_directory<T>(settings: &HaSettings, reader: impl FnOnce(&Path, 
     }
 }
 
-/// Runs a program and returns the lines of its output whose first character matches, which filters out warnings. Returns `None` if it fails
-/// or no line matches.
-fn capture_matching_lines(command: &mut Command, is_first_character: fn(char) -> bool) -> Option<String> {
+/// Runs a program and returns the lines of its output whose first character matches, which filters
+/// out warnings. Returns `None` if it fails or no line matches.
+fn capture_matching_lines(
+    command: &mut Command,
+    is_first_character: fn(char) -> bool,
+) -> Option<String> {
     let output = run_with_timeout(COMMAND_TIMEOUT, command).ok()?;
-    let lines: Vec<&str> = output.lines().filter(|line| line.starts_with(is_first_character)).collect();
+    let lines: Vec<&str> =
+        output.lines().filter(|line| line.starts_with(is_first_character)).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
-/// Returns DRBD's count of the data received from the peer, or an empty string if it cannot be read. Two equal values prove that the peer
-/// wrote nothing in between.
+/// Returns DRBD's count of the data received from the peer, or an empty string if it cannot be
+/// read. Two equal values prove that the peer wrote nothing in between.
 pub fn received_counter(settings: &HaSettings) -> String {
     read_drbd_counter(settings, "nr:", "received:").unwrap_or_default()
 }
 
-/// Returns DRBD's count of the data written to this side's disk, by this node or its peer. Returns `None` if it cannot be read.
+/// Returns DRBD's count of the data written to this side's disk, by this node or its peer. Returns
+/// `None` if it cannot be read.
 pub fn written_counter(settings: &HaSettings) -> Option<String> {
     read_drbd_counter(settings, "dw:", "written:")
 }
@@ -116,9 +145,13 @@ fn read_drbd_counter(settings: &HaSettings, label_in_8: &str, label_in_9: &str) 
     let text = fs::read_to_string(settings.proc.join("drbd")).ok()?;
     if crate::machine::drbd::is_drbd9(&text) {
         let mut status = Command::new("drbdsetup");
-        let output =
-            run_with_timeout(Duration::from_secs(5), status.args(["status", &settings.resource, "--verbose", "--statistics"])).ok()?;
-        let counters: Vec<&str> = output.split_whitespace().filter(|word| word.starts_with(label_in_9)).collect();
+        let output = run_with_timeout(
+            Duration::from_secs(5),
+            status.args(["status", &settings.resource, "--verbose", "--statistics"]),
+        )
+        .ok()?;
+        let counters: Vec<&str> =
+            output.split_whitespace().filter(|word| word.starts_with(label_in_9)).collect();
         return (!counters.is_empty()).then(|| counters.join(" "));
     }
     let volume = format!("{}:", settings.minor);
@@ -128,11 +161,15 @@ fn read_drbd_counter(settings: &HaSettings, label_in_8: &str, label_in_9: &str) 
 
 /// Returns the path of the block device under DRBD.
 pub fn backing_device(settings: &HaSettings) -> Result<String, String> {
-    let device = capture_matching_lines(Command::new("drbdadm").args(["sh-ll-dev", &settings.resource]), |character| character == '/');
+    let device = capture_matching_lines(
+        Command::new("drbdadm").args(["sh-ll-dev", &settings.resource]),
+        |character| character == '/',
+    );
     device.ok_or_else(|| "drbdadm names no backing device".to_owned())
 }
 
-/// A temporary read-only snapshot of DRBD's backing volume. It is removed on drop; leftovers of a killed run are removed first.
+/// A temporary read-only snapshot of DRBD's backing volume. It is removed on drop; leftovers of a
+/// killed run are removed first.
 struct VolumeSnapshot<'a> {
     settings: &'a HaSettings,
 }
@@ -149,25 +186,38 @@ impl VolumeSnapshot<'_> {
         let HaSettings { run_dir, var_dir: var, mount_point, data_path, .. } = self.settings;
         let is_digit = |character: char| character.is_ascii_digit();
         let backing = backing_device(self.settings)?;
-        let size = capture_matching_lines(Command::new("blockdev").args(["--getsz", &backing]), is_digit)
-            .ok_or_else(|| format!("{backing} cannot be read"))?;
-        let table = capture_matching_lines(Command::new("dmsetup").args(["table", &backing]), is_digit)
-            .ok_or_else(|| format!("{backing} is not a logical volume"))?;
+        let size =
+            capture_matching_lines(Command::new("blockdev").args(["--getsz", &backing]), is_digit)
+                .ok_or_else(|| format!("{backing} cannot be read"))?;
+        let table =
+            capture_matching_lines(Command::new("dmsetup").args(["table", &backing]), is_digit)
+                .ok_or_else(|| format!("{backing} is not a logical volume"))?;
         let kinds = table.lines().filter_map(|line| line.split(' ').nth(2));
         if let Some(kind) = kinds.into_iter().find(|kind| !matches!(*kind, "linear" | "striped")) {
-            return Err(format!("{backing} has the type {kind}, which cannot be mapped a second time"));
+            return Err(format!(
+                "{backing} has the type {kind}, which cannot be mapped a second time"
+            ));
         }
         for module in ["dm-snapshot", "loop"] {
-            let _ = run_with_timeout(COMMAND_TIMEOUT, Command::new("modprobe").args(["-q", module]));
+            let _ =
+                run_with_timeout(COMMAND_TIMEOUT, Command::new("modprobe").args(["-q", module]));
         }
         let free = crate::start::release::free_bytes(var) >> 20;
         if free < REQUIRED_FREE_MIB {
-            return Err(format!("{} has {free} MiB free, {REQUIRED_FREE_MIB} MiB are needed to read the volume", var.display()));
+            return Err(format!(
+                "{} has {free} MiB free, {REQUIRED_FREE_MIB} MiB are needed to read the volume",
+                var.display()
+            ));
         }
         let cow_file = self.cow_file_path();
-        File::create(&cow_file).and_then(|file| file.set_len(256 << 20)).map_err(|_| format!("{} cannot be written", var.display()))?;
-        let device = run_with_timeout(COMMAND_TIMEOUT, Command::new("losetup").args(["-f", "--show"]).arg(&cow_file))
-            .map_err(|output| format!("no loop device: {output}"))?;
+        File::create(&cow_file)
+            .and_then(|file| file.set_len(256 << 20))
+            .map_err(|_| format!("{} cannot be written", var.display()))?;
+        let device = run_with_timeout(
+            COMMAND_TIMEOUT,
+            Command::new("losetup").args(["-f", "--show"]).arg(&cow_file),
+        )
+        .map_err(|output| format!("no loop device: {output}"))?;
         let mapped = self.create_mappings(&table, &size, &device);
         // The loop device and its file disappear together with the mapping that uses them.
         let _ = run_with_timeout(COMMAND_TIMEOUT, Command::new("losetup").args(["-d", &device]));
@@ -176,13 +226,24 @@ impl VolumeSnapshot<'_> {
         let directory = run_dir.join("view");
         files::create_private_directory(&directory).map_err(|e| e.to_string())?;
         let mut mount = Command::new("mount");
-        mount.args(["-t", "xfs", "-o", "ro,nouuid,nodev,nosuid,noexec", &format!("/dev/mapper/{SNAPSHOT_MAPPING}")]).arg(&directory);
-        run_with_timeout(COMMAND_TIMEOUT, &mut mount).map_err(|output| format!("the volume cannot be read: {output}"))?;
+        mount
+            .args([
+                "-t",
+                "xfs",
+                "-o",
+                "ro,nouuid,nodev,nosuid,noexec",
+                &format!("/dev/mapper/{SNAPSHOT_MAPPING}"),
+            ])
+            .arg(&directory);
+        run_with_timeout(COMMAND_TIMEOUT, &mut mount)
+            .map_err(|output| format!("the volume cannot be read: {output}"))?;
         let inside = data_path.strip_prefix(mount_point).unwrap_or(data_path);
         let inside = directory.join(inside);
         match fs::metadata(&inside) {
             Ok(metadata) if metadata.is_dir() => Ok(inside),
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("{} cannot be read: {error}", data_path.display())),
+            Err(error) if error.kind() != ErrorKind::NotFound => {
+                Err(format!("{} cannot be read: {error}", data_path.display()))
+            }
             _ => Err(format!("there is no {} on the volume", data_path.display())),
         }
     }
@@ -192,14 +253,19 @@ impl VolumeSnapshot<'_> {
         self.settings.var_dir.join("view.cow")
     }
 
-    /// Creates a read-only device mapper copy of the backing volume from its `table`, and a snapshot on top of it that writes to
-    /// `cow_device`.
+    /// Creates a read-only device mapper copy of the backing volume from its `table`, and a
+    /// snapshot on top of it that writes to `cow_device`.
     fn create_mappings(&self, table: &str, sectors: &str, cow_device: &str) -> Result<(), String> {
-        let snapshot = format!("0 {sectors} snapshot /dev/mapper/{ORIGIN_MAPPING} {cow_device} N 8");
+        let snapshot =
+            format!("0 {sectors} snapshot /dev/mapper/{ORIGIN_MAPPING} {cow_device} N 8");
         let mapping_error = |output: &str| format!("the volume cannot be mapped: {output}");
-        // The table of a volume with several segments has several lines, which dmsetup accepts only on standard input.
+        // The table of a volume with several segments has several lines, which dmsetup accepts only
+        // on standard input.
         let mut base = Command::new("dmsetup");
-        base.args(["create", "--readonly", ORIGIN_MAPPING]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
+        base.args(["create", "--readonly", ORIGIN_MAPPING])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
         let result = base.spawn().and_then(|mut child| {
             // A write error is harmless: dmsetup does not need what it does not read.
             let _ = child.stdin.take().map(|mut input| writeln!(input, "{table}"));
@@ -209,17 +275,25 @@ impl VolumeSnapshot<'_> {
         if !result.status.success() {
             return Err(mapping_error(String::from_utf8_lossy(&result.stderr).trim()));
         }
-        run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").args(["create", SNAPSHOT_MAPPING, "--table", &snapshot]))
-            .map_err(|output| mapping_error(&output))?;
-        run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").arg("mknodes")).map_err(|output| mapping_error(&output)).map(drop)
+        run_with_timeout(
+            COMMAND_TIMEOUT,
+            Command::new("dmsetup").args(["create", SNAPSHOT_MAPPING, "--table", &snapshot]),
+        )
+        .map_err(|output| mapping_error(&output))?;
+        run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").arg("mknodes"))
+            .map_err(|output| mapping_error(&output))
+            .map(drop)
     }
 
-    /// Unmounts the snapshot, and removes its mappings and files, as far as they exist. What cannot be unmounted or unmapped is logged.
+    /// Unmounts the snapshot, and removes its mappings and files, as far as they exist. What cannot
+    /// be unmounted or unmapped is logged.
     fn unmount_and_remove(&self) {
         let directory = self.settings.run_dir.join("view");
         let machine = LocalMachine::new(&self.settings.proc);
         for tries in 0.. {
-            if find_mount_source(&machine.read_mount_table(), &directory.to_string_lossy()).is_none() {
+            if find_mount_source(&machine.read_mount_table(), &directory.to_string_lossy())
+                .is_none()
+            {
                 break;
             }
             if tries > 20 {
@@ -230,8 +304,16 @@ impl VolumeSnapshot<'_> {
             }
         }
         for name in [SNAPSHOT_MAPPING, ORIGIN_MAPPING] {
-            let exists = run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").args(["info", name])).is_ok();
-            if exists && run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").args(["remove", "--retry", name])).is_err() {
+            let exists =
+                run_with_timeout(COMMAND_TIMEOUT, Command::new("dmsetup").args(["info", name]))
+                    .is_ok();
+            if exists
+                && run_with_timeout(
+                    COMMAND_TIMEOUT,
+                    Command::new("dmsetup").args(["remove", "--retry", name]),
+                )
+                .is_err()
+            {
                 log_message(&format!("view: {name} stays"));
             }
         }

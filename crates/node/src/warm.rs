@@ -1,7 +1,9 @@
-//! The warm standby: an unmodified mfsmaster that keeps the metadata in memory on the standby, and takes over without loading them.
+//! The warm standby: an unmodified mfsmaster that keeps the metadata in memory on the standby, and
+//! takes over without loading them.
 //!
-//! [`run_warm_standby`] is the feeder, the service that keeps that process up to date. [`promote_warm_master`] runs in mfsmaster's unit, and
-//! takes the process over from the feeder. `docs/develop/warm-standby.md` describes the design.
+//! [`run_warm_standby`] is the feeder, the service that keeps that process up to date.
+//! [`promote_warm_master`] runs in mfsmaster's unit, and takes the process over from the feeder.
+//! `docs/develop/warm-standby.md` describes the design.
 
 mod feeder;
 mod handover;

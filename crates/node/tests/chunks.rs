@@ -1,5 +1,5 @@
-//! Tests `program chunks` and `program maintenance`, with fakes of the daemons, systemd and its journal. Start with
-//! `sandbox::ChunksSandbox`.
+//! Tests `program chunks` and `program maintenance`, with fakes of the daemons, systemd and its
+//! journal. Start with `sandbox::ChunksSandbox`.
 
 mod copies;
 mod joined;

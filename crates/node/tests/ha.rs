@@ -1,6 +1,7 @@
 //! Tests the node program as it runs on a master. Start with `sandbox::MasterSandbox`.
 //!
-//! Each test has its own `/run`, `/var` and `/proc`, fake system programs on `PATH`, and real witnesses on loopback addresses.
+//! Each test has its own `/run`, `/var` and `/proc`, fake system programs on `PATH`, and real
+//! witnesses on loopback addresses.
 
 mod bench;
 mod commands;

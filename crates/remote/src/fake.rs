@@ -1,7 +1,7 @@
 //! In-memory nodes for testing the code that uses this crate. The entry point is [`FakeConnector`].
 //!
-//! A test defines how each node replies and where it fails, runs the code under test against the connector, and then inspects the recorded
-//! history:
+//! A test defines how each node replies and where it fails, runs the code under test against the
+//! connector, and then inspects the recorded history:
 //!
 //! ```
 //! use remote::fake::{FakeConnector, FakeReply};

@@ -1,7 +1,9 @@
-//! Runs commands on nodes: over SSH, on this machine, or in memory for tests. This crate is the only way in which mfsctl reaches a node.
+//! Runs commands on nodes: over SSH, on this machine, or in memory for tests. This crate is the
+//! only way in which mfsctl reaches a node.
 //!
-//! The entry points are [`Connector`], which opens connections, and [`Transport`], which is one open connection. Only the [`ssh`] module
-//! uses the ssh2 crate. A transport belongs to one thread and runs one command at a time.
+//! The entry points are [`Connector`], which opens connections, and [`Transport`], which is one
+//! open connection. Only the [`ssh`] module uses the ssh2 crate. A transport belongs to one thread
+//! and runs one command at a time.
 
 pub mod fake;
 mod hint;
@@ -18,7 +20,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The address and the credentials for connecting to a node. Unset fields fall back to `~/.ssh/config`, and then to ssh's defaults.
+/// The address and the credentials for connecting to a node. Unset fields fall back to
+/// `~/.ssh/config`, and then to ssh's defaults.
 #[derive(Clone, Default)]
 pub struct ConnectionTarget {
     /// Inventory name, for messages and known_hosts.
@@ -44,7 +47,8 @@ pub struct ConnectionTarget {
 
 /// A command to run as root on a node, with `LC_ALL=C`. sudo is used if the login user is not root.
 ///
-/// The command counts as ended when both its outputs are closed, so a daemon that it starts must not keep them open.
+/// The command counts as ended when both its outputs are closed, so a daemon that it starts must
+/// not keep them open.
 #[derive(Clone, PartialEq, Eq)]
 #[must_use]
 pub struct CommandRequest {
@@ -52,7 +56,8 @@ pub struct CommandRequest {
     pub argv: Vec<String>,
     /// The bytes for its standard input, which is closed after them.
     pub stdin: Vec<u8>,
-    /// The maximum run time. `timeout -k` enforces it on the node, and the local timeout follows a little later.
+    /// The maximum run time. `timeout -k` enforces it on the node, and the local timeout follows a
+    /// little later.
     pub timeout: Duration,
     /// How much of the command the debug log may show.
     pub log_detail: LogDetail,
@@ -60,12 +65,15 @@ pub struct CommandRequest {
 
 /// How much of a command the debug log may show. Standard input is never shown.
 ///
-/// Masking cannot be relied on for a secret that mfsctl does not know, so text that may hold one is logged by its size.
+/// Masking cannot be relied on for a secret that mfsctl does not know, so text that may hold one is
+/// logged by its size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LogDetail {
-    /// Only sizes and the exit status. For a command that the operator wrote, whose arguments and output can be anything.
+    /// Only sizes and the exit status. For a command that the operator wrote, whose arguments and
+    /// output can be anything.
     SizesOnly,
-    /// The arguments and standard error, but not standard output, which may be the content of a file.
+    /// The arguments and standard error, but not standard output, which may be the content of a
+    /// file.
     #[default]
     WithoutStdout,
     /// Standard output too. For a command that prints only messages or states.
@@ -76,7 +84,11 @@ pub enum LogDetail {
 impl fmt::Debug for CommandRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stdin = format_args!("{} bytes", self.stdin.len()).to_string();
-        f.debug_struct("CommandRequest").field("argv", &self.argv).field("stdin", &stdin).field("timeout", &self.timeout).finish()
+        f.debug_struct("CommandRequest")
+            .field("argv", &self.argv)
+            .field("stdin", &stdin)
+            .field("timeout", &self.timeout)
+            .finish()
     }
 }
 
@@ -84,10 +96,16 @@ impl CommandRequest {
     /// Creates a request without input and with the default timeout of one minute.
     pub fn new<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
         let argv = argv.into_iter().map(Into::into).collect();
-        Self { argv, stdin: Vec::new(), timeout: Duration::from_secs(60), log_detail: LogDetail::default() }
+        Self {
+            argv,
+            stdin: Vec::new(),
+            timeout: Duration::from_secs(60),
+            log_detail: LogDetail::default(),
+        }
     }
 
-    /// Creates a request that runs `script` with `sh`. The script is sent as standard input, so it needs no quoting.
+    /// Creates a request that runs `script` with `sh`. The script is sent as standard input, so it
+    /// needs no quoting.
     pub fn script(script: &str) -> Self {
         Self { stdin: script.as_bytes().to_vec(), ..Self::new(["sh", "-s"]) }
     }
@@ -103,11 +121,17 @@ impl CommandRequest {
         Self { log_detail, ..self }
     }
 
-    /// Builds the [`RemoteError::Timeout`] for this request, with the standard output that was received so far.
+    /// Builds the [`RemoteError::Timeout`] for this request, with the standard output that was
+    /// received so far.
     fn timeout_error(&self, node: &str, partial_stdout: Vec<u8>) -> RemoteError {
         let node = node.to_owned();
         let command = shell::shell_join(&self.argv);
-        RemoteError::Timeout { node, command, timeout: self.timeout, partial_stdout: PartialStdout(partial_stdout) }
+        RemoteError::Timeout {
+            node,
+            command,
+            timeout: self.timeout,
+            partial_stdout: PartialStdout(partial_stdout),
+        }
     }
 }
 
@@ -146,7 +170,8 @@ impl CommandOutput {
     }
 }
 
-/// The standard output of a command that timed out. It is never displayed, because it may hold secrets.
+/// The standard output of a command that timed out. It is never displayed, because it may hold
+/// secrets.
 #[derive(Clone, Default)]
 pub struct PartialStdout(pub Vec<u8>);
 
@@ -156,7 +181,8 @@ impl fmt::Debug for PartialStdout {
     }
 }
 
-/// The reason why communication with a node failed. Failures that need different actions from the operator are separate variants.
+/// The reason why communication with a node failed. Failures that need different actions from the
+/// operator are separate variants.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoteError {
@@ -181,7 +207,9 @@ pub enum RemoteError {
     #[error("{node}: host key of {address} is not known ({fingerprint})")]
     HostKeyUnknown { node: String, address: String, fingerprint: String },
     /// The host key differs from the known one. Always fatal.
-    #[error("{node}: HOST KEY CHANGED: {address} shows {fingerprint}, {known_hosts} has another one")]
+    #[error(
+        "{node}: HOST KEY CHANGED: {address} shows {fingerprint}, {known_hosts} has another one"
+    )]
     HostKeyChanged {
         node: String,
         /// `host:port`, or the name chosen for its key.
@@ -191,7 +219,10 @@ pub enum RemoteError {
         known_hosts: String,
     },
     /// The host presents a key of a different type than the known key.
-    #[error("{node}: {address} shows a new host key ({fingerprint}); {known_hosts} has its {known} key, which it did not show")]
+    #[error(
+        "{node}: {address} shows a new host key ({fingerprint}); {known_hosts} has its {known} \
+         key, which it did not show"
+    )]
     HostKeyTypeChanged {
         node: String,
         /// `host:port`, or the name chosen for its key.
@@ -231,10 +262,11 @@ pub enum RemoteError {
     /// Local ssh settings are wrong: a key file, ~/.ssh/config, a passphrase.
     #[error("{node}: ssh settings: {reason}")]
     Settings { node: String, reason: String },
-    /// The node opens no TCP connection for mfsctl: its sshd forbids forwarding, and the fallback through `bash` failed for `reason`.
+    /// The node opens no TCP connection for mfsctl: its sshd forbids forwarding, and the fallback
+    /// through `bash` failed for `reason`.
     #[error(
-        "{node}: ssh settings: its sshd forbids forwarding (AllowTcpForwarding in sshd_config), and bash on the node \
-         cannot connect: {reason}"
+        "{node}: ssh settings: its sshd forbids forwarding (AllowTcpForwarding in sshd_config), \
+         and bash on the node cannot connect: {reason}"
     )]
     ForwardingForbidden { node: String, reason: String },
 }
@@ -262,7 +294,10 @@ pub enum SudoFailure {
     NoExec,
     #[error("wrong sudo password")]
     WrongPassword,
-    #[error("sudo requires a password, but no valid password is known and there is no terminal to ask on")]
+    #[error(
+        "sudo requires a password, but no valid password is known and there is no terminal to ask \
+         on"
+    )]
     PasswordUnavailable,
     /// The login shell did not run the probe. Holds the last line that it printed.
     #[error("its shell does not work: {0}")]
@@ -275,7 +310,8 @@ pub enum SudoFailure {
 /// How a streamed command ended.
 #[derive(Debug, Clone)]
 pub enum StreamOutcome {
-    /// The command ended by itself. Its standard output was already passed to the sink and is empty here.
+    /// The command ended by itself. Its standard output was already passed to the sink and is empty
+    /// here.
     Ended(CommandOutput),
     /// The sink asked to stop the command.
     Stopped,
@@ -299,58 +335,85 @@ pub trait Transport: Send {
     /// Runs one command to its end and collects both its outputs.
     ///
     /// # Errors
-    /// Fails only if the command could not be run to its end. A nonzero exit code is a normal [`CommandOutput`].
+    /// Fails only if the command could not be run to its end. A nonzero exit code is a normal
+    /// [`CommandOutput`].
     fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError>;
 
-    /// Starts a command without waiting for it, so that it runs while the connection is used for something else.
+    /// Starts a command without waiting for it, so that it runs while the connection is used for
+    /// something else.
     ///
-    /// A later [`Transport::run`] with an equal request waits for its end. A transport that cannot do this does nothing here, and runs the
-    /// command at that point.
+    /// A later [`Transport::run`] with an equal request waits for its end. A transport that cannot
+    /// do this does nothing here, and runs the command at that point.
     fn start_in_background(&mut self, _request: &CommandRequest) -> Result<(), RemoteError> {
         Ok(())
     }
 
-    /// Runs one command and passes its standard output to `sink` as it arrives. While nothing arrives, `sink` gets an empty slice at least
-    /// every [`STREAM_POLL_INTERVAL`]. It stops the command by returning `Break`.
+    /// Runs one command and passes its standard output to `sink` as it arrives. While nothing
+    /// arrives, `sink` gets an empty slice at least every [`STREAM_POLL_INTERVAL`]. It stops the
+    /// command by returning `Break`.
     ///
-    /// The command's input stays open until then, and it also closes when the connection is lost. A command that prints forever must watch
-    /// its input and end with it. Otherwise it keeps running until its timeout after the operator has disconnected.
+    /// The command's input stays open until then, and it also closes when the connection is lost. A
+    /// command that prints forever must watch its input and end with it. Otherwise it keeps running
+    /// until its timeout after the operator has disconnected.
     ///
     /// # Errors
-    /// Fails if the command could not be run, and with [`RemoteError::Timeout`] if its timeout ended it.
-    fn stream(&mut self, request: &CommandRequest, sink: OutputSink) -> Result<StreamOutcome, RemoteError>;
+    /// Fails if the command could not be run, and with [`RemoteError::Timeout`] if its timeout
+    /// ended it.
+    fn stream(
+        &mut self,
+        request: &CommandRequest,
+        sink: OutputSink,
+    ) -> Result<StreamOutcome, RemoteError>;
 
-    /// Starts a held command, which runs for the lifetime of the connection (the operator lock), and returns the first line that it prints.
+    /// Starts a held command, which runs for the lifetime of the connection (the operator lock),
+    /// and returns the first line that it prints.
     ///
-    /// The transport sends it a line `alive` every few seconds, even while other commands run, so that it can distinguish a dead operator
-    /// from a busy one. The command ends when its input closes.
+    /// The transport sends it a line `alive` every few seconds, even while other commands run, so
+    /// that it can distinguish a dead operator from a busy one. The command ends when its input
+    /// closes.
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError>;
 
     /// Sends one line to the standard input of the held command.
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError>;
 
-    /// Keeps an idle connection alive, and checks that the connection and the held command still exist. Sends the held command its `alive`
-    /// line if one is due.
+    /// Keeps an idle connection alive, and checks that the connection and the held command still
+    /// exist. Sends the held command its `alive` line if one is due.
     ///
-    /// It returns immediately. Call it about once a second while holding a transport and waiting for something else.
+    /// It returns immediately. Call it about once a second while holding a transport and waiting
+    /// for something else.
     ///
     /// # Errors
-    /// Fails if the connection or the held command is gone, in which case the operator lock is lost too.
+    /// Fails if the connection or the held command is gone, in which case the operator lock is lost
+    /// too.
     fn keep_alive(&mut self) -> Result<(), RemoteError> {
         Ok(())
     }
 
-    /// Attaches this process's terminal to the login shell, or to a command line if one is given, and returns when that ends.
+    /// Attaches this process's terminal to the login shell, or to a command line if one is given,
+    /// and returns when that ends.
     fn attach_terminal(&mut self, _command: Option<&str>) -> Result<CommandExit, RemoteError> {
-        Err(RemoteError::Settings { node: String::new(), reason: "this connection does not support a terminal".to_owned() })
+        Err(RemoteError::Settings {
+            node: String::new(),
+            reason: "this connection does not support a terminal".to_owned(),
+        })
     }
 
-    /// Opens a TCP connection from the node to `host:port`. The timeout applies to connecting, and to each read and write.
-    fn open_tcp<'a>(&'a mut self, _host: &str, _port: u16, _timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
-        Err(RemoteError::Settings { node: String::new(), reason: "this connection does not support forwarding".to_owned() })
+    /// Opens a TCP connection from the node to `host:port`. The timeout applies to connecting, and
+    /// to each read and write.
+    fn open_tcp<'a>(
+        &'a mut self,
+        _host: &str,
+        _port: u16,
+        _timeout: Duration,
+    ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+        Err(RemoteError::Settings {
+            node: String::new(),
+            reason: "this connection does not support forwarding".to_owned(),
+        })
     }
 
-    /// Returns whether this transport is unusable because [`Transport::open_tcp`] timed out. The node itself may be healthy.
+    /// Returns whether this transport is unusable because [`Transport::open_tcp`] timed out. The
+    /// node itself may be healthy.
     fn needs_reconnect(&self) -> bool {
         false
     }
@@ -358,16 +421,21 @@ pub trait Transport: Send {
 
 /// Opens transports to nodes. All worker threads share one connector.
 pub trait Connector: Send + Sync {
-    /// Connects to the target, verifies its host key, logs in, and ensures that commands can run as root.
+    /// Connects to the target, verifies its host key, logs in, and ensures that commands can run as
+    /// root.
     fn connect(&self, target: &ConnectionTarget) -> Result<Box<dyn Transport>, RemoteError>;
 
     /// Connects for use with [`Transport::attach_terminal`] only, which does not require root.
-    fn connect_for_terminal(&self, target: &ConnectionTarget) -> Result<Box<dyn Transport>, RemoteError> {
+    fn connect_for_terminal(
+        &self,
+        target: &ConnectionTarget,
+    ) -> Result<Box<dyn Transport>, RemoteError> {
         self.connect(target)
     }
 }
 
-/// Locks a mutex even if it is poisoned. A panicking thread leaves all data of this crate consistent.
+/// Locks a mutex even if it is poisoned. A panicking thread leaves all data of this crate
+/// consistent.
 fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::lock_ignoring_poison;
 
-/// How often a waiting thread gets to keep its connection alive. The operator lock is lost after half a minute without a heartbeat.
+/// How often a waiting thread gets to keep its connection alive. The operator lock is lost after
+/// half a minute without a heartbeat.
 const WAIT_CALLBACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A counting semaphore that admits a fixed number of threads at a time.
@@ -26,7 +27,8 @@ impl Drop for SemaphorePermit<'_> {
 }
 
 impl SemaphorePermit<'_> {
-    /// Consumes the permit without releasing it, which permanently reduces the semaphore's capacity by one.
+    /// Consumes the permit without releasing it, which permanently reduces the semaphore's capacity
+    /// by one.
     pub fn forget(self) {
         std::mem::forget(self);
     }
@@ -44,8 +46,12 @@ impl Semaphore {
         work()
     }
 
-    /// Waits for a permit, and calls `while_waiting` every second until one is free. An error from that callback aborts the wait.
-    pub fn acquire<E>(&self, mut while_waiting: impl FnMut() -> Result<(), E>) -> Result<SemaphorePermit<'_>, E> {
+    /// Waits for a permit, and calls `while_waiting` every second until one is free. An error from
+    /// that callback aborts the wait.
+    pub fn acquire<E>(
+        &self,
+        mut while_waiting: impl FnMut() -> Result<(), E>,
+    ) -> Result<SemaphorePermit<'_>, E> {
         let mut free = lock_ignoring_poison(&self.free);
         // A wakeup whose permit another thread has taken must not postpone the call.
         let mut next_call = Instant::now() + WAIT_CALLBACK_INTERVAL;
@@ -57,7 +63,11 @@ impl Semaphore {
                 next_call = Instant::now() + WAIT_CALLBACK_INTERVAL;
                 free = lock_ignoring_poison(&self.free);
             } else {
-                free = self.freed.wait_timeout(free, remaining).unwrap_or_else(PoisonError::into_inner).0;
+                free = self
+                    .freed
+                    .wait_timeout(free, remaining)
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .0;
             }
         }
         *free -= 1;

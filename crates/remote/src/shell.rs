@@ -1,6 +1,8 @@
-//! Shell quoting, the only place where arguments are turned into a command line. The entry point is [`shell_join`].
+//! Shell quoting, the only place where arguments are turned into a command line. The entry point is
+//! [`shell_join`].
 
-/// Quotes one argument for a POSIX shell. An argument without special characters stays unquoted, so that plans are readable.
+/// Quotes one argument for a POSIX shell. An argument without special characters stays unquoted, so
+/// that plans are readable.
 pub fn shell_quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_-./=:,@%+".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -9,15 +11,17 @@ pub fn shell_quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Quotes and joins arguments into a command line that a POSIX shell splits into the same arguments again.
+/// Quotes and joins arguments into a command line that a POSIX shell splits into the same arguments
+/// again.
 pub fn shell_join<S: AsRef<str>>(argv: &[S]) -> String {
     argv.iter().map(|w| shell_quote(w.as_ref())).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns whether a character changes how a terminal shows other text: a control character, a line separator, or one that changes the
-/// direction of writing.
+/// Returns whether a character changes how a terminal shows other text: a control character, a line
+/// separator, or one that changes the direction of writing.
 pub fn is_display_control(character: char) -> bool {
-    character.is_control() || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    character.is_control()
+        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

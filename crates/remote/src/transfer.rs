@@ -1,6 +1,8 @@
-//! Transfers files of any size over a transport, in segments. The entry points are [`download_file`] and [`upload_file`].
+//! Transfers files of any size over a transport, in segments. The entry points are
+//! [`download_file`] and [`upload_file`].
 //!
-//! Little data is held in memory. Between segments, the connection is kept alive and the caller may abort.
+//! Little data is held in memory. Between segments, the connection is kept alive and the caller may
+//! abort.
 
 use std::io::{self, Read};
 use std::time::Duration;
@@ -9,8 +11,8 @@ use super::{CommandOutput, CommandRequest, RemoteError, Transport};
 
 /// The number of bytes that one command transfers.
 pub const SEGMENT_SIZE: usize = 8 << 20;
-/// The timeout for one segment: 8 MiB at 10 kB/s, which TCP achieves on a link with 600 ms of latency and 5 % loss. A dead link is detected
-/// much earlier.
+/// The timeout for one segment: 8 MiB at 10 kB/s, which TCP achieves on a link with 600 ms of
+/// latency and 5 % loss. A dead link is detected much earlier.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Why a file was not transferred completely.
@@ -33,10 +35,11 @@ pub enum TransferError {
     Cancelled(String),
 }
 
-/// Downloads the first `size` bytes of a file on the node, and passes them to `sink` segment by segment. Fails if the file is shorter or
-/// `sink` fails.
+/// Downloads the first `size` bytes of a file on the node, and passes them to `sink` segment by
+/// segment. Fails if the file is shorter or `sink` fails.
 ///
-/// The path may name an open file of a held process (`/proc/PID/fd/N`), which stays the same file even if it is renamed or deleted.
+/// The path may name an open file of a held process (`/proc/PID/fd/N`), which stays the same file
+/// even if it is renamed or deleted.
 pub fn download_file(
     transport: &mut dyn Transport,
     path: &str,
@@ -48,11 +51,26 @@ pub fn download_file(
         let length = (size - offset).min(SEGMENT_SIZE as u64);
         let from = (offset + 1).to_string();
         let count = length.to_string();
-        let argv = ["sh", "-c", r#"tail -c "+$1" -- "$2" | head -c "$3""#, "mfsctl-piece", &from, path, &count];
-        let output = require_success(transport.run(&CommandRequest::new(argv).with_timeout(SEGMENT_TIMEOUT)))?;
+        let argv = [
+            "sh",
+            "-c",
+            r#"tail -c "+$1" -- "$2" | head -c "$3""#,
+            "mfsctl-piece",
+            &from,
+            path,
+            &count,
+        ];
+        let output = require_success(
+            transport.run(&CommandRequest::new(argv).with_timeout(SEGMENT_TIMEOUT)),
+        )?;
         if output.stdout.is_empty() {
             let stderr = output.stderr_text().trim().to_owned();
-            return Err(TransferError::Truncated { path: path.to_owned(), received: offset, expected: size, stderr });
+            return Err(TransferError::Truncated {
+                path: path.to_owned(),
+                received: offset,
+                expected: size,
+                stderr,
+            });
         }
         sink(&output.stdout).map_err(TransferError::Cancelled)?;
         offset += output.stdout.len() as u64;
@@ -60,14 +78,14 @@ pub fn download_file(
     Ok(())
 }
 
-/// A script that appends its input to the file `$1`, provided that the file's size equals the offset `$2`. At offset 0, it creates or
-/// truncates the file.
+/// A script that appends its input to the file `$1`, provided that the file's size equals the
+/// offset `$2`. At offset 0, it creates or truncates the file.
 const APPEND_SCRIPT: &str = r#"umask 077; [ "$2" -gt 0 ] || : >"$1" || exit 1
 [ "$(stat -c %s -- "$1")" -eq "$2" ] || { echo "$1 does not go on at $2" >&2; exit 1; }
 cat >>"$1""#;
 
-/// Uploads all of `source` to `path` on the node, replacing any content. `on_progress` receives the length of each segment, and its error
-/// aborts the upload.
+/// Uploads all of `source` to `path` on the node, replacing any content. `on_progress` receives the
+/// length of each segment, and its error aborts the upload.
 pub fn upload_file(
     transport: &mut dyn Transport,
     source: &mut dyn Read,
@@ -85,7 +103,15 @@ pub fn upload_file(
         }
         let request = CommandRequest {
             stdin: segment,
-            ..CommandRequest::new(["sh", "-c", APPEND_SCRIPT, "mfsctl-piece", path, &offset.to_string()]).with_timeout(SEGMENT_TIMEOUT)
+            ..CommandRequest::new([
+                "sh",
+                "-c",
+                APPEND_SCRIPT,
+                "mfsctl-piece",
+                path,
+                &offset.to_string(),
+            ])
+            .with_timeout(SEGMENT_TIMEOUT)
         };
         require_success(transport.run(&request))?;
         if length == 0 {
@@ -96,9 +122,15 @@ pub fn upload_file(
     }
 }
 
-fn require_success(output: Result<CommandOutput, RemoteError>) -> Result<CommandOutput, TransferError> {
+fn require_success(
+    output: Result<CommandOutput, RemoteError>,
+) -> Result<CommandOutput, TransferError> {
     let output = output?;
-    if output.success() { Ok(output) } else { Err(TransferError::Command(output.stderr_text().trim().to_owned())) }
+    if output.success() {
+        Ok(output)
+    } else {
+        Err(TransferError::Command(output.stderr_text().trim().to_owned()))
+    }
 }
 
 #[cfg(test)]
@@ -127,7 +159,8 @@ mod tests {
             .unwrap();
             assert!(back == content && reported == size as u64, "{size}");
         }
-        let short = download_file(&mut node, &path, (SEGMENT_SIZE + 2) as u64, &mut |_| Ok(())).unwrap_err();
+        let short = download_file(&mut node, &path, (SEGMENT_SIZE + 2) as u64, &mut |_| Ok(()))
+            .unwrap_err();
         assert_eq!(short.to_string(), format!("{path} ended at 8388609 of 8388610 bytes"));
         let stopped = download_file(&mut node, &path, 9, &mut |_| Err("stop".into()));
         assert!(matches!(stopped, Err(TransferError::Cancelled(reason)) if reason == "stop"));
@@ -135,7 +168,8 @@ mod tests {
         // Another process writes to the file during the upload.
         let content = vec![1; SEGMENT_SIZE + 1];
         let meddle = |_| std::fs::write(&path, "x").map_err(|e| e.to_string());
-        let gap = upload_file(&mut node, &mut content.as_slice(), &path, &mut { meddle }).unwrap_err();
+        let gap =
+            upload_file(&mut node, &mut content.as_slice(), &path, &mut { meddle }).unwrap_err();
         assert!(gap.to_string().contains("does not go on at 8388608"), "{gap}");
     }
 }

@@ -1,9 +1,11 @@
-//! Checks each call of the failover core for mistakes that clients would not notice yet: actions at the wrong time, and missing actions
-//! that were due at once. The entry points are [`Simulation::check_action`] and [`Simulation::check_required_actions`].
+//! Checks each call of the failover core for mistakes that clients would not notice yet: actions at
+//! the wrong time, and missing actions that were due at once. The entry points are
+//! [`Simulation::check_action`] and [`Simulation::check_required_actions`].
 
 use failover_core::{
-    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause, Millis, NodeObservation, OperatorCommand,
-    PersistentState, RequestedRole, StatusEvent, WitnessVerb,
+    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause,
+    Millis, NodeObservation, OperatorCommand, PersistentState, RequestedRole, StatusEvent,
+    WitnessVerb,
 };
 
 use crate::keepalived::VrrpState;
@@ -28,7 +30,8 @@ pub struct ActionHistory {
     undecided_since: Option<Millis>,
     /// When the node was last elected and reported that it serves.
     pub last_served_at: Option<Millis>,
-    /// While DRBD waits for an answer: how much of that wait the core has seen in ticks, and when the wait began.
+    /// While DRBD waits for an answer: how much of that wait the core has seen in ticks, and when
+    /// the wait began.
     pub pending_fence: Option<(Millis, Millis)>,
     /// Whether a witness has refused a request since the last fence request.
     pub witness_refused: bool,
@@ -37,7 +40,8 @@ pub struct ActionHistory {
     /// A position of the disk that neither the peer nor a witness knows yet.
     pub unreported_offset: Option<u64>,
     was_in_sync: bool,
-    /// `Some` if the node was in sync with a Primary when it last saw DRBD up, with whether it has seen DRBD down since.
+    /// `Some` if the node was in sync with a Primary when it last saw DRBD up, with whether it has
+    /// seen DRBD down since.
     standby_went_down: Option<bool>,
     reconnected_at: Option<Millis>,
 }
@@ -49,14 +53,16 @@ pub struct CoreCall {
     pub persistent: PersistentState,
     pub requested_role: RequestedRole,
     pub paused: bool,
-    /// Whether no step of a promotion or demotion was under way, and no promotion was waiting for the witnesses.
+    /// Whether no step of a promotion or demotion was under way, and no promotion was waiting for
+    /// the witnesses.
     pub was_idle: bool,
     /// Whether the last step belonged to a requested restart of mfsmaster.
     in_requested_restart: bool,
 }
 
 impl Simulation {
-    /// Updates a master's history with the event that its core is about to receive, and returns the state before that call.
+    /// Updates a master's history with the event that its core is about to receive, and returns the
+    /// state before that call.
     pub fn record_core_call(&mut self, node: usize, event: CoreEvent) -> CoreCall {
         let now = self.uptime(node);
         let observed = self.observe_for_core(node, event);
@@ -67,16 +73,22 @@ impl Simulation {
         match event {
             CoreEvent::StepFinished { step, succeeded } if history.running_step == Some(step) => {
                 history.running_step = None;
-                if step == FailoverStep::StartMaster && !succeeded && !history.in_requested_restart {
+                if step == FailoverStep::StartMaster && !succeeded && !history.in_requested_restart
+                {
                     history.unhealthy_until = now + 20_000;
                 }
             }
-            CoreEvent::Operator(OperatorCommand::ClearStayDown | OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses) => {
-                history.unhealthy_until = 0
-            }
+            CoreEvent::Operator(
+                OperatorCommand::ClearStayDown
+                | OperatorCommand::SeizeVotes
+                | OperatorCommand::ForceWithoutWitnesses,
+            ) => history.unhealthy_until = 0,
             CoreEvent::RoleRequested(requested_role) => {
                 let is_startup = requested_role == RequestedRole::Backup
-                    && matches!(core.runtime.requested_role, RequestedRole::Stop | RequestedRole::Undecided);
+                    && matches!(
+                        core.runtime.requested_role,
+                        RequestedRole::Stop | RequestedRole::Undecided
+                    );
                 history.undecided_since = is_startup.then_some(now);
             }
             CoreEvent::FenceRequested => {
@@ -84,10 +96,13 @@ impl Simulation {
                 history.witness_refused = false;
                 history.has_unreleased_claim = false;
             }
-            CoreEvent::Tick => history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000),
-            CoreEvent::WitnessReplied { reply: failover_core::WitnessReply::Answered { granted: false, .. }, .. } => {
-                history.witness_refused = true
+            CoreEvent::Tick => {
+                history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000)
             }
+            CoreEvent::WitnessReplied {
+                reply: failover_core::WitnessReply::Answered { granted: false, .. },
+                ..
+            } => history.witness_refused = true,
             _ => {}
         }
         let paused = now < core.runtime.hold_until.max(core.runtime.restarting_until);
@@ -102,23 +117,34 @@ impl Simulation {
         }
     }
 
-    /// Records a violation if the observation that a master's core receives hides something without a reason.
+    /// Records a violation if the observation that a master's core receives hides something without
+    /// a reason.
     pub fn check_masks(&mut self, node: usize, masked: &NodeObservation) {
         let master = &self.nodes[node];
         let is_elected = master.core.runtime.requested_role == RequestedRole::Master;
         let rules = [
             (masked.link != master.link, "hides the state of DRBD, and has its address"),
-            (masked.master_running != master.master_running && !is_elected, "hides an exit of mfsmaster, and is not elected"),
+            (
+                masked.master_running != master.master_running && !is_elected,
+                "hides an exit of mfsmaster, and is not elected",
+            ),
         ];
         self.record_first_broken_rule(node, &rules);
     }
 
-    /// Records a violation if `action` is not allowed now or comes too often, and adds it to the master's history.
+    /// Records a violation if `action` is not allowed now or comes too often, and adds it to the
+    /// master's history.
     pub fn check_action(&mut self, node: usize, call: &CoreCall, action: &CoreAction) {
         if self.is_action_forbidden(node, call, action) {
-            let description =
-                if let CoreAction::QueryWitness { verb, .. } = action { format!("asks {verb:?}") } else { format!("{action:?}") };
-            self.record_violation(ViolationKind::ForbiddenAction, &format!("{}: {description}", MACHINE_NAMES[node]));
+            let description = if let CoreAction::QueryWitness { verb, .. } = action {
+                format!("asks {verb:?}")
+            } else {
+                format!("{action:?}")
+            };
+            self.record_violation(
+                ViolationKind::ForbiddenAction,
+                &format!("{}: {description}", MACHINE_NAMES[node]),
+            );
         }
         self.check_action_rate(node, action);
         let is_operator_decision = matches!(call.event, CoreEvent::Operator(_));
@@ -129,9 +155,11 @@ impl Simulation {
         let history = &mut self.nodes[node].history;
         match *action {
             CoreAction::RunStep(FailoverStep::DrbdUp) => history.drbd_up_at = Some(now),
-            CoreAction::RunStep(FailoverStep::DrbdDown | FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk) => {
-                history.drbd_up_at = None
-            }
+            CoreAction::RunStep(
+                FailoverStep::DrbdDown
+                | FailoverStep::FullResync
+                | FailoverStep::KeepRolledBackDisk,
+            ) => history.drbd_up_at = None,
             CoreAction::RunStep(FailoverStep::ReconnectDrbd) => history.reconnected_at = Some(now),
             CoreAction::RunStep(
                 step @ (FailoverStep::PromoteDrbd
@@ -142,14 +170,22 @@ impl Simulation {
                 | FailoverStep::DemoteDrbd),
             ) => {
                 history.running_step = Some(step);
-                history.is_promoting = matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume);
-                history.in_requested_restart = call.event == CoreEvent::Operator(OperatorCommand::RestartMaster)
+                history.is_promoting =
+                    matches!(step, FailoverStep::PromoteDrbd | FailoverStep::MountVolume);
+                history.in_requested_restart = call.event
+                    == CoreEvent::Operator(OperatorCommand::RestartMaster)
                     || (history.in_requested_restart && step == FailoverStep::StartMaster);
             }
-            CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. } => history.has_unreleased_claim = true,
-            CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.has_unreleased_claim = false,
+            CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. } => {
+                history.has_unreleased_claim = true
+            }
+            CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => {
+                history.has_unreleased_claim = false
+            }
             CoreAction::RunStep(FailoverStep::AddVip) => history.is_promoting = true,
-            CoreAction::Report(StatusEvent::MasterRestarting) => history.master_restarted_at = Some(now),
+            CoreAction::Report(StatusEvent::MasterRestarting) => {
+                history.master_restarted_at = Some(now)
+            }
             _ => {}
         }
     }
@@ -168,27 +204,40 @@ impl Simulation {
             CoreAction::QueryWitness { verb, token, .. } => match verb {
                 WitnessVerb::ReportInSync => !observed.is_in_sync(),
                 WitnessVerb::Release => persistent.held_votes == Some(token),
-                WitnessVerb::Seize => !persistent.votes_forced && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes),
+                WitnessVerb::Seize => {
+                    !persistent.votes_forced
+                        && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes)
+                }
                 WitnessVerb::Hold if persistent.votes_forced => true,
                 WitnessVerb::Claim if self.has_newest_data_on_failed_disk(node) => false,
-                // Only a node that serves or is elected, or that has the only disk with the newest data, may claim votes.
+                // Only a node that serves or is elected, or that has the only disk with the newest
+                // data, may claim votes.
                 WitnessVerb::Claim | WitnessVerb::Hold => {
                     let needs_none = observed.has_up_to_date_peer()
-                        || (verb == WitnessVerb::Hold && observed.is_connected() && observed.master_listening);
-                    let has_newest =
-                        observed.has_diskless_peer() || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
+                        || (verb == WitnessVerb::Hold
+                            && observed.is_connected()
+                            && observed.master_listening);
+                    let has_newest = observed.has_diskless_peer()
+                        || (observed.disk == DrbdDiskState::Diskless
+                            && observed.is_peer_known_stale());
                     history.pending_fence.is_none()
-                        && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
+                        && (needs_none
+                            || !(observed.is_primary()
+                                || requested_role == RequestedRole::Master
+                                || has_newest))
                 }
                 WitnessVerb::Get => false,
             },
-            // Clients wait while DRBD waits for the fence handler, so no routine report may compete with its claim.
+            // Clients wait while DRBD waits for the fence handler, so no routine report may compete
+            // with its claim.
             CoreAction::QueryPeer { .. } => history.pending_fence.is_some() && master.fence_pending,
             CoreAction::RunStep(FailoverStep::DrbdUp) => {
                 let comes_up = history.drbd_up_at.is_some_and(|at| now < at + 20_000);
                 master.drbd_up || master.taken_down || comes_up
             }
-            CoreAction::RunStep(FailoverStep::DrbdDown) => observed.is_primary() || history.running_step.is_some(),
+            CoreAction::RunStep(FailoverStep::DrbdDown) => {
+                observed.is_primary() || history.running_step.is_some()
+            }
             CoreAction::RunStep(FailoverStep::ReconnectDrbd) => {
                 let pause = if master.reconnect_attempts >= Some(5) { 590_000 } else { 25_000 };
                 observed.link != DrbdLinkState::StandAlone
@@ -202,15 +251,20 @@ impl Simulation {
                     || observed.is_primary()
                     || !master.healthy
             }
-            CoreAction::RunStep(FailoverStep::KillMaster) => !master.fence_pending && (master.hangs_since.is_none() || paused),
-            CoreAction::RunStep(FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume)
-                if requested_role != RequestedRole::Master || persistent.stay_down =>
-            {
-                true
+            CoreAction::RunStep(FailoverStep::KillMaster) => {
+                !master.fence_pending && (master.hangs_since.is_none() || paused)
             }
-            // DRBD would allow this and read from the peer, but the service would end with the next short loss of the connection.
+            CoreAction::RunStep(
+                FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume,
+            ) if requested_role != RequestedRole::Master || persistent.stay_down => true,
+            // DRBD would allow this and read from the peer, but the service would end with the next
+            // short loss of the connection.
             CoreAction::RunStep(FailoverStep::PromoteDrbd | FailoverStep::MountVolume)
-                if master.session != 0 && matches!(master.disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated) =>
+                if master.session != 0
+                    && matches!(
+                        master.disk,
+                        DrbdDiskState::Inconsistent | DrbdDiskState::Outdated
+                    ) =>
             {
                 true
             }
@@ -221,49 +275,79 @@ impl Simulation {
             }
             // Outside a promotion, the virtual IP is restored only on the rightful active master.
             CoreAction::RunStep(FailoverStep::AddVip) if observed.master_listening => {
-                observed.has_vip || paused || (master.fence_pending && history.pending_fence.is_some()) || self.is_cut_off(node)
+                observed.has_vip
+                    || paused
+                    || (master.fence_pending && history.pending_fence.is_some())
+                    || self.is_cut_off(node)
             }
             CoreAction::RunStep(FailoverStep::AddVip) => {
-                !observed.is_primary() || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
+                !observed.is_primary()
+                    || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
             }
             CoreAction::RunStep(FailoverStep::MountVolume) => {
-                observed.disk == DrbdDiskState::Diskless || (observed.has_diskless_peer() && self.lacks_votes(node))
+                observed.disk == DrbdDiskState::Diskless
+                    || (observed.has_diskless_peer() && self.lacks_votes(node))
             }
-            CoreAction::RunStep(FailoverStep::StartMaster) => observed.master_listening || !observed.mounted,
-            CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
+            CoreAction::RunStep(FailoverStep::StartMaster) => {
+                observed.master_listening || !observed.mounted
+            }
+            CoreAction::RunStep(FailoverStep::StopMaster)
+                if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) =>
+            {
+                false
+            }
             CoreAction::RunStep(FailoverStep::StopMaster) => {
-                !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)
+                !has_resources
+                    || self.must_serve_until_commit == Some((node, self.fault_count))
+                    || self.must_keep_serving(node, &observed)
             }
             CoreAction::RunStep(FailoverStep::RemoveVip) => {
-                (!has_resources && !observed.has_vip) || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
+                (!has_resources && !observed.has_vip)
+                    || (call.paused && call.event == CoreEvent::Tick && !self.is_cut_off(node))
             }
             // A copy is overwritten automatically only if the peer serves.
-            CoreAction::RunStep(FailoverStep::FullResync) if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) => {
-                let has_peer_served = self.nodes[1 - node].role == DrbdRole::Primary || self.now < self.last_fault_change_at + 5_000;
+            CoreAction::RunStep(FailoverStep::FullResync)
+                if call.event != CoreEvent::Operator(OperatorCommand::DiscardRolledBackDisk) =>
+            {
+                let has_peer_served = self.nodes[1 - node].role == DrbdRole::Primary
+                    || self.now < self.last_fault_change_at + 5_000;
                 master.drbd_up || paused || !has_peer_served
             }
             CoreAction::RunStep(FailoverStep::KeepRolledBackDisk) => master.drbd_up,
             CoreAction::AnswerFence(true) => {
-                !observed.is_primary() && master.has_unreadable_state() && call.event == CoreEvent::FenceRequested
+                !observed.is_primary()
+                    && master.has_unreadable_state()
+                    && call.event == CoreEvent::FenceRequested
             }
             CoreAction::SelfFence(_) => {
                 // A machine that was stalled could not query the witnesses meanwhile.
-                let may_give_up = |(waited, since)| history.witness_refused || waited >= 9_000 || now >= since + 20_000;
-                !matches!(call.event, CoreEvent::StepFinished { succeeded: false, .. }) && !history.pending_fence.is_some_and(may_give_up)
+                let may_give_up = |(waited, since)| {
+                    history.witness_refused || waited >= 9_000 || now >= since + 20_000
+                };
+                !matches!(call.event, CoreEvent::StepFinished { succeeded: false, .. })
+                    && !history.pending_fence.is_some_and(may_give_up)
             }
-            // The votes that a failed claim has left with some witnesses would keep the peer from getting its majority.
+            // The votes that a failed claim has left with some witnesses would keep the peer from
+            // getting its majority.
             CoreAction::AnswerFence(false) => {
-                history.has_unreleased_claim && persistent.held_votes.is_none() && !(observed.is_primary() && history.witness_refused)
+                history.has_unreleased_claim
+                    && persistent.held_votes.is_none()
+                    && !(observed.is_primary() && history.witness_refused)
             }
             CoreAction::SetHealthy(true) => {
-                let yields = self.must_yield == Some((node, self.fault_count)) && observed.peer_role != DrbdRole::Primary;
+                let yields = self.must_yield == Some((node, self.fault_count))
+                    && observed.peer_role != DrbdRole::Primary;
                 master.healthy || call.paused || now < history.unhealthy_until || yields
             }
             CoreAction::SetHealthy(false) => !master.healthy,
             CoreAction::SetServing(serving) => serving == master.serving,
-            CoreAction::Report(event @ (StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited))) => {
+            CoreAction::Report(
+                event @ (StatusEvent::MasterRestarting
+                | StatusEvent::FaultRaised(FaultCause::MasterExited)),
+            ) => {
                 let sound = observed.disk == DrbdDiskState::UpToDate && observed.writable;
-                let restarted_recently = observed.has_up_to_date_peer() && history.master_restarted_at.is_some_and(|at| now < at + 600_000);
+                let restarted_recently = observed.has_up_to_date_peer()
+                    && history.master_restarted_at.is_some_and(|at| now < at + 600_000);
                 paused
                     || requested_role != RequestedRole::Master
                     || persistent.stay_down
@@ -273,15 +357,20 @@ impl Simulation {
         }
     }
 
-    /// Returns whether a master's failed disk is ahead of its connected peer, which DRBD 8 shows as `UpToDate` all the same.
+    /// Returns whether a master's failed disk is ahead of its connected peer, which DRBD 8 shows as
+    /// `UpToDate` all the same.
     fn has_newest_data_on_failed_disk(&self, node: usize) -> bool {
         let observed = self.observe(node);
-        let is_peer_outdated = self.nodes[node].backing_disk.peer_outdated && self.nodes[1 - node].knowledge.has_missed_replication;
-        observed.disk == DrbdDiskState::Diskless && observed.has_up_to_date_peer() && is_peer_outdated
+        let is_peer_outdated = self.nodes[node].backing_disk.peer_outdated
+            && self.nodes[1 - node].knowledge.has_missed_replication;
+        observed.disk == DrbdDiskState::Diskless
+            && observed.has_up_to_date_peer()
+            && is_peer_outdated
     }
 
-    /// Returns whether a master that serves must not stop yet. Large metadata take minutes to load, so it has to await the end of an
-    /// election if nobody else could serve, or if keepalived has just started.
+    /// Returns whether a master that serves must not stop yet. Large metadata take minutes to load,
+    /// so it has to await the end of an election if nobody else could serve, or if keepalived has
+    /// just started.
     fn must_keep_serving(&self, node: usize, observed: &NodeObservation) -> bool {
         let master = &self.nodes[node];
         let now = self.uptime(node);
@@ -289,12 +378,13 @@ impl Simulation {
             && master.core.persistent.held_votes.is_some()
             && self.holds_majority(node)
             && self.can_all_witnesses_answer(node);
-        let just_served =
-            master.history.last_served_at.is_some_and(|at| now < at + 10_000) && master.core.runtime.requested_role != RequestedRole::Stop;
+        let just_served = master.history.last_served_at.is_some_and(|at| now < at + 10_000)
+            && master.core.runtime.requested_role != RequestedRole::Stop;
         let undecided = master.history.undecided_since.is_some_and(|at| now < at + 6_000);
         observed.master_listening
             && !master.core.persistent.stay_down
-            && (undecided || (alone && just_served && master.healthy && master.vrrp != VrrpState::Off))
+            && (undecided
+                || (alone && just_served && master.healthy && master.vrrp != VrrpState::Off))
     }
 
     /// Records a violation if `actions` lack something that had to follow from this call at once.
@@ -313,18 +403,33 @@ impl Simulation {
             && now >= runtime.keep_serving_until
             && history.running_step.is_none();
         let has_no_claim = match event {
-            CoreEvent::RoleRequested(RequestedRole::Fault) => observed.is_connected() || !master.healthy || self.is_cut_off(node),
-            CoreEvent::RoleRequested(RequestedRole::Backup) => observed.is_connected() || persistent.held_votes.is_none(),
+            CoreEvent::RoleRequested(RequestedRole::Fault) => {
+                observed.is_connected() || !master.healthy || self.is_cut_off(node)
+            }
+            CoreEvent::RoleRequested(RequestedRole::Backup) => {
+                observed.is_connected() || persistent.held_votes.is_none()
+            }
             _ => false,
         };
-        let stuck =
-            matches!(event, CoreEvent::StepFinished { step: FailoverStep::StopMaster | FailoverStep::UnmountVolume, succeeded: false })
-                && !call.in_requested_restart;
-        let restarts = call.in_requested_restart && *event == CoreEvent::StepFinished { step: FailoverStep::StopMaster, succeeded: true };
-        let answers_fence = actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
-        let held_back = history.pending_fence.is_some() && !answers_fence && !history.in_requested_restart;
+        let stuck = matches!(
+            event,
+            CoreEvent::StepFinished {
+                step: FailoverStep::StopMaster | FailoverStep::UnmountVolume,
+                succeeded: false
+            }
+        ) && !call.in_requested_restart;
+        let restarts = call.in_requested_restart
+            && *event
+                == CoreEvent::StepFinished { step: FailoverStep::StopMaster, succeeded: true };
+        let answers_fence =
+            actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
+        let held_back =
+            history.pending_fence.is_some() && !answers_fence && !history.in_requested_restart;
         let requirements = [
-            (*persistent != call.persistent && !actions.contains(&CoreAction::PersistState), "does not write down its notes"),
+            (
+                *persistent != call.persistent && !actions.contains(&CoreAction::PersistState),
+                "does not write down its notes",
+            ),
             (
                 is_observation
                     && history.was_in_sync
@@ -334,18 +439,28 @@ impl Simulation {
                 "does not note that its disk has failed",
             ),
             (
-                is_observation && history.standby_went_down == Some(true) && observed.has_diskless_peer() && !persistent.data_outdated,
+                is_observation
+                    && history.standby_went_down == Some(true)
+                    && observed.has_diskless_peer()
+                    && !persistent.data_outdated,
                 "trusts a disk that was down while its peer served",
             ),
             (deposed && has_no_claim && !runs_step(FailoverStep::StopMaster), "does not step down"),
             (
-                held_back && runs_step(FailoverStep::StopMaster) && !runs_step(FailoverStep::KillMaster),
+                held_back
+                    && runs_step(FailoverStep::StopMaster)
+                    && !runs_step(FailoverStep::KillMaster),
                 "keeps changes that DRBD holds back",
             ),
-            (stuck && !actions.iter().any(|action| matches!(action, CoreAction::SelfFence(_))), "keeps the volume, and does not reboot"),
+            (
+                stuck && !actions.iter().any(|action| matches!(action, CoreAction::SelfFence(_))),
+                "keeps the volume, and does not reboot",
+            ),
             (restarts && !runs_step(FailoverStep::StartMaster), "does not start mfsmaster again"),
             (
-                *event == CoreEvent::Operator(OperatorCommand::StayDown) && persistent.stay_down && master.healthy,
+                *event == CoreEvent::Operator(OperatorCommand::StayDown)
+                    && persistent.stay_down
+                    && master.healthy,
                 "is stopped on purpose, and can be elected",
             ),
         ];
@@ -353,8 +468,11 @@ impl Simulation {
         if is_observation {
             history.was_in_sync = observed.is_in_sync();
             history.standby_went_down = match observed.role {
-                DrbdRole::Unknown => history.standby_went_down.map(|has_seen| has_seen || *event == CoreEvent::Tick),
-                _ => (history.was_in_sync && observed.peer_role == DrbdRole::Primary).then_some(false),
+                DrbdRole::Unknown => {
+                    history.standby_went_down.map(|has_seen| has_seen || *event == CoreEvent::Tick)
+                }
+                _ => (history.was_in_sync && observed.peer_role == DrbdRole::Primary)
+                    .then_some(false),
             };
         }
         if answers_fence {

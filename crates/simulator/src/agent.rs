@@ -1,14 +1,15 @@
-//! The process of a master's HA agent: its start and end, its state files, its health lease, and the requests between the two agents. The
-//! entry point is [`Simulation::start_agent`].
+//! The process of a master's HA agent: its start and end, its state files, its health lease, and
+//! the requests between the two agents. The entry point is [`Simulation::start_agent`].
 
 use failover_core::{
-    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, MasterReport, Millis, Notification, PeerReply,
-    PersistentState, RequestedRole, VoteToken, WitnessSet,
+    CoreEvent, DiskPosition, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, MasterReport,
+    Millis, Notification, PeerReply, PersistentState, RequestedRole, VoteToken, WitnessSet,
 };
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline, probabilities};
 
-/// How long systemd's watchdog lets the agent go without a sign of life (`WatchdogSec=` in `mfs-ha.service`).
+/// How long systemd's watchdog lets the agent go without a sign of life (`WatchdogSec=` in
+/// `mfs-ha.service`).
 pub const WATCHDOG_TIMEOUT_MS: Millis = 15_000;
 /// How long keepalived accepts the health that an agent has reported.
 pub const HEALTH_LEASE_MS: Millis = 30_000;
@@ -25,28 +26,36 @@ pub struct SystemDisk {
     pub peer_report: MasterReport,
 }
 
-/// Returns whether `candidate` is a later claim than `other` from the same boot. A witness cannot order claims of different boots.
+/// Returns whether `candidate` is a later claim than `other` from the same boot. A witness cannot
+/// order claims of different boots.
 pub fn is_newer_token(candidate: VoteToken, other: VoteToken) -> bool {
     let boot_of = |token: VoteToken| token >> (24 + STARTS_PER_BOOT_BITS);
     boot_of(candidate) == boot_of(other) && candidate > other
 }
 
 impl Simulation {
-    /// Starts a master's HA agent from its settings and state files, unless a fault keeps it stopped. It passes keepalived's current
-    /// request and any pending fence request to the core.
+    /// Starts a master's HA agent from its settings and state files, unless a fault keeps it
+    /// stopped. It passes keepalived's current request and any pending fence request to the core.
     pub fn start_agent(&mut self, node: usize) {
         let master = &mut self.nodes[node];
         if master.agent_running || master.agent_blockers > 0 {
             return;
         }
-        master.agent_start_number = (master.agent_start_number + 1).max(master.boot_count << STARTS_PER_BOOT_BITS);
+        master.agent_start_number =
+            (master.agent_start_number + 1).max(master.boot_count << STARTS_PER_BOOT_BITS);
         master.agent_started_at = self.now;
         master.knowledge.known_witness_epoch = 0;
         // The agent ends the pause of a restart that its previous process had begun.
         master.core.runtime.restarting_until = 0;
         let runtime = std::mem::take(&mut master.core.runtime);
         let disk = &master.system_disk;
-        master.core = FailoverCore::new(node as u8, master.agent_start_number, disk.witness_set, disk.state.clone(), runtime);
+        master.core = FailoverCore::new(
+            node as u8,
+            master.agent_start_number,
+            disk.witness_set,
+            disk.state.clone(),
+            runtime,
+        );
         if master.checkpoint_faults > 0 && !self.is_legacy_master[node] {
             master.core.checkpoint_unreadable = true;
             master.core.persistent.checkpoint = Default::default();
@@ -55,7 +64,8 @@ impl Simulation {
         master.agent_running = true;
         master.reconnect_attempts = None;
         master.agent_witness_set = disk.witness_set;
-        (master.history, master.decisions, master.rates, master.liveness_timers) = Default::default();
+        (master.history, master.decisions, master.rates, master.liveness_timers) =
+            Default::default();
         master.rates.last_unhealthy_at = self.now;
         master.masks = Default::default();
 
@@ -108,13 +118,21 @@ impl Simulation {
     pub fn thaw_agent(&mut self, node: usize) {
         self.nodes[node].agent_frozen_since = None;
         for event in std::mem::take(&mut self.nodes[node].frozen_events) {
-            self.schedule_on_master(node, 0, MasterEvent::ForAgent(self.nodes[node].agent_start_number, event));
+            self.schedule_on_master(
+                node,
+                0,
+                MasterEvent::ForAgent(self.nodes[node].agent_start_number, event),
+            );
         }
     }
-    /// Simulates what watches the agent, once a second: systemd restarts a frozen one, and the health lease of an absent one expires.
+    /// Simulates what watches the agent, once a second: systemd restarts a frozen one, and the
+    /// health lease of an absent one expires.
     pub fn supervise_agent(&mut self, node: usize) {
         let now = self.uptime(node);
-        if self.nodes[node].agent_frozen_since.is_some_and(|since| now >= since + WATCHDOG_TIMEOUT_MS) {
+        if self.nodes[node]
+            .agent_frozen_since
+            .is_some_and(|since| now >= since + WATCHDOG_TIMEOUT_MS)
+        {
             log_timeline!(self, MACHINE_NAMES[node], "systemd's watchdog kills the HA agent");
             self.kill_agent(node);
             self.schedule_on_master(node, 1_000, MasterEvent::AgentStarts);
@@ -134,25 +152,35 @@ impl Simulation {
         }
     }
 
-    /// Tells a master's core, once a second, if its connected peer is in a long save. The real agent sees that by the peer's writes.
+    /// Tells a master's core, once a second, if its connected peer is in a long save. The real
+    /// agent sees that by the peer's writes.
     pub fn watch_saving_peer(&mut self, node: usize) {
         let master = &self.nodes[node];
         let peer = &self.nodes[1 - node];
-        let is_saving = peer.has_long_save && peer.history.running_step == Some(FailoverStep::StopMaster);
-        if is_saving && master.session != 0 && master.core.runtime.requested_role == RequestedRole::Master {
+        let is_saving =
+            peer.has_long_save && peer.history.running_step == Some(FailoverStep::StopMaster);
+        if is_saving
+            && master.session != 0
+            && master.core.runtime.requested_role == RequestedRole::Master
+        {
             self.send_to_core(node, CoreEvent::Notified(Notification::PeerSavingMetadata));
         }
     }
 
-    /// Reads why a master's DRBD is `StandAlone`, and tells its core a moment later. The real agent reads that from the kernel log.
+    /// Reads why a master's DRBD is `StandAlone`, and tells its core a moment later. The real agent
+    /// reads that from the kernel log.
     pub fn start_standalone_cause_read(&mut self, node: usize) {
         let delay = self.random.range(5, 500);
         let master = &self.nodes[node];
-        let event = MasterEvent::ForAgent(master.agent_start_number, CoreEvent::StandAloneCauseRead(master.standalone_cause));
+        let event = MasterEvent::ForAgent(
+            master.agent_start_number,
+            CoreEvent::StandAloneCauseRead(master.standalone_cause),
+        );
         self.schedule_on_master(node, delay, event);
     }
 
-    /// Starts to write the core's persistent state to the system disk, or notes that another write must follow the current one.
+    /// Starts to write the core's persistent state to the system disk, or notes that another write
+    /// must follow the current one.
     pub fn start_state_write(&mut self, node: usize) {
         let master = &mut self.nodes[node];
         master.is_state_write_due = master.state_write.is_some();
@@ -165,15 +193,20 @@ impl Simulation {
 
             let is_slow = master.system_disk_slowdowns > 0;
             let agent = master.agent_start_number;
-            let duration =
-                self.random_duration(if is_slow { probabilities::SLOW_STATE_WRITE_TIME } else { probabilities::STATE_WRITE_TIME });
+            let duration = self.random_duration(if is_slow {
+                probabilities::SLOW_STATE_WRITE_TIME
+            } else {
+                probabilities::STATE_WRITE_TIME
+            });
             self.schedule_on_master(node, duration, MasterEvent::StatePersisted(agent));
         }
     }
     /// Completes the write that the agent with this start number began, and tells its core.
     pub fn on_state_persisted(&mut self, node: usize, agent: u32) {
         let master = &mut self.nodes[node];
-        let Some(state) = master.state_write.take_if(|_| master.agent_start_number == agent) else { return };
+        let Some(state) = master.state_write.take_if(|_| master.agent_start_number == agent) else {
+            return;
+        };
         let sequence = state.checkpoint.sequence;
         let previous = std::mem::replace(&mut master.system_disk.state, state);
         if master.is_state_write_due {
@@ -184,12 +217,18 @@ impl Simulation {
         }
     }
 
-    /// Completes the step `DrbdUp`. As on a node, it first writes the marker for an outdated disk, which the agent adopts. An older release
-    /// does not write it.
+    /// Completes the step `DrbdUp`. As on a node, it first writes the marker for an outdated disk,
+    /// which the agent adopts. An older release does not write it.
     pub fn finish_drbd_up_step(&mut self, node: usize) {
         let master = &mut self.nodes[node];
-        if !master.drbd_up && master.backing_disk.state == DrbdDiskState::Outdated && !self.is_legacy_master[node] {
-            for state in [&mut master.system_disk.state, &mut master.core.persistent].into_iter().chain(&mut master.state_write) {
+        if !master.drbd_up
+            && master.backing_disk.state == DrbdDiskState::Outdated
+            && !self.is_legacy_master[node]
+        {
+            for state in [&mut master.system_disk.state, &mut master.core.persistent]
+                .into_iter()
+                .chain(&mut master.state_write)
+            {
                 state.data_outdated = true;
             }
         }
@@ -203,51 +242,94 @@ impl Simulation {
             return;
         }
         let is_readable = !master.drbd_up || master.disk != DrbdDiskState::Diskless;
-        let mut position = if self.is_legacy_master[node] { DiskPosition::default() } else { master.backing_disk.position() };
+        let mut position = if self.is_legacy_master[node] {
+            DiskPosition::default()
+        } else {
+            master.backing_disk.position()
+        };
         if master.drbd_up && master.disk == DrbdDiskState::Inconsistent {
             // A running resync has mixed old and new blocks of the journal.
             position.offset /= 2;
         }
         // While DRBD is up, the agent waits a second for the writes that are in flight.
-        let delay = self.random_duration(probabilities::STEP_TIME) + if self.nodes[node].drbd_up { 1_000 } else { 0 };
+        let delay = self.random_duration(probabilities::STEP_TIME)
+            + if self.nodes[node].drbd_up { 1_000 } else { 0 };
         let event = CoreEvent::DiskPositionRead(is_readable.then_some(position));
-        self.schedule_on_master(node, delay, MasterEvent::ForAgent(self.nodes[node].agent_start_number, event));
+        self.schedule_on_master(
+            node,
+            delay,
+            MasterEvent::ForAgent(self.nodes[node].agent_start_number, event),
+        );
     }
 
     /// Sends a master's report to its peer's agent, and schedules the timeout.
-    pub fn query_peer(&mut self, node: usize, report: MasterReport, compares_journals: bool, timeout: Millis) {
+    pub fn query_peer(
+        &mut self,
+        node: usize,
+        report: MasterReport,
+        compares_journals: bool,
+        timeout: Millis,
+    ) {
         self.serial += 1;
         let query = self.serial;
         self.nodes[node].pending_peer_query = Some(query);
         self.schedule_on_master(node, timeout, MasterEvent::PeerAnswers(query, None));
         let delay = 5 * self.random_latency();
-        if !self.has_legacy_master() && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node) {
+        if !self.has_legacy_master()
+            && self.can_reach(node, 1 - node)
+            && self.can_reach(1 - node, node)
+        {
             let master = &self.nodes[node];
-            let journal_end = (compares_journals && !master.disk_hangs).then(|| master.backing_disk.position());
-            self.schedule_on_master(1 - node, delay, MasterEvent::PeerAsks(query, report, journal_end));
+            let journal_end =
+                (compares_journals && !master.disk_hangs).then(|| master.backing_disk.position());
+            self.schedule_on_master(
+                1 - node,
+                delay,
+                MasterEvent::PeerAsks(query, report, journal_end),
+            );
         }
     }
     /// Answers the peer's report on the master `node`, and stores it.
-    pub fn answer_peer(&mut self, node: usize, query: u64, report: MasterReport, journal_end: Option<DiskPosition>) {
+    pub fn answer_peer(
+        &mut self,
+        node: usize,
+        query: u64,
+        report: MasterReport,
+        journal_end: Option<DiskPosition>,
+    ) {
         let master = &mut self.nodes[node];
         if !master.is_agent_working() {
             return;
         }
         let known_report = master.system_disk.peer_report;
         master.system_disk.peer_report = known_report.merged_with(report);
-        let serving_checkpoint = master.core.own_report().filter(|_| master.core.is_safe_resync_source()).map(|own| own.checkpoint);
-        let has_last_journal_record =
-            serving_checkpoint.is_some() && !master.disk_hangs && journal_end.is_some_and(|end| master.backing_disk.has_in_journal(end));
+        let serving_checkpoint = master
+            .core
+            .own_report()
+            .filter(|_| master.core.is_safe_resync_source())
+            .map(|own| own.checkpoint);
+        let has_last_journal_record = serving_checkpoint.is_some()
+            && !master.disk_hangs
+            && journal_end.is_some_and(|end| master.backing_disk.has_in_journal(end));
         let reply = PeerReply {
             known_report,
-            replicated_position: master.core.own_report().unwrap_or_default().checkpoint.replicated_position(),
+            replicated_position: master
+                .core
+                .own_report()
+                .unwrap_or_default()
+                .checkpoint
+                .replicated_position(),
             serving_checkpoint,
             has_last_journal_record,
             has_newest_data_on_failed_disk: master.core.is_newest_data_on_failed_disk(),
         };
         if self.can_reach(node, 1 - node) {
             let latency = self.random_latency();
-            self.schedule_on_master(1 - node, latency, MasterEvent::PeerAnswers(query, Some(reply)));
+            self.schedule_on_master(
+                1 - node,
+                latency,
+                MasterEvent::PeerAnswers(query, Some(reply)),
+            );
         }
     }
     /// Passes the peer's reply or the timeout to a master's core, whichever comes first.

@@ -1,5 +1,5 @@
-//! A simulated client that writes numbered records and remembers which were acknowledged. The entry point is
-//! [`Simulation::issue_client_writes`].
+//! A simulated client that writes numbered records and remembers which were acknowledged. The entry
+//! point is [`Simulation::issue_client_writes`].
 
 use failover_core::{DrbdDiskState, DrbdRole, Millis};
 
@@ -29,27 +29,45 @@ impl Simulation {
     pub fn accepts_writes(&self, node: usize) -> bool {
         let master = &self.nodes[node];
         let peer = &self.nodes[1 - node];
-        let serves = master.powered_on && !master.suspended && master.master_listening && master.writable && master.hangs_since.is_none();
-        let alone = master.session == 0 && master.peer_disk <= DrbdDiskState::Outdated && master.disk >= DrbdDiskState::Consistent;
+        let serves = master.powered_on
+            && !master.suspended
+            && master.master_listening
+            && master.writable
+            && master.hangs_since.is_none();
+        let alone = master.session == 0
+            && master.peer_disk <= DrbdDiskState::Outdated
+            && master.disk >= DrbdDiskState::Consistent;
         let together = master.session != 0 && master.session == peer.session;
-        serves && master.role == DrbdRole::Primary && !master.io_frozen && !master.disk_hangs && (alone || together)
+        serves
+            && master.role == DrbdRole::Primary
+            && !master.io_frozen
+            && !master.disk_hangs
+            && (alone || together)
     }
 
-    /// Starts a write on every master that serves, and schedules the next round. Trying both masters, whichever has the virtual IP, is the
-    /// worst that clients could do. Also checks that both do not keep the virtual IP for more than a minute.
+    /// Starts a write on every master that serves, and schedules the next round. Trying both
+    /// masters, whichever has the virtual IP, is the worst that clients could do. Also checks that
+    /// both do not keep the virtual IP for more than a minute.
     pub fn issue_client_writes(&mut self) {
         let has_vip = |node: usize| {
             let master = &self.nodes[node];
-            master.is_agent_working() && !master.suspended && master.has_vip && !self.is_paused(node)
+            master.is_agent_working()
+                && !master.suspended
+                && master.has_vip
+                && !self.is_paused(node)
         };
         let both_have_vip = self.is_replication_link_usable(0) && (0..MASTER_COUNT).all(has_vip);
-        self.vip_duplicated_since = both_have_vip.then(|| self.vip_duplicated_since.unwrap_or(self.now));
+        self.vip_duplicated_since =
+            both_have_vip.then(|| self.vip_duplicated_since.unwrap_or(self.now));
         if self.vip_duplicated_since.is_some_and(|since| self.now > since + 60_000) {
             self.record_violation(ViolationKind::DuplicateVip, "both masters have the address");
         }
         for node in 0..MASTER_COUNT {
             let master = &self.nodes[node];
-            let serves = master.powered_on && !master.suspended && master.master_listening && master.hangs_since.is_none();
+            let serves = master.powered_on
+                && !master.suspended
+                && master.master_listening
+                && master.hangs_since.is_none();
             if !serves || master.disk_hangs || !master.writable || master.pending_write.is_some() {
                 continue;
             }
@@ -60,11 +78,15 @@ impl Simulation {
             if written_locally {
                 master.backing_disk.records.insert(record);
             }
-            master.pending_write = Some(PendingWrite { record, written_locally, acknowledged_by_peer: false });
+            master.pending_write =
+                Some(PendingWrite { record, written_locally, acknowledged_by_peer: false });
             let session = master.session;
             if session != 0 {
                 let latency = self.random_latency();
-                self.schedule_at(self.now + latency, SimulationEvent::ReplicatedWriteArrives { from: node, session, record });
+                self.schedule_at(
+                    self.now + latency,
+                    SimulationEvent::ReplicatedWriteArrives { from: node, session, record },
+                );
             }
             self.try_complete_write(node);
         }
@@ -72,14 +94,17 @@ impl Simulation {
         let pause = if calm { self.random.range(300, 1_500) } else { self.random.range(100, 300) };
         self.schedule_at(self.now + pause, SimulationEvent::ClientWrites);
     }
-    /// Delivers a write of the master `from` to its peer, which acknowledges it. Tries again later while the link is cut, and drops it if
-    /// the DRBD connection has changed.
+    /// Delivers a write of the master `from` to its peer, which acknowledges it. Tries again later
+    /// while the link is cut, and drops it if the DRBD connection has changed.
     pub fn deliver_replicated_write(&mut self, from: usize, session: u64, record: u32) {
         if self.nodes[from].session != session {
             return;
         }
         if !self.is_replication_link_usable(from) {
-            return self.schedule_at(self.now + 200, SimulationEvent::ReplicatedWriteArrives { from, session, record });
+            return self.schedule_at(
+                self.now + 200,
+                SimulationEvent::ReplicatedWriteArrives { from, session, record },
+            );
         }
         let peer = &mut self.nodes[1 - from];
         if peer.session == session {
@@ -90,7 +115,11 @@ impl Simulation {
                 self.send_state_to_peer(1 - from);
             }
             let latency = self.random_latency();
-            self.schedule_on_master(from, latency, MasterEvent::PeerAcknowledged { session, record });
+            self.schedule_on_master(
+                from,
+                latency,
+                MasterEvent::PeerAcknowledged { session, record },
+            );
         }
     }
     /// Notes that the peer has acknowledged `record`, and completes the write if possible.
@@ -105,11 +134,14 @@ impl Simulation {
         }
     }
 
-    /// Completes the pending write of a master if DRBD would complete it now. Shuts the file system down on a Primary that has no usable
-    /// disk on either side.
+    /// Completes the pending write of a master if DRBD would complete it now. Shuts the file system
+    /// down on a Primary that has no usable disk on either side.
     pub fn try_complete_write(&mut self, node: usize) {
         let master = &mut self.nodes[node];
-        if master.role == DrbdRole::Primary && master.disk < DrbdDiskState::Consistent && !master.io_frozen {
+        if master.role == DrbdRole::Primary
+            && master.disk < DrbdDiskState::Consistent
+            && !master.io_frozen
+        {
             let peer_has_data = master.session != 0 && master.peer_disk == DrbdDiskState::UpToDate;
             if !peer_has_data {
                 // The file system shuts down.
@@ -135,8 +167,8 @@ impl Simulation {
         self.acknowledge_to_client(node, record);
     }
 
-    /// Acknowledges `record` to the client, and checks that no second master accepts writes, that the served data are complete, and that
-    /// the service has not moved without a cause.
+    /// Acknowledges `record` to the client, and checks that no second master accepts writes, that
+    /// the served data are complete, and that the service has not moved without a cause.
     fn acknowledge_to_client(&mut self, node: usize, record: u32) {
         // Without the virtual IP, no client receives the acknowledgement.
         if !self.nodes[node].has_vip {
@@ -150,18 +182,30 @@ impl Simulation {
         }
         if let Some(missing) = self.nodes[node].missing_at_load.take() {
             log_timeline!(self, MACHINE_NAMES[node], "serves: clients' changes are acknowledged");
-            self.record_lost_records(node, ViolationKind::StaleDataServed, &missing, "serves without");
+            self.record_lost_records(
+                node,
+                ViolationKind::StaleDataServed,
+                &missing,
+                "serves without",
+            );
         }
 
         let SimulatedClient { served_by, served_at, longest_outage, .. } = self.client;
         // A switchover that nobody has ended expires by itself.
-        let planned = (0..MASTER_COUNT).any(|node| self.uptime(node) < self.nodes[node].core.runtime.keep_serving_until + 60_000);
-        let calm = self.active_faults == 0 && self.last_fault_change_at + 60_000 < served_at && !planned;
+        let planned = (0..MASTER_COUNT).any(|node| {
+            self.uptime(node) < self.nodes[node].core.runtime.keep_serving_until + 60_000
+        });
+        let calm =
+            self.active_faults == 0 && self.last_fault_change_at + 60_000 < served_at && !planned;
         let may_move = std::mem::take(&mut self.may_move_once) || self.may_move;
         if served_by.is_some_and(|by| by != node) && (calm || !may_move) {
-            self.record_violation(ViolationKind::UnjustifiedMove, &format!("to {}", MACHINE_NAMES[node]));
+            self.record_violation(
+                ViolationKind::UnjustifiedMove,
+                &format!("to {}", MACHINE_NAMES[node]),
+            );
         }
-        let longest_outage = if self.fault_count == 0 { 0 } else { longest_outage.max(self.now - served_at) };
+        let longest_outage =
+            if self.fault_count == 0 { 0 } else { longest_outage.max(self.now - served_at) };
         self.client.served_by = Some(node);
         self.client.served_at = self.now;
         self.client.longest_outage = longest_outage;
@@ -169,7 +213,8 @@ impl Simulation {
             self.client.initial_master = Some(node);
         }
     }
-    /// Returns the acknowledged records that are missing from the data that this master would serve.
+    /// Returns the acknowledged records that are missing from the data that this master would
+    /// serve.
     pub fn records_missing_from_volume(&self, node: usize) -> RecordSet {
         self.client.acknowledged.difference(self.volume_records(node))
     }
@@ -179,7 +224,8 @@ impl Simulation {
     }
     /// Returns the records that this master reads from the volume.
     pub fn volume_records(&self, node: usize) -> &RecordSet {
-        let read_from = if self.nodes[node].disk == DrbdDiskState::UpToDate { node } else { 1 - node };
+        let read_from =
+            if self.nodes[node].disk == DrbdDiskState::UpToDate { node } else { 1 - node };
         &self.nodes[read_from].backing_disk.records
     }
 }

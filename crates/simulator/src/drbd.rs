@@ -1,7 +1,11 @@
-//! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
-//! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
+//! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and
+//! `on-io-error detach`. The entry points are [`Simulation::start_drbd`] and
+//! [`Simulation::poll_drbd_connection`].
 
-use failover_core::{CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FailoverTimeouts, Millis};
+use failover_core::{
+    CoreEvent, DiskPosition, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep,
+    FailoverTimeouts, Millis,
+};
 
 use crate::limitations::Limitation;
 use crate::probabilities;
@@ -34,15 +38,23 @@ pub struct SimulatedDisk {
 impl SimulatedDisk {
     /// Returns an empty disk that is up to date, as in a new cluster.
     pub fn blank() -> SimulatedDisk {
-        SimulatedDisk { current_uuid: 1, file_system: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
+        SimulatedDisk {
+            current_uuid: 1,
+            file_system: 1,
+            state: DrbdDiskState::UpToDate,
+            ..SimulatedDisk::default()
+        }
     }
     /// Returns the position of the file system's journal, for which the latest record stands.
     pub fn position(&self) -> DiskPosition {
         DiskPosition { file_system: self.file_system, offset: self.records.last() }
     }
-    /// Returns whether the journal has the record at which another disk ends, and has not overwritten it yet.
+    /// Returns whether the journal has the record at which another disk ends, and has not
+    /// overwritten it yet.
     pub fn has_in_journal(&self, end: DiskPosition) -> bool {
-        end.is_comparable_to(self.position()) && self.records.contains(end.offset) && self.records.last() < end.offset + JOURNAL_RECORDS
+        end.is_comparable_to(self.position())
+            && self.records.contains(end.offset)
+            && self.records.last() < end.offset + JOURNAL_RECORDS
     }
 }
 
@@ -50,11 +62,14 @@ impl Simulation {
     /// Returns whether both masters are running and reach each other fast enough for DRBD.
     pub fn is_replication_link_usable(&self, node: usize) -> bool {
         let both_running = self.nodes.iter().all(|node| node.powered_on && !node.suspended);
-        both_running && self.extra_latency < 250 && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node)
+        both_running
+            && self.extra_latency < 250
+            && self.can_reach(node, 1 - node)
+            && self.can_reach(1 - node, node)
     }
 
-    /// Brings a master's DRBD resource up as a disconnected Secondary, with the disk states that its metadata give. Does nothing if it is
-    /// up.
+    /// Brings a master's DRBD resource up as a disconnected Secondary, with the disk states that
+    /// its metadata give. Does nothing if it is up.
     pub fn start_drbd(&mut self, node: usize) {
         let master = &mut self.nodes[node];
         if std::mem::replace(&mut master.drbd_up, true) {
@@ -62,7 +77,11 @@ impl Simulation {
         }
         master.role = DrbdRole::Secondary;
         master.link = DrbdLinkState::Connecting;
-        master.peer_disk = if master.backing_disk.peer_outdated { DrbdDiskState::Outdated } else { DrbdDiskState::Unknown };
+        master.peer_disk = if master.backing_disk.peer_outdated {
+            DrbdDiskState::Outdated
+        } else {
+            DrbdDiskState::Unknown
+        };
         master.disk = match master.backing_disk.state {
             DrbdDiskState::Inconsistent | DrbdDiskState::Outdated => master.backing_disk.state,
             _ if master.backing_disk.peer_outdated => DrbdDiskState::UpToDate,
@@ -70,15 +89,18 @@ impl Simulation {
         };
         self.start_drbd_polling();
     }
-    /// Takes a master's DRBD resource down. A Secondary that is in sync with a Primary first marks its disk as outdated, and the peer
-    /// learns of that.
+    /// Takes a master's DRBD resource down. A Secondary that is in sync with a Primary first marks
+    /// its disk as outdated, and the peer learns of that.
     pub fn stop_drbd(&mut self, node: usize) {
         let peer = 1 - node;
         let session = self.nodes[node].session;
         if !self.nodes[node].drbd_up {
             return;
         }
-        if self.nodes[node].role == DrbdRole::Secondary && self.nodes[peer].role == DrbdRole::Primary && self.observe(node).is_in_sync() {
+        if self.nodes[node].role == DrbdRole::Secondary
+            && self.nodes[peer].role == DrbdRole::Primary
+            && self.observe(node).is_in_sync()
+        {
             self.nodes[node].disk = DrbdDiskState::Outdated;
             self.nodes[node].knowledge.has_missed_replication = true;
             self.send_state_to_peer(node);
@@ -98,11 +120,13 @@ impl Simulation {
         let master = &mut self.nodes[node];
         if master.drbd_up && master.disk != DrbdDiskState::Diskless {
             master.backing_disk.state = master.disk;
-            master.backing_disk.peer_outdated = matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
+            master.backing_disk.peer_outdated =
+                matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
             master.backing_disk.was_primary = master.role == DrbdRole::Primary;
         }
     }
-    /// Updates the peer's view of this master's role and disk state, if they are connected and the link works.
+    /// Updates the peer's view of this master's role and disk state, if they are connected and the
+    /// link works.
     pub fn send_state_to_peer(&mut self, node: usize) {
         let role = self.nodes[node].role;
         let disk = self.nodes[node].disk;
@@ -110,17 +134,19 @@ impl Simulation {
         let link_usable = self.is_replication_link_usable(node);
         let peer = &mut self.nodes[1 - node];
         if session != 0 && peer.session == session && link_usable {
-            let peer_continues_alone =
-                disk == DrbdDiskState::Diskless && peer.peer_disk != DrbdDiskState::Diskless && peer.disk == DrbdDiskState::UpToDate;
+            let peer_continues_alone = disk == DrbdDiskState::Diskless
+                && peer.peer_disk != DrbdDiskState::Diskless
+                && peer.disk == DrbdDiskState::UpToDate;
             peer.peer_role = role;
             peer.peer_disk = disk;
-            if peer_continues_alone && (role == DrbdRole::Primary || peer.role == DrbdRole::Primary) {
+            if peer_continues_alone && (role == DrbdRole::Primary || peer.role == DrbdRole::Primary)
+            {
                 self.start_new_data_generation(1 - node);
             }
         }
     }
-    /// Gives a master's data a new generation identifier, because from now on it has changes that its peer does not get. Does nothing if it
-    /// is already ahead or its disk is not consistent.
+    /// Gives a master's data a new generation identifier, because from now on it has changes that
+    /// its peer does not get. Does nothing if it is already ahead or its disk is not consistent.
     pub fn start_new_data_generation(&mut self, node: usize) {
         let id = self.random.next_u64();
         let master = &mut self.nodes[node];
@@ -135,10 +161,14 @@ impl Simulation {
         let delay = self.random.range(20, 100);
         self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::DrbdChanged));
     }
-    /// Makes DRBD on both masters check its connection after a change that it may notice. It keeps checking until the connection is sound.
+    /// Makes DRBD on both masters check its connection after a change that it may notice. It keeps
+    /// checking until the connection is sound.
     pub fn start_drbd_polling(&mut self) {
         for node in 0..2 {
-            if self.nodes[node].powered_on && self.nodes[node].drbd_up && !self.nodes[node].drbd_polling {
+            if self.nodes[node].powered_on
+                && self.nodes[node].drbd_up
+                && !self.nodes[node].drbd_polling
+            {
                 self.nodes[node].drbd_polling = true;
                 self.nodes[node].peer_last_heard_at = self.now;
                 let delay = self.random.range(1, 500);
@@ -146,8 +176,8 @@ impl Simulation {
             }
         }
     }
-    /// Runs one check of a master's DRBD connection: detects the loss of the peer or tries to connect, and schedules the next check unless
-    /// the connection is sound.
+    /// Runs one check of a master's DRBD connection: detects the loss of the peer or tries to
+    /// connect, and schedules the next check unless the connection is sound.
     pub fn poll_drbd_connection(&mut self, node: usize) {
         let peer = 1 - node;
         if !self.nodes[node].drbd_up {
@@ -179,8 +209,8 @@ impl Simulation {
         self.schedule_on_master(node, 500, MasterEvent::DrbdPoll);
     }
 
-    /// Handles the loss of the peer on one master. A Primary that does not know its peer to be stale freezes its writes and sends a fence
-    /// request.
+    /// Handles the loss of the peer on one master. A Primary that does not know its peer to be
+    /// stale freezes its writes and sends a fence request.
     pub fn on_drbd_connection_lost(&mut self, node: usize) {
         let peer_role = if self.drbd_9 { DrbdRole::Secondary } else { DrbdRole::Unknown };
         let master = &mut self.nodes[node];
@@ -188,7 +218,8 @@ impl Simulation {
         master.link = DrbdLinkState::Connecting;
         master.peer_role = peer_role;
         master.connection_lost_at = self.now;
-        if master.peer_disk == DrbdDiskState::Diskless || master.peer_disk > DrbdDiskState::Unknown {
+        if master.peer_disk == DrbdDiskState::Diskless || master.peer_disk > DrbdDiskState::Unknown
+        {
             master.peer_disk = DrbdDiskState::Unknown;
         }
         log_timeline!(self, MACHINE_NAMES[node], "DRBD: the peer is lost");
@@ -218,18 +249,26 @@ impl Simulation {
 
         let peer = &self.nodes[1 - node];
         let head_start_ends_at = peer.connection_lost_at + FailoverTimeouts::default().head_start;
-        self.nodes[node].has_missed_head_start = peer.session == 0 && self.now + delay + CLAIM_JITTER_MS >= head_start_ends_at;
+        self.nodes[node].has_missed_head_start =
+            peer.session == 0 && self.now + delay + CLAIM_JITTER_MS >= head_start_ends_at;
     }
-    /// Applies the core's answer to a fence request. After a yes, DRBD marks the peer as outdated and resumes its writes or its promotion,
-    /// unless there was a connection meanwhile.
+    /// Applies the core's answer to a fence request. After a yes, DRBD marks the peer as outdated
+    /// and resumes its writes or its promotion, unless there was a connection meanwhile.
     pub fn on_fence_answered(&mut self, node: usize, may_continue: bool) {
         let master = &mut self.nodes[node];
         if !master.fence_pending {
             return;
         }
         master.fence_pending = false;
-        let takes_effect = may_continue && master.session == 0 && master.connection_count_at_fence == master.connection_count;
-        log_timeline!(self, MACHINE_NAMES[node], "DRBD asked whether it may go on alone: {}", if may_continue { "yes" } else { "no" });
+        let takes_effect = may_continue
+            && master.session == 0
+            && master.connection_count_at_fence == master.connection_count;
+        log_timeline!(
+            self,
+            MACHINE_NAMES[node],
+            "DRBD asked whether it may go on alone: {}",
+            if may_continue { "yes" } else { "no" }
+        );
         let master = &mut self.nodes[node];
         if master.promoting {
             master.promoting = false;
@@ -242,7 +281,10 @@ impl Simulation {
             self.schedule_on_master(
                 node,
                 1,
-                MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: takes_effect }),
+                MasterEvent::ForCore(CoreEvent::StepFinished {
+                    step: FailoverStep::PromoteDrbd,
+                    succeeded: takes_effect,
+                }),
             );
         } else if takes_effect && master.role == DrbdRole::Primary {
             master.peer_disk = DrbdDiskState::Outdated;
@@ -251,17 +293,22 @@ impl Simulation {
             self.try_complete_write(node);
         }
     }
-    /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait for the answer to a fence request.
+    /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait
+    /// for the answer to a fence request.
     pub fn try_promote_drbd(&mut self, node: usize) -> Option<bool> {
-        // While DRBD is connected, a promotion is a cluster-wide state change, to which the peer must agree.
+        // While DRBD is connected, a promotion is a cluster-wide state change, to which the peer
+        // must agree.
         let peer = &self.nodes[1 - node];
-        let peer_agrees =
-            self.is_replication_link_usable(node) && peer.session == self.nodes[node].session && peer.role != DrbdRole::Primary;
+        let peer_agrees = self.is_replication_link_usable(node)
+            && peer.session == self.nodes[node].session
+            && peer.role != DrbdRole::Primary;
         let master = &mut self.nodes[node];
         let succeeded = if !master.drbd_up || master.role == DrbdRole::Primary {
             master.drbd_up
         } else if master.session != 0 {
-            peer_agrees && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
+            peer_agrees
+                && (master.disk == DrbdDiskState::UpToDate
+                    || master.peer_disk == DrbdDiskState::UpToDate)
         } else if master.disk < DrbdDiskState::Consistent {
             false
         } else if master.peer_disk == DrbdDiskState::Unknown {
@@ -279,7 +326,8 @@ impl Simulation {
         }
         Some(succeeded)
     }
-    /// Makes a master Primary, starts a new data generation if only one disk will get the writes, and informs the peer.
+    /// Makes a master Primary, starts a new data generation if only one disk will get the writes,
+    /// and informs the peer.
     fn set_drbd_primary(&mut self, node: usize) {
         let master = &mut self.nodes[node];
         master.role = DrbdRole::Primary;

@@ -1,7 +1,8 @@
-//! Decides whether a documented limitation explains a violation. The entry points are [`Simulation::record_limitation`] and
-//! [`Simulation::find_excuse`].
+//! Decides whether a documented limitation explains a violation. The entry points are
+//! [`Simulation::record_limitation`] and [`Simulation::find_excuse`].
 //!
-//! An excuse names one master, and ends when the masters are in sync again. After that it covers only the records that it has put at risk.
+//! An excuse names one master, and ends when the masters are in sync again. After that it covers
+//! only the records that it has put at risk.
 
 use failover_core::{DrbdDiskState, Millis};
 
@@ -32,7 +33,8 @@ pub struct FailureTimes {
     /// When which master became unable to inform anybody, because it lost power or was cut off.
     contact_losses: Vec<(Millis, usize)>,
     suspensions: Vec<(Millis, usize)>,
-    /// When a witness held a vote that its master did not need: the masters had just got in sync, or a slow witness had just written it.
+    /// When a witness held a vote that its master did not need: the masters had just got in sync,
+    /// or a slow witness had just written it.
     leftover_votes: Vec<(Millis, usize)>,
 }
 
@@ -46,22 +48,25 @@ impl FailureTimes {
         self.suspensions.push((now, node));
     }
 
-    /// Records a moment at which the witnesses may hold a vote that the master `node` does not need.
+    /// Records a moment at which the witnesses may hold a vote that the master `node` does not
+    /// need.
     pub fn record_leftover_vote(&mut self, now: Millis, node: usize) {
         self.leftover_votes.push((now, node));
     }
 
-    /// Records that a slow witness has written a vote that its master no longer needs. If that master is not running, the vote counts as
-    /// left over since the time of its loss.
+    /// Records that a slow witness has written a vote that its master no longer needs. If that
+    /// master is not running, the vote counts as left over since the time of its loss.
     pub fn record_late_vote(&mut self, now: Millis, node: usize, is_running: bool) {
         let losses = self.contact_losses.iter().chain(&self.suspensions);
-        let lost_at = losses.filter(|(_, lost)| !is_running && *lost == node).map(|(at, _)| *at).max();
+        let lost_at =
+            losses.filter(|(_, lost)| !is_running && *lost == node).map(|(at, _)| *at).max();
         self.record_leftover_vote(lost_at.unwrap_or(now), node);
     }
 
     /// Returns whether the master `node` failed at the time `at`, before it could release a vote.
     pub fn was_lost_before_release(&self, at: Millis, node: usize) -> bool {
-        let has_failed = self.contact_losses.contains(&(at, node)) || self.suspensions.contains(&(at, node));
+        let has_failed =
+            self.contact_losses.contains(&(at, node)) || self.suspensions.contains(&(at, node));
         has_failed && coincides(&self.leftover_votes, at, node)
     }
 }
@@ -71,7 +76,13 @@ impl Simulation {
     pub fn record_limitation(&mut self, limitation: Limitation, node: usize) {
         log_timeline!(self, "limit", "{limitation:?} for {}", MACHINE_NAMES[node]);
         let records = self.records_missing_from_disk(node);
-        self.excuses.push(LimitationExcuse { limitation, node, records, began_at: self.now, has_ended: false });
+        self.excuses.push(LimitationExcuse {
+            limitation,
+            node,
+            records,
+            began_at: self.now,
+            has_ended: false,
+        });
     }
 
     /// Records that a master has lost its disk, and the limitation if another failure coincides.
@@ -80,7 +91,8 @@ impl Simulation {
         self.detect_double_failure();
     }
 
-    /// Records that a master has lost power or is cut off, and the limitation if a disk has just failed.
+    /// Records that a master has lost power or is cut off, and the limitation if a disk has just
+    /// failed.
     pub fn record_contact_loss(&mut self, node: usize) {
         self.failure_times.contact_losses.push((self.now, node));
         self.detect_double_failure();
@@ -90,38 +102,45 @@ impl Simulation {
     fn detect_double_failure(&mut self) {
         let times = &self.failure_times;
         let has_lost_disk = [0, 1].map(|node| coincides(&times.disk_failures, self.now, node));
-        let has_lost_contact = (0..MASTER_COUNT).any(|node| coincides(&times.contact_losses, self.now, node));
+        let has_lost_contact =
+            (0..MASTER_COUNT).any(|node| coincides(&times.contact_losses, self.now, node));
         if !has_lost_contact && has_lost_disk.contains(&false) {
             return;
         }
 
         for node in 0..MASTER_COUNT {
             // The failed disk falls behind, unless it was the only one with the newest data.
-            let was_behind = self.nodes[node].knowledge.has_missed_replication || self.records_missing_from_disk(node).count() > 0;
+            let was_behind = self.nodes[node].knowledge.has_missed_replication
+                || self.records_missing_from_disk(node).count() > 0;
             if has_lost_disk[node] || (has_lost_disk[1 - node] && was_behind) {
                 self.record_limitation(Limitation::DiskFailsWithSecondFailure, node);
             }
         }
     }
 
-    /// Adds a record that has just been acknowledged to each excuse that puts it at risk: the excused master lacks the record, or has
-    /// written it alone on top of outdated data.
+    /// Adds a record that has just been acknowledged to each excuse that puts it at risk: the
+    /// excused master lacks the record, or has written it alone on top of outdated data.
     pub fn extend_excuses(&mut self, record: u32) {
         for excuse in self.excuses.iter_mut().filter(|excuse| !excuse.has_ended) {
             let own_records = &self.nodes[excuse.node].backing_disk.records;
             let peer_records = &self.nodes[1 - excuse.node].backing_disk.records;
 
-            let has_diverged = !peer_records.contains(record.into()) && excuse.records.difference(own_records).count() > 0;
+            let has_diverged = !peer_records.contains(record.into())
+                && excuse.records.difference(own_records).count() > 0;
             if !own_records.contains(record.into()) || has_diverged {
                 excuse.records.insert(record);
             }
         }
     }
 
-    /// Ends a master's excuses once its HA agent has seen both disks in sync, and has saved its state. Called after each tick.
+    /// Ends a master's excuses once its HA agent has seen both disks in sync, and has saved its
+    /// state. Called after each tick.
     pub fn expire_excuses(&mut self, node: usize) {
         let master = &self.nodes[node];
-        let is_replicating = self.nodes.iter().all(|other| other.session == master.session && other.disk == DrbdDiskState::UpToDate);
+        let is_replicating = self
+            .nodes
+            .iter()
+            .all(|other| other.session == master.session && other.disk == DrbdDiskState::UpToDate);
         let is_in_sync = is_replicating && master.session != 0 && self.observe(node).is_in_sync();
         if !is_in_sync || !master.is_agent_working() || master.state_write.is_some() {
             return;
@@ -131,24 +150,37 @@ impl Simulation {
         master.knowledge.has_missed_replication = false;
 
         // A resync does not correct a list of witnesses that a snapshot has brought back.
-        if master.knowledge.has_unrepaired_rollback && master.agent_witness_set != self.witness_set {
+        if master.knowledge.has_unrepaired_rollback && master.agent_witness_set != self.witness_set
+        {
             return;
         }
-        master.knowledge.has_unrepaired_rollback &= master.backing_disk.untracked_missing.count() > 0;
+        master.knowledge.has_unrepaired_rollback &=
+            master.backing_disk.untracked_missing.count() > 0;
         for excuse in self.excuses.iter_mut().filter(|excuse| excuse.node == node) {
             excuse.has_ended = true;
         }
     }
 
     /// Returns the limitation that explains a violation at the current time, if there is one.
-    pub fn find_excuse(&self, kind: ViolationKind, subject: ViolationSubject) -> Option<Limitation> {
+    pub fn find_excuse(
+        &self,
+        kind: ViolationKind,
+        subject: ViolationSubject,
+    ) -> Option<Limitation> {
         let mut candidates = self.excuses.iter().filter(|excuse| excuse.limitation.can_cause(kind));
-        let is_in_effect =
-            |excuse: &LimitationExcuse| if excuse.limitation.is_momentary() { excuse.began_at == self.now } else { !excuse.has_ended };
+        let is_in_effect = |excuse: &LimitationExcuse| {
+            if excuse.limitation.is_momentary() {
+                excuse.began_at == self.now
+            } else {
+                !excuse.has_ended
+            }
+        };
 
         let excuse = match subject {
             ViolationSubject::BothMasters => candidates.find(|excuse| is_in_effect(excuse)),
-            ViolationSubject::Master(node) => candidates.find(|excuse| excuse.node == node && is_in_effect(excuse)),
+            ViolationSubject::Master(node) => {
+                candidates.find(|excuse| excuse.node == node && is_in_effect(excuse))
+            }
             ViolationSubject::LostRecords(lost) => {
                 let mut unexplained = lost.clone();
                 candidates.find(|excuse| {
@@ -168,7 +200,8 @@ mod tests {
     use crate::random::SeededRng;
     use crate::{INITIAL_WITNESSES, WARM_UP_MS};
 
-    /// Returns a cluster in sync, whose first master has lost one record through a recent snapshot, and that record.
+    /// Returns a cluster in sync, whose first master has lost one record through a recent snapshot,
+    /// and that record.
     fn cluster_with_excuse() -> (Simulation, RecordSet) {
         let mut simulation = Simulation::with_schedule(SeededRng(0), INITIAL_WITNESSES, Vec::new());
         simulation.metadata_load_time = 1_000;

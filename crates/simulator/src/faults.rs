@@ -1,4 +1,5 @@
-//! The faults that can happen to the simulated cluster, by accident or through an operator. The main type is [`InjectedFault`].
+//! The faults that can happen to the simulated cluster, by accident or through an operator. The
+//! main type is [`InjectedFault`].
 
 use failover_core::{Millis, WitnessMask};
 
@@ -66,7 +67,8 @@ pub enum InjectedFault {
     SlowStart(FaultTarget, Millis),
     /// mfsmaster's final save on this master takes longer than a minute.
     LongSave(FaultTarget),
-    /// The HA agent replaces that of an older release, so it starts without a rollback check although DRBD is up.
+    /// The HA agent replaces that of an older release, so it starts without a rollback check
+    /// although DRBD is up.
     AgentUpgraded(FaultTarget),
     /// The standby is replaced by a new machine with empty disks.
     StandbyReinstalled,
@@ -80,7 +82,8 @@ pub enum InjectedFault {
     SlowSystemDisk(FaultTarget),
     /// A state file of the HA agent cannot be read.
     StateUnreadable(FaultTarget),
-    /// An HA agent that starts cannot read its checkpoint. An operator repairs the file, and restarts that agent.
+    /// An HA agent that starts cannot read its checkpoint. An operator repairs the file, and
+    /// restarts that agent.
     CheckpointUnreadable(FaultTarget),
     /// keepalived is killed, and systemd starts it again.
     KeepalivedKilled(FaultTarget),
@@ -96,12 +99,14 @@ pub enum InjectedFault {
     VipDuplicated,
     /// A master loses power, and returns with disks as they were this long before.
     RolledBack(FaultTarget, Millis, RollbackScope),
-    /// A master is shut down cleanly. A standby marks its data as outdated then, and its peer learns of that.
+    /// A master is shut down cleanly. A standby marks its data as outdated then, and its peer
+    /// learns of that.
     CleanShutdown(FaultTarget),
     /// A master's volume is that of another cluster, until an operator starts a full resync.
     ForeignData(FaultTarget),
     Switchover,
-    /// mfsctl is killed during a switchover: after it has committed it if the flag is true, and before that otherwise.
+    /// mfsctl is killed during a switchover: after it has committed it if the flag is true, and
+    /// before that otherwise.
     SwitchoverInterrupted(bool),
     /// An operator pauses failover on this master, and either ends that or lets it expire.
     Hold(FaultTarget),
@@ -111,7 +116,8 @@ pub enum InjectedFault {
     StayDown(FaultTarget),
     /// An operator takes DRBD down on the standby or, if the flag is false, only disconnects it.
     DrbdTakenDown(FaultTarget, bool),
-    /// The active master loses power. An operator takes it for permanently dead, and forces the standby to take over.
+    /// The active master loses power. An operator takes it for permanently dead, and forces the
+    /// standby to take over.
     ForcedFailover,
     /// An operator changes the set of witnesses to these.
     NewWitnesses(WitnessMask),
@@ -136,8 +142,8 @@ impl InjectedFault {
                 | InjectedFault::MistakenSeizure(_)
         )
     }
-    /// Returns whether the master `active` must stay active if this is the only fault. The fault's target must already be resolved to an
-    /// index.
+    /// Returns whether the master `active` must stay active if this is the only fault. The fault's
+    /// target must already be resolved to an index.
     pub fn is_tolerated_alone(&self, active: usize) -> bool {
         match self {
             InjectedFault::MasterRestart
@@ -176,58 +182,106 @@ impl InjectedFault {
             RandomFaultKind::OutgoingCut => InjectedFault::OutgoingCut(target),
             RandomFaultKind::WitnessCut => {
                 let witness = MASTER_COUNT + random.index(WITNESS_COUNT);
-                InjectedFault::LinksCut(vec![(node, 1 - node), (1 - node, node), (node, witness), (witness, node)])
+                InjectedFault::LinksCut(vec![
+                    (node, 1 - node),
+                    (1 - node, node),
+                    (node, witness),
+                    (witness, node),
+                ])
             }
             RandomFaultKind::AdvertsLost => InjectedFault::AdvertsLost(target),
             RandomFaultKind::SlowNetwork => InjectedFault::SlowNetwork(random.range(20, 2_500)),
             RandomFaultKind::LostPackets => InjectedFault::LostPackets(random.range(2, 20)),
-            RandomFaultKind::SlowWitnesses => InjectedFault::SlowWitnesses((0..WITNESS_COUNT).filter(|_| !random.one_in(3)).collect()),
-            RandomFaultKind::WitnessOff => InjectedFault::WitnessesOff(vec![random.index(WITNESS_COUNT)]),
-            RandomFaultKind::WitnessLosesDisk => InjectedFault::WitnessLosesDisk(random.index(WITNESS_COUNT)),
-            RandomFaultKind::WitnessRolledBack => {
-                InjectedFault::WitnessRolledBack(random.index(WITNESS_COUNT), random_snapshot_age(random))
+            RandomFaultKind::SlowWitnesses => InjectedFault::SlowWitnesses(
+                (0..WITNESS_COUNT).filter(|_| !random.one_in(3)).collect(),
+            ),
+            RandomFaultKind::WitnessOff => {
+                InjectedFault::WitnessesOff(vec![random.index(WITNESS_COUNT)])
             }
+            RandomFaultKind::WitnessLosesDisk => {
+                InjectedFault::WitnessLosesDisk(random.index(WITNESS_COUNT))
+            }
+            RandomFaultKind::WitnessRolledBack => InjectedFault::WitnessRolledBack(
+                random.index(WITNESS_COUNT),
+                random_snapshot_age(random),
+            ),
             // This fault ends when an operator reboots the machine, which takes a while.
-            RandomFaultKind::DiskFails => return (InjectedFault::DiskFails(target), duration + 15_000),
+            RandomFaultKind::DiskFails => {
+                return (InjectedFault::DiskFails(target), duration + 15_000);
+            }
             RandomFaultKind::DiskDetached => InjectedFault::DiskDetached(target),
-            RandomFaultKind::DiskHangs => return (InjectedFault::DiskHangs(FaultTarget::Active), duration + 120_000),
-            RandomFaultKind::FileSystemShutdown => InjectedFault::FileSystemShutdown(FaultTarget::Active),
+            RandomFaultKind::DiskHangs => {
+                return (InjectedFault::DiskHangs(FaultTarget::Active), duration + 120_000);
+            }
+            RandomFaultKind::FileSystemShutdown => {
+                InjectedFault::FileSystemShutdown(FaultTarget::Active)
+            }
             RandomFaultKind::Suspended => InjectedFault::Suspended(target, random.one_in(2)),
             RandomFaultKind::MasterExits => InjectedFault::MasterExits,
             RandomFaultKind::MasterHangs => InjectedFault::MasterHangs(!long),
             RandomFaultKind::CannotStart => InjectedFault::CannotStart(target),
-            RandomFaultKind::SlowStart => InjectedFault::SlowStart(target, random.range(1_000, 20_000)),
+            RandomFaultKind::SlowStart => {
+                InjectedFault::SlowStart(target, random.range(1_000, 20_000))
+            }
             RandomFaultKind::AgentKilled => InjectedFault::AgentKilled(target),
             RandomFaultKind::AgentFrozen => InjectedFault::AgentFrozen(target),
             RandomFaultKind::SlowSystemDisk => InjectedFault::SlowSystemDisk(target),
-            RandomFaultKind::StateUnreadable if duration % 2 == 1 => InjectedFault::CheckpointUnreadable(target),
+            RandomFaultKind::StateUnreadable if duration % 2 == 1 => {
+                InjectedFault::CheckpointUnreadable(target)
+            }
             RandomFaultKind::StateUnreadable => InjectedFault::StateUnreadable(target),
-            RandomFaultKind::KeepalivedKilled => return (InjectedFault::KeepalivedKilled(target), 2_000),
-            RandomFaultKind::KeepalivedStuck => InjectedFault::KeepalivedStuck(FaultTarget::Standby),
+            RandomFaultKind::KeepalivedKilled => {
+                return (InjectedFault::KeepalivedKilled(target), 2_000);
+            }
+            RandomFaultKind::KeepalivedStuck => {
+                InjectedFault::KeepalivedStuck(FaultTarget::Standby)
+            }
             RandomFaultKind::VipRemoved => InjectedFault::VipRemoved,
             RandomFaultKind::VipDuplicated => InjectedFault::VipDuplicated,
             RandomFaultKind::RolledBack => {
-                let scope = random.pick(&[RollbackScope::DrbdDisk, RollbackScope::SystemDisk, RollbackScope::BothDisks]);
-                return (InjectedFault::RolledBack(target, random_snapshot_age(random), scope), duration + 5_000);
+                let scope = random.pick(&[
+                    RollbackScope::DrbdDisk,
+                    RollbackScope::SystemDisk,
+                    RollbackScope::BothDisks,
+                ]);
+                return (
+                    InjectedFault::RolledBack(target, random_snapshot_age(random), scope),
+                    duration + 5_000,
+                );
             }
             RandomFaultKind::CleanShutdown => InjectedFault::CleanShutdown(FaultTarget::Standby),
             RandomFaultKind::CleanReboot => return (InjectedFault::CleanShutdown(target), 2_000),
-            RandomFaultKind::Switchover => return (InjectedFault::Switchover, duration.max(15_000)),
+            RandomFaultKind::Switchover => {
+                return (InjectedFault::Switchover, duration.max(15_000));
+            }
             RandomFaultKind::SwitchoverInterrupted => {
-                return (InjectedFault::SwitchoverInterrupted(random.one_in(2)), duration.max(15_000));
+                return (
+                    InjectedFault::SwitchoverInterrupted(random.one_in(2)),
+                    duration.max(15_000),
+                );
             }
             RandomFaultKind::Hold => InjectedFault::Hold(target),
             RandomFaultKind::MasterRestart => InjectedFault::MasterRestart,
             RandomFaultKind::StayDown => InjectedFault::StayDown(target),
-            RandomFaultKind::DrbdTakenDown => InjectedFault::DrbdTakenDown(FaultTarget::Standby, random.one_in(2)),
-            RandomFaultKind::ForcedFailover => return (InjectedFault::ForcedFailover, duration + 20_000),
-            RandomFaultKind::NewWitnesses => return (InjectedFault::NewWitnesses(random_witness_change(random)), duration.min(20_000)),
+            RandomFaultKind::DrbdTakenDown => {
+                InjectedFault::DrbdTakenDown(FaultTarget::Standby, random.one_in(2))
+            }
+            RandomFaultKind::ForcedFailover => {
+                return (InjectedFault::ForcedFailover, duration + 20_000);
+            }
+            RandomFaultKind::NewWitnesses => {
+                return (
+                    InjectedFault::NewWitnesses(random_witness_change(random)),
+                    duration.min(20_000),
+                );
+            }
         };
         (fault, duration)
     }
 }
 
-/// Returns another set of witnesses. Compared with the usual three, one or two are replaced, or two are added.
+/// Returns another set of witnesses. Compared with the usual three, one or two are replaced, or two
+/// are added.
 fn random_witness_change(random: &mut SeededRng) -> WitnessMask {
     random.pick(&[0b0_1011, 0b0_1110, 0b1_1100, 0b1_1111])
 }
@@ -239,5 +293,8 @@ fn random_snapshot_age(random: &mut SeededRng) -> Millis {
 
 /// Returns the links between `machine` and every other machine, in both directions.
 pub fn all_links_of_machine(machine: usize) -> Vec<(usize, usize)> {
-    (0..MACHINE_COUNT).filter(|&other| other != machine).flat_map(|other| [(other, machine), (machine, other)]).collect()
+    (0..MACHINE_COUNT)
+        .filter(|&other| other != machine)
+        .flat_map(|other| [(other, machine), (machine, other)])
+        .collect()
 }

@@ -1,9 +1,9 @@
-//! Applies the beginning and the end of each fault, and simulates the operators. The entry points are [`Simulation::begin_fault`] and
-//! [`Simulation::end_fault`].
+//! Applies the beginning and the end of each fault, and simulates the operators. The entry points
+//! are [`Simulation::begin_fault`] and [`Simulation::end_fault`].
 
 use failover_core::{
-    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FINAL_CHECKPOINT_TIMEOUT_MS, Millis, Notification, OperatorCommand, RefusalReason,
-    RequestedRole, StandAloneCause, WitnessSet,
+    CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FINAL_CHECKPOINT_TIMEOUT_MS, Millis,
+    Notification, OperatorCommand, RefusalReason, RequestedRole, StandAloneCause, WitnessSet,
 };
 
 use crate::drbd::SimulatedDisk;
@@ -14,8 +14,8 @@ use crate::violations::ViolationKind;
 use crate::witness::SimulatedWitness;
 use crate::witness::WitnessDisk;
 use crate::{
-    MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline,
-    probabilities,
+    MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation,
+    SimulationEvent, WITNESS_COUNT, log_timeline, probabilities,
 };
 
 /// The state of an operator's switchover that is in progress.
@@ -23,7 +23,8 @@ use crate::{
 pub struct SimulatedSwitchover {
     from: usize,
     deadline: Millis,
-    /// The number of faults at the beginning, if the switchover began with a healthy pair. It must succeed unless another fault follows.
+    /// The number of faults at the beginning, if the switchover began with a healthy pair. It must
+    /// succeed unless another fault follows.
     fault_count_if_healthy: Option<u32>,
     /// Whether mfsctl survives to report the end of the switchover.
     reports_end: bool,
@@ -39,24 +40,31 @@ impl Simulation {
             FaultTarget::Standby => 1 - active,
         }
     }
-    /// Returns `fault` with its target replaced by a master's index, and with any partition expressed as cut links.
+    /// Returns `fault` with its target replaced by a master's index, and with any partition
+    /// expressed as cut links.
     fn resolve_fault(&self, fault: &InjectedFault) -> InjectedFault {
         let index_of = |target: &FaultTarget| self.resolve_target(*target);
         let resolved = |target: &FaultTarget| FaultTarget::Master(index_of(target));
         let others = |node: usize| (0..MACHINE_COUNT).filter(move |other| *other != node);
         match fault {
             InjectedFault::PowerLoss(target) => InjectedFault::PowerLoss(resolved(target)),
-            InjectedFault::Isolated(target) => InjectedFault::LinksCut(all_links_of_machine(index_of(target))),
-            InjectedFault::MastersPartitioned => InjectedFault::LinksCut(vec![(0, 1), (1, 0)]),
-            InjectedFault::OutgoingCut(target) => {
-                InjectedFault::LinksCut(others(index_of(target)).map(|other| (index_of(target), other)).collect())
+            InjectedFault::Isolated(target) => {
+                InjectedFault::LinksCut(all_links_of_machine(index_of(target)))
             }
+            InjectedFault::MastersPartitioned => InjectedFault::LinksCut(vec![(0, 1), (1, 0)]),
+            InjectedFault::OutgoingCut(target) => InjectedFault::LinksCut(
+                others(index_of(target)).map(|other| (index_of(target), other)).collect(),
+            ),
             InjectedFault::AdvertsLost(target) => InjectedFault::AdvertsLost(resolved(target)),
             InjectedFault::DiskFails(target) => InjectedFault::DiskFails(resolved(target)),
             InjectedFault::DiskDetached(target) => InjectedFault::DiskDetached(resolved(target)),
             InjectedFault::DiskHangs(target) => InjectedFault::DiskHangs(resolved(target)),
-            InjectedFault::FileSystemShutdown(target) => InjectedFault::FileSystemShutdown(resolved(target)),
-            InjectedFault::Suspended(target, clock) => InjectedFault::Suspended(resolved(target), *clock),
+            InjectedFault::FileSystemShutdown(target) => {
+                InjectedFault::FileSystemShutdown(resolved(target))
+            }
+            InjectedFault::Suspended(target, clock) => {
+                InjectedFault::Suspended(resolved(target), *clock)
+            }
             InjectedFault::CannotStart(target) => InjectedFault::CannotStart(resolved(target)),
             InjectedFault::SlowStart(target, by) => InjectedFault::SlowStart(resolved(target), *by),
             InjectedFault::ForeignData(target) => InjectedFault::ForeignData(resolved(target)),
@@ -64,18 +72,34 @@ impl Simulation {
             InjectedFault::AgentUpgraded(target) => InjectedFault::AgentUpgraded(resolved(target)),
             InjectedFault::AgentKilled(target) => InjectedFault::AgentKilled(resolved(target)),
             InjectedFault::AgentFrozen(target) => InjectedFault::AgentFrozen(resolved(target)),
-            InjectedFault::SlowSystemDisk(target) => InjectedFault::SlowSystemDisk(resolved(target)),
-            InjectedFault::StateUnreadable(target) => InjectedFault::StateUnreadable(resolved(target)),
-            InjectedFault::CheckpointUnreadable(target) => InjectedFault::CheckpointUnreadable(resolved(target)),
-            InjectedFault::KeepalivedKilled(target) => InjectedFault::KeepalivedKilled(resolved(target)),
-            InjectedFault::KeepalivedStuck(target) => InjectedFault::KeepalivedStuck(resolved(target)),
-            InjectedFault::RolledBack(target, ago, scope) => InjectedFault::RolledBack(resolved(target), *ago, *scope),
+            InjectedFault::SlowSystemDisk(target) => {
+                InjectedFault::SlowSystemDisk(resolved(target))
+            }
+            InjectedFault::StateUnreadable(target) => {
+                InjectedFault::StateUnreadable(resolved(target))
+            }
+            InjectedFault::CheckpointUnreadable(target) => {
+                InjectedFault::CheckpointUnreadable(resolved(target))
+            }
+            InjectedFault::KeepalivedKilled(target) => {
+                InjectedFault::KeepalivedKilled(resolved(target))
+            }
+            InjectedFault::KeepalivedStuck(target) => {
+                InjectedFault::KeepalivedStuck(resolved(target))
+            }
+            InjectedFault::RolledBack(target, ago, scope) => {
+                InjectedFault::RolledBack(resolved(target), *ago, *scope)
+            }
             InjectedFault::CleanShutdown(target) => InjectedFault::CleanShutdown(resolved(target)),
             InjectedFault::Hold(target) => InjectedFault::Hold(resolved(target)),
             InjectedFault::StayDown(target) => InjectedFault::StayDown(resolved(target)),
-            InjectedFault::VrrpInterfaceDown(target) => InjectedFault::VrrpInterfaceDown(resolved(target)),
+            InjectedFault::VrrpInterfaceDown(target) => {
+                InjectedFault::VrrpInterfaceDown(resolved(target))
+            }
             InjectedFault::Outranked(target) => InjectedFault::Outranked(resolved(target)),
-            InjectedFault::DrbdTakenDown(target, whole) => InjectedFault::DrbdTakenDown(resolved(target), *whole),
+            InjectedFault::DrbdTakenDown(target, whole) => {
+                InjectedFault::DrbdTakenDown(resolved(target), *whole)
+            }
             other => other.clone(),
         }
     }
@@ -90,7 +114,12 @@ impl Simulation {
     /// Records the current time as that of the last beginning or end of a fault.
     fn note_disturbance(&mut self, fault: &InjectedFault) {
         self.last_fault_change_at = self.now;
-        if !matches!(fault, InjectedFault::VrrpInterfaceDown(_) | InjectedFault::Outranked(_) | InjectedFault::KeepalivedStuck(_)) {
+        if !matches!(
+            fault,
+            InjectedFault::VrrpInterfaceDown(_)
+                | InjectedFault::Outranked(_)
+                | InjectedFault::KeepalivedStuck(_)
+        ) {
             self.last_disturbed_at = self.last_disturbed_at.max(self.now);
         }
     }
@@ -100,17 +129,23 @@ impl Simulation {
         self.has_failover_cause |= self.schedule[index].fault.can_justify_failover();
         let fault = self.resolve_fault(&self.schedule[index].fault);
         let duration = self.schedule[index].duration;
-        log_timeline!(self, "FAULT", "{fault:?} for {}.{:03} s", duration / 1_000, duration % 1_000);
+        log_timeline!(
+            self,
+            "FAULT",
+            "{fault:?} for {}.{:03} s",
+            duration / 1_000,
+            duration % 1_000
+        );
         self.schedule[index].fault = fault.clone();
         let active = self.resolve_target(FaultTarget::Active);
-        self.may_move = self.has_failover_cause && (self.fault_count > 0 || !fault.is_tolerated_alone(active));
+        self.may_move =
+            self.has_failover_cause && (self.fault_count > 0 || !fault.is_tolerated_alone(active));
         self.active_faults += 1;
         self.fault_count += 1;
         self.note_disturbance(&fault);
         match fault {
-            InjectedFault::PowerLoss(FaultTarget::Master(node)) | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
-                self.cut_power(node)
-            }
+            InjectedFault::PowerLoss(FaultTarget::Master(node))
+            | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => self.cut_power(node),
             InjectedFault::ForcedFailover => {
                 let standby = 1 - active;
                 // An operator forces a failover only to a standby that had all data.
@@ -130,8 +165,9 @@ impl Simulation {
             InjectedFault::LinksCut(links) => {
                 links.iter().for_each(|&(from, to)| self.link_cuts[from][to] += 1);
                 for node in 0..MASTER_COUNT {
-                    let reaches_witness =
-                        (MASTER_COUNT..MACHINE_COUNT).any(|witness| self.can_reach(node, witness) && self.can_reach(witness, node));
+                    let reaches_witness = (MASTER_COUNT..MACHINE_COUNT).any(|witness| {
+                        self.can_reach(node, witness) && self.can_reach(witness, node)
+                    });
                     if !reaches_witness {
                         self.record_contact_loss(node);
                     }
@@ -140,8 +176,12 @@ impl Simulation {
             InjectedFault::AdvertsLost(FaultTarget::Master(node)) => self.adverts_cut[node] += 1,
             InjectedFault::SlowNetwork(delay) => self.extra_latency += delay,
             InjectedFault::LostPackets(one_in) => self.packet_loss_one_in = one_in,
-            InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns += 1),
-            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].cut_power()),
+            InjectedFault::SlowWitnesses(slow) => {
+                slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns += 1)
+            }
+            InjectedFault::WitnessesOff(off) => {
+                off.iter().for_each(|&witness| self.witnesses[witness].cut_power())
+            }
             InjectedFault::WitnessLosesDisk(witness) => {
                 self.witnesses[witness].cut_power();
                 self.witnesses[witness].replace_disk(WitnessDisk::default());
@@ -150,7 +190,8 @@ impl Simulation {
                 self.witnesses[witness].cut_power();
                 self.restore_snapshot(index);
             }
-            InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
+            InjectedFault::DiskFails(FaultTarget::Master(node))
+            | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
                 self.record_disk_failure(node);
                 self.fail_disk(node);
             }
@@ -163,7 +204,9 @@ impl Simulation {
                 machine.disk_hangs = true;
                 machine.hangs_since = machine.master_running.then_some(self.now);
             }
-            InjectedFault::Suspended(FaultTarget::Master(node), _) if self.nodes[node].powered_on => {
+            InjectedFault::Suspended(FaultTarget::Master(node), _)
+                if self.nodes[node].powered_on =>
+            {
                 self.failure_times.record_suspension(self.now, node);
                 self.expect_peer_to_serve(node, self.active_faults - 1);
                 if !std::mem::replace(&mut self.nodes[node].suspended, true) {
@@ -175,19 +218,29 @@ impl Simulation {
                 self.nodes[active].hangs_since = Some(self.now);
                 self.nodes[active].master_sleeps = sleeps;
             }
-            InjectedFault::CannotStart(FaultTarget::Master(node)) => self.nodes[node].start_blockers += 1,
-            InjectedFault::SlowStart(FaultTarget::Master(node), by) => self.nodes[node].extra_start_time += by,
+            InjectedFault::CannotStart(FaultTarget::Master(node)) => {
+                self.nodes[node].start_blockers += 1
+            }
+            InjectedFault::SlowStart(FaultTarget::Master(node), by) => {
+                self.nodes[node].extra_start_time += by
+            }
             InjectedFault::ForeignData(FaultTarget::Master(node)) => {
                 self.stop_drbd(node);
                 let disk = &mut self.nodes[node].backing_disk;
-                *disk = SimulatedDisk { current_uuid: self.random.next_u64(), file_system: 2, ..SimulatedDisk::blank() };
+                *disk = SimulatedDisk {
+                    current_uuid: self.random.next_u64(),
+                    file_system: 2,
+                    ..SimulatedDisk::blank()
+                };
                 self.start_drbd(node);
             }
             InjectedFault::AgentKilled(FaultTarget::Master(node)) => {
                 self.nodes[node].agent_blockers += 1;
                 self.kill_agent(node);
             }
-            InjectedFault::LongSave(FaultTarget::Master(node)) => self.nodes[node].has_long_save = true,
+            InjectedFault::LongSave(FaultTarget::Master(node)) => {
+                self.nodes[node].has_long_save = true
+            }
             InjectedFault::AgentUpgraded(FaultTarget::Master(node)) => {
                 self.kill_agent(node);
                 let master = &mut self.nodes[node];
@@ -201,21 +254,40 @@ impl Simulation {
                 self.reinstall_master(standby);
             }
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.freeze_agent(node),
-            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns += 1,
-            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files += 1,
-            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => self.nodes[node].checkpoint_faults += 1,
-            InjectedFault::KeepalivedKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => self.kill_keepalived(node),
-            InjectedFault::KeepalivedStuck(FaultTarget::Master(node)) | InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
+            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => {
+                self.nodes[node].system_disk_slowdowns += 1
+            }
+            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => {
+                self.nodes[node].unreadable_files += 1
+            }
+            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => {
+                self.nodes[node].checkpoint_faults += 1
+            }
+            InjectedFault::KeepalivedKilled(FaultTarget::Master(node))
+                if self.nodes[node].powered_on =>
+            {
+                self.kill_keepalived(node)
+            }
+            InjectedFault::KeepalivedStuck(FaultTarget::Master(node))
+            | InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
                 self.nodes[node].keepalived_stuck = true;
                 self.apply_health_check(node);
             }
             InjectedFault::Outranked(FaultTarget::Master(node)) => {
-                for after in (0..duration).step_by(failover_core::DEFAULT_ADVERT_INTERVAL_MS as usize) {
-                    self.schedule_on_master(node, after, MasterEvent::AdvertReceived { priority: 255 });
+                for after in
+                    (0..duration).step_by(failover_core::DEFAULT_ADVERT_INTERVAL_MS as usize)
+                {
+                    self.schedule_on_master(
+                        node,
+                        after,
+                        MasterEvent::AdvertReceived { priority: 255 },
+                    );
                 }
             }
             // An operator does this only to a healthy cluster.
-            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), take_down) if self.active_faults == 1 && self.is_cluster_healthy() => {
+            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), take_down)
+                if self.active_faults == 1 && self.is_cluster_healthy() =>
+            {
                 self.stop_drbd(node);
                 if !take_down {
                     self.start_drbd(node);
@@ -226,20 +298,33 @@ impl Simulation {
             }
             InjectedFault::VipRemoved => self.nodes[active].has_vip = false,
             InjectedFault::VipDuplicated => self.nodes[1 - active].has_vip = true,
-            InjectedFault::CleanShutdown(FaultTarget::Master(node)) => self.begin_clean_shutdown(node),
-            InjectedFault::SwitchoverInterrupted(false) => self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration)),
+            InjectedFault::CleanShutdown(FaultTarget::Master(node)) => {
+                self.begin_clean_shutdown(node)
+            }
+            InjectedFault::SwitchoverInterrupted(false) => {
+                self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration))
+            }
             InjectedFault::Switchover | InjectedFault::SwitchoverInterrupted(true) => {
                 let machine = &self.nodes[active];
-                let is_healthy_pair =
-                    self.is_green(0) && self.is_green(1) && self.active_faults == 1 && machine.master_listening && !self.is_paused(active);
+                let is_healthy_pair = self.is_green(0)
+                    && self.is_green(1)
+                    && self.active_faults == 1
+                    && machine.master_listening
+                    && !self.is_paused(active);
                 let before = machine.core.runtime.yield_until;
-                let can_switch_over = self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary;
+                let can_switch_over =
+                    self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary;
                 self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
                 if !can_switch_over && self.nodes[active].core.runtime.yield_until > before {
-                    self.record_violation(ViolationKind::ForbiddenAction, "a planned move begins without a standby");
+                    self.record_violation(
+                        ViolationKind::ForbiddenAction,
+                        "a planned move begins without a standby",
+                    );
                 }
-                self.must_serve_until_commit = is_healthy_pair.then_some((active, self.fault_count));
-                self.must_yield = self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
+                self.must_serve_until_commit =
+                    is_healthy_pair.then_some((active, self.fault_count));
+                self.must_yield =
+                    self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
                 let is_healthy_pair = is_healthy_pair.then_some(self.fault_count);
                 let reports_end = fault == InjectedFault::Switchover;
                 self.schedule_at(
@@ -252,14 +337,30 @@ impl Simulation {
                     }),
                 );
             }
-            InjectedFault::Hold(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::Hold(duration)),
-            InjectedFault::MistakenSeizure(target) => self.send_operator_command(self.resolve_target(target), OperatorCommand::SeizeVotes),
-            InjectedFault::MasterRestart => self.send_operator_command(active, OperatorCommand::RestartMaster),
-            InjectedFault::StayDown(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::StayDown),
-            // The witnesses are changed only while both masters have all data, on one master after the other.
-            InjectedFault::NewWitnesses(current) if self.can_change_witnesses() && self.witness_set.previous.is_none() => {
+            InjectedFault::Hold(FaultTarget::Master(node)) => {
+                self.send_operator_command(node, OperatorCommand::Hold(duration))
+            }
+            InjectedFault::MistakenSeizure(target) => {
+                self.send_operator_command(self.resolve_target(target), OperatorCommand::SeizeVotes)
+            }
+            InjectedFault::MasterRestart => {
+                self.send_operator_command(active, OperatorCommand::RestartMaster)
+            }
+            InjectedFault::StayDown(FaultTarget::Master(node)) => {
+                self.send_operator_command(node, OperatorCommand::StayDown)
+            }
+            // The witnesses are changed only while both masters have all data, on one master after
+            // the other.
+            InjectedFault::NewWitnesses(current)
+                if self.can_change_witnesses() && self.witness_set.previous.is_none() =>
+            {
                 let WitnessSet { current: previous, epoch, .. } = self.witness_set;
-                self.distribute_witness_set(WitnessSet { current, previous: Some(previous), older: &[], epoch: epoch + 1 })
+                self.distribute_witness_set(WitnessSet {
+                    current,
+                    previous: Some(previous),
+                    older: &[],
+                    epoch: epoch + 1,
+                })
             }
             _ => {}
         }
@@ -278,35 +379,52 @@ impl Simulation {
         self.active_faults -= 1;
         self.note_disturbance(&fault);
         match fault {
-            InjectedFault::PowerLoss(FaultTarget::Master(node)) | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
+            InjectedFault::PowerLoss(FaultTarget::Master(node))
+            | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
                 self.power_cuts[node] -= 1;
                 self.restore_snapshot(index);
                 self.boot_if_powered(node);
             }
-            InjectedFault::LinksCut(links) => links.iter().for_each(|&(from, to)| self.link_cuts[from][to] -= 1),
+            InjectedFault::LinksCut(links) => {
+                links.iter().for_each(|&(from, to)| self.link_cuts[from][to] -= 1)
+            }
             InjectedFault::AdvertsLost(FaultTarget::Master(node)) => self.adverts_cut[node] -= 1,
             InjectedFault::SlowNetwork(delay) => self.extra_latency -= delay,
             InjectedFault::LostPackets(_) => self.packet_loss_one_in = 0,
-            InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns -= 1),
-            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].restore_power()),
-            InjectedFault::WitnessLosesDisk(witness) | InjectedFault::WitnessRolledBack(witness, _) => {
+            InjectedFault::SlowWitnesses(slow) => {
+                slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns -= 1)
+            }
+            InjectedFault::WitnessesOff(off) => {
+                off.iter().for_each(|&witness| self.witnesses[witness].restore_power())
+            }
+            InjectedFault::WitnessLosesDisk(witness)
+            | InjectedFault::WitnessRolledBack(witness, _) => {
                 self.witnesses[witness].restore_power()
             }
             // If the node has not rebooted by itself, an operator reboots it.
-            InjectedFault::DiskHangs(FaultTarget::Master(node)) if self.nodes[node].powered_on && self.nodes[node].disk_hangs => {
+            InjectedFault::DiskHangs(FaultTarget::Master(node))
+                if self.nodes[node].powered_on && self.nodes[node].disk_hangs =>
+            {
                 log_timeline!(self, "person", "reboots {}, for its disk", MACHINE_NAMES[node]);
                 self.power_off(node);
                 self.boot_if_powered(node);
             }
             // systemd restarts nothing on a machine that is shutting down.
             InjectedFault::KeepalivedKilled(FaultTarget::Master(node))
-                if self.nodes[node].powered_on && self.power_cuts[node] == 0 && self.nodes[node].vrrp == VrrpState::Off =>
+                if self.nodes[node].powered_on
+                    && self.power_cuts[node] == 0
+                    && self.nodes[node].vrrp == VrrpState::Off =>
             {
                 self.start_keepalived(node)
             }
-            InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
-                let attached = matches!(fault, InjectedFault::DiskDetached(_)) && self.try_reattach_disk(node);
-                if !attached && self.nodes[node].powered_on && self.nodes[node].disk == DrbdDiskState::Diskless {
+            InjectedFault::DiskFails(FaultTarget::Master(node))
+            | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
+                let attached =
+                    matches!(fault, InjectedFault::DiskDetached(_)) && self.try_reattach_disk(node);
+                if !attached
+                    && self.nodes[node].powered_on
+                    && self.nodes[node].disk == DrbdDiskState::Diskless
+                {
                     log_timeline!(self, "person", "reboots {}, for its disk", MACHINE_NAMES[node]);
                     self.power_off(node);
                     self.boot_if_powered(node);
@@ -314,7 +432,9 @@ impl Simulation {
             }
             // The file system is sound again once it is mounted afresh.
             InjectedFault::FileSystemShutdown(FaultTarget::Master(node))
-                if self.nodes[node].powered_on && self.nodes[node].mounted && !self.nodes[node].writable =>
+                if self.nodes[node].powered_on
+                    && self.nodes[node].mounted
+                    && !self.nodes[node].writable =>
             {
                 self.power_off(node);
                 self.boot_if_powered(node);
@@ -331,8 +451,12 @@ impl Simulation {
                     }
                 }
             }
-            InjectedFault::CannotStart(FaultTarget::Master(node)) => self.nodes[node].start_blockers -= 1,
-            InjectedFault::SlowStart(FaultTarget::Master(node), by) => self.nodes[node].extra_start_time -= by,
+            InjectedFault::CannotStart(FaultTarget::Master(node)) => {
+                self.nodes[node].start_blockers -= 1
+            }
+            InjectedFault::SlowStart(FaultTarget::Master(node), by) => {
+                self.nodes[node].extra_start_time -= by
+            }
             // `mfsctl split-brain resolve`
             InjectedFault::ForeignData(FaultTarget::Master(node)) => {
                 self.stop_drbd(node);
@@ -344,23 +468,35 @@ impl Simulation {
                 self.nodes[node].agent_blockers -= 1;
                 self.schedule_on_master(node, 0, MasterEvent::AgentStarts);
             }
-            InjectedFault::LongSave(FaultTarget::Master(node)) => self.nodes[node].has_long_save = false,
+            InjectedFault::LongSave(FaultTarget::Master(node)) => {
+                self.nodes[node].has_long_save = false
+            }
             InjectedFault::AgentFrozen(FaultTarget::Master(node)) => self.thaw_agent(node),
-            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => self.nodes[node].system_disk_slowdowns -= 1,
-            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => self.nodes[node].unreadable_files -= 1,
-            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => self.repair_checkpoint(node),
+            InjectedFault::SlowSystemDisk(FaultTarget::Master(node)) => {
+                self.nodes[node].system_disk_slowdowns -= 1
+            }
+            InjectedFault::StateUnreadable(FaultTarget::Master(node)) => {
+                self.nodes[node].unreadable_files -= 1
+            }
+            InjectedFault::CheckpointUnreadable(FaultTarget::Master(node)) => {
+                self.repair_checkpoint(node)
+            }
             InjectedFault::CleanShutdown(FaultTarget::Master(node)) => {
                 self.power_cuts[node] -= 1;
                 self.boot_if_powered(node);
             }
-            InjectedFault::Hold(FaultTarget::Master(node)) if !self.random.one_in(probabilities::HOLD_EXPIRES_ONE_IN) => {
+            InjectedFault::Hold(FaultTarget::Master(node))
+                if !self.random.one_in(probabilities::HOLD_EXPIRES_ONE_IN) =>
+            {
                 self.send_operator_command(node, OperatorCommand::ReleaseHold)
             }
             InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
                 self.nodes[node].keepalived_stuck = false;
                 self.apply_health_check(node);
             }
-            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), _) if self.nodes[node].taken_down => {
+            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), _)
+                if self.nodes[node].taken_down =>
+            {
                 self.nodes[node].taken_down = false;
                 if !self.nodes[node].drbd_up {
                     self.start_drbd(node);
@@ -370,7 +506,9 @@ impl Simulation {
             }
             InjectedFault::SwitchoverInterrupted(_) => self.must_yield = None,
             InjectedFault::StayDown(FaultTarget::Master(node)) => self.clear_stay_down(node),
-            InjectedFault::NewWitnesses(_) => self.schedule_at(self.now + 3_000, SimulationEvent::FinishWitnessChange),
+            InjectedFault::NewWitnesses(_) => {
+                self.schedule_at(self.now + 3_000, SimulationEvent::FinishWitnessChange)
+            }
             _ => {}
         }
         self.start_drbd_polling();
@@ -391,7 +529,8 @@ impl Simulation {
         self.power_on(node, boot);
     }
 
-    /// Begins a clean shutdown of a master by stopping keepalived. The services stop in order, which may take a while.
+    /// Begins a clean shutdown of a master by stopping keepalived. The services stop in order,
+    /// which may take a while.
     fn begin_clean_shutdown(&mut self, node: usize) {
         self.power_cuts[node] += 1;
         if self.nodes[node].powered_on && !self.nodes[node].suspended {
@@ -409,24 +548,43 @@ impl Simulation {
             );
         }
     }
-    /// Waits for a master's demotion and then for its final checkpoint, each until a deadline. Then stops DRBD and powers the master off.
-    /// It boots again as soon as its fault has ended.
-    pub fn finish_clean_shutdown(&mut self, node: usize, boot: u32, deadline: Millis, awaits_checkpoint: bool) {
+    /// Waits for a master's demotion and then for its final checkpoint, each until a deadline. Then
+    /// stops DRBD and powers the master off. It boots again as soon as its fault has ended.
+    pub fn finish_clean_shutdown(
+        &mut self,
+        node: usize,
+        boot: u32,
+        deadline: Millis,
+        awaits_checkpoint: bool,
+    ) {
         let machine = &self.nodes[node];
         if !machine.powered_on || machine.boot_count != boot {
             return;
         }
 
-        let is_waiting =
-            if awaits_checkpoint { !machine.core.has_final_checkpoint() } else { machine.role == DrbdRole::Primary || machine.mounted };
+        let is_waiting = if awaits_checkpoint {
+            !machine.core.has_final_checkpoint()
+        } else {
+            machine.role == DrbdRole::Primary || machine.mounted
+        };
         if is_waiting && self.now < deadline {
-            return self.schedule_at(self.now + 100, SimulationEvent::ShutdownPoll { node, boot, deadline, awaits_checkpoint });
+            return self.schedule_at(
+                self.now + 100,
+                SimulationEvent::ShutdownPoll { node, boot, deadline, awaits_checkpoint },
+            );
         }
 
-        let can_record = machine.is_agent_working() && !self.is_legacy_master[node] && self.observe(node).has_attached_disk();
+        let can_record = machine.is_agent_working()
+            && !self.is_legacy_master[node]
+            && self.observe(node).has_attached_disk();
         if can_record && !awaits_checkpoint {
             self.send_to_core(node, CoreEvent::Notified(Notification::ShuttingDown));
-            return self.finish_clean_shutdown(node, boot, self.now + FINAL_CHECKPOINT_TIMEOUT_MS, true);
+            return self.finish_clean_shutdown(
+                node,
+                boot,
+                self.now + FINAL_CHECKPOINT_TIMEOUT_MS,
+                true,
+            );
         }
 
         self.stop_drbd(node);
@@ -435,23 +593,29 @@ impl Simulation {
         self.boot_if_powered(node);
     }
 
-    /// Simulates `mfsctl start` for a master, and repeats it until the end of the stop is on the system disk.
+    /// Simulates `mfsctl start` for a master, and repeats it until the end of the stop is on the
+    /// system disk.
     pub fn clear_stay_down(&mut self, node: usize) {
         if self.nodes[node].is_agent_working() && !self.nodes[node].suspended {
             self.send_operator_command(node, OperatorCommand::ClearStayDown);
-            if !self.nodes[node].system_disk.state.stay_down && self.nodes[node].state_write.is_none() {
+            if !self.nodes[node].system_disk.state.stay_down
+                && self.nodes[node].state_write.is_none()
+            {
                 return;
             }
         }
         self.schedule_at(self.now + 5_000, SimulationEvent::ClearStayDown(node));
     }
 
-    /// Returns whether `provision` would take the next step of a change of the witnesses now: both masters are healthy and in sync, and
-    /// have completed the step before.
+    /// Returns whether `provision` would take the next step of a change of the witnesses now: both
+    /// masters are healthy and in sync, and have completed the step before.
     fn can_change_witnesses(&self) -> bool {
-        (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].system_disk.witness_set == self.witness_set)
+        (0..MASTER_COUNT).all(|node| {
+            self.is_green(node) && self.nodes[node].system_disk.witness_set == self.witness_set
+        })
     }
-    /// Drops the previous list of witnesses as soon as both masters are healthy and in sync. Until then they query both lists.
+    /// Drops the previous list of witnesses as soon as both masters are healthy and in sync. Until
+    /// then they query both lists.
     pub fn finish_witness_change(&mut self) {
         if self.witness_set.previous.is_none() {
             return;
@@ -466,16 +630,23 @@ impl Simulation {
     fn distribute_witness_set(&mut self, witness_set: WitnessSet) {
         for node in 0..MASTER_COUNT {
             let delay = self.random.below(3_000);
-            self.schedule_at(self.now + delay, SimulationEvent::WitnessSetArrives(node, witness_set));
+            self.schedule_at(
+                self.now + delay,
+                SimulationEvent::WitnessSetArrives(node, witness_set),
+            );
         }
     }
-    /// Writes a new set of witnesses to one master's settings, and restarts its HA agent. Tries again later if that machine is down.
+    /// Writes a new set of witnesses to one master's settings, and restarts its HA agent. Tries
+    /// again later if that machine is down.
     pub fn apply_witness_set(&mut self, node: usize, witness_set: WitnessSet) {
         if witness_set.epoch < self.witness_set.epoch {
             return;
         }
         if !self.nodes[node].is_agent_working() || self.nodes[node].suspended {
-            return self.schedule_at(self.now + 5_000, SimulationEvent::WitnessSetArrives(node, witness_set));
+            return self.schedule_at(
+                self.now + 5_000,
+                SimulationEvent::WitnessSetArrives(node, witness_set),
+            );
         }
         self.witness_set = witness_set;
         self.nodes[node].system_disk.witness_set = witness_set;
@@ -484,31 +655,39 @@ impl Simulation {
         self.start_agent(node);
     }
 
-    /// Polls until the peer is elected, and then commits the switchover. Records a violation if it proceeds although the peer lacks data,
-    /// or times out on a healthy pair.
+    /// Polls until the peer is elected, and then commits the switchover. Records a violation if it
+    /// proceeds although the peer lacks data, or times out on a healthy pair.
     pub fn advance_switchover(&mut self, switchover: SimulatedSwitchover) {
-        let SimulatedSwitchover { from, deadline, fault_count_if_healthy, reports_end } = switchover;
+        let SimulatedSwitchover { from, deadline, fault_count_if_healthy, reports_end } =
+            switchover;
         if self.nodes[1 - from].core.runtime.requested_role == RequestedRole::Master {
             self.must_serve_until_commit = None;
             let machine = &self.nodes[from];
             let held_until = machine.core.runtime.keep_serving_until;
-            let peer_has_data = machine.session != 0 && machine.peer_disk == DrbdDiskState::UpToDate;
+            let peer_has_data =
+                machine.session != 0 && machine.peer_disk == DrbdDiskState::UpToDate;
             self.send_operator_command(from, OperatorCommand::CommitSwitchover);
             if !peer_has_data && self.nodes[from].core.runtime.keep_serving_until < held_until {
-                self.record_violation(ViolationKind::ForbiddenAction, "a planned move goes on, although the peer lacks data");
+                self.record_violation(
+                    ViolationKind::ForbiddenAction,
+                    "a planned move goes on, although the peer lacks data",
+                );
             }
         } else if self.now < deadline {
             return self.schedule_at(self.now + 200, SimulationEvent::SwitchoverPoll(switchover));
         } else if fault_count_if_healthy == Some(self.fault_count) {
-            self.record_violation(ViolationKind::SwitchoverFailed, &format!("{} still serves", MACHINE_NAMES[from]));
+            self.record_violation(
+                ViolationKind::SwitchoverFailed,
+                &format!("{} still serves", MACHINE_NAMES[from]),
+            );
         }
         self.must_serve_until_commit = None;
         if reports_end {
             self.send_operator_command(from, OperatorCommand::EndSwitchover);
         }
     }
-    /// Simulates `mfsctl failover --force` to `node`, unless its peer is running again. If all witnesses are down, the votes are forced
-    /// without them.
+    /// Simulates `mfsctl failover --force` to `node`, unless its peer is running again. If all
+    /// witnesses are down, the votes are forced without them.
     pub fn force_failover(&mut self, node: usize) {
         if self.nodes[1 - node].powered_on {
             return;
@@ -533,23 +712,34 @@ impl Simulation {
             self.schedule_at(self.now + 20_000, SimulationEvent::ForcedVotesPoll(node));
         }
     }
-    /// Simulates `mfs-ha seize`. If that is refused for an outdated list of witnesses, the operator runs `provision` and repeats it.
+    /// Simulates `mfs-ha seize`. If that is refused for an outdated list of witnesses, the operator
+    /// runs `provision` and repeats it.
     pub fn seize_votes(&mut self, node: usize) {
-        let answer = self.nodes[node].core.check_operator_command(self.uptime(node), &self.observe(node), OperatorCommand::SeizeVotes);
+        let answer = self.nodes[node].core.check_operator_command(
+            self.uptime(node),
+            &self.observe(node),
+            OperatorCommand::SeizeVotes,
+        );
         if answer == Err(RefusalReason::WitnessListOutdated) {
             self.apply_witness_set(node, self.witness_set);
         }
         self.send_operator_command(node, OperatorCommand::SeizeVotes);
     }
-    /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, or until most of
-    /// them have come back without their state and give it no vote. Then boots it.
+    /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were
+    /// forced without them, or until most of them have come back without their state and give it no
+    /// vote. Then boots it.
     pub fn restore_peer_when_votes_confirmed(&mut self, node: usize) {
         let denies_peer = |witness: &&SimulatedWitness| {
-            witness.vote().is_some_and(|(holder, _)| holder == node) || (witness.is_powered_on() && witness.has_lost_state())
+            witness.vote().is_some_and(|(holder, _)| holder == node)
+                || (witness.is_powered_on() && witness.has_lost_state())
         };
-        let is_peer_denied = self.current_witnesses().filter(denies_peer).count() * 2 > self.current_witnesses().count();
+        let is_peer_denied = self.current_witnesses().filter(denies_peer).count() * 2
+            > self.current_witnesses().count();
         let is_untold = self.witness_set.current != 0 && !is_peer_denied;
-        if is_untold && self.nodes[node].system_disk.state.held_votes.is_some() && self.rollback_counts[node] == 0 {
+        if is_untold
+            && self.nodes[node].system_disk.state.held_votes.is_some()
+            && self.rollback_counts[node] == 0
+        {
             return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
         }
         if is_untold {

@@ -1,5 +1,5 @@
-//! A model of keepalived's VRRP election, with `nopreempt` and the default advert interval. The entry points are
-//! [`Simulation::start_keepalived`] and [`Simulation::on_vrrp_timer`].
+//! A model of keepalived's VRRP election, with `nopreempt` and the default advert interval. The
+//! entry points are [`Simulation::start_keepalived`] and [`Simulation::on_vrrp_timer`].
 
 use failover_core::{CoreEvent, DEFAULT_ADVERT_INTERVAL_MS, Millis, RequestedRole};
 
@@ -28,11 +28,13 @@ impl Simulation {
         }
         self.set_vrrp_state(node, VrrpState::Off, RequestedRole::Stop);
     }
-    /// Kills keepalived, which sends no last advert. systemd still runs the command that follows its exit.
+    /// Kills keepalived, which sends no last advert. systemd still runs the command that follows
+    /// its exit.
     pub fn kill_keepalived(&mut self, node: usize) {
         self.set_vrrp_state(node, VrrpState::Off, RequestedRole::Stop);
     }
-    /// Moves keepalived into or out of its fault state after the result of its health check has changed.
+    /// Moves keepalived into or out of its fault state after the result of its health check has
+    /// changed.
     pub fn apply_health_check(&mut self, node: usize) {
         let master = &self.nodes[node];
         match (master.vrrp, master.healthy && !master.keepalived_stuck) {
@@ -54,9 +56,14 @@ impl Simulation {
         log_timeline!(self, MACHINE_NAMES[node], "keepalived: {state:?}");
         self.nodes[node].vrrp = state;
         // The node program puts keepalived's notifications in order.
-        let at = (self.now + self.random.range(10, 80)).max(self.nodes[node].last_notification_at + 1);
+        let at =
+            (self.now + self.random.range(10, 80)).max(self.nodes[node].last_notification_at + 1);
         self.nodes[node].last_notification_at = at;
-        self.schedule_on_master(node, at - self.now, MasterEvent::ForCore(CoreEvent::RoleRequested(requested_role)));
+        self.schedule_on_master(
+            node,
+            at - self.now,
+            MasterEvent::ForCore(CoreEvent::RoleRequested(requested_role)),
+        );
     }
 
     /// Returns a master's VRRP priority, which is raised while it serves.
@@ -67,11 +74,13 @@ impl Simulation {
     fn vrrp_skew(&self, node: usize) -> Millis {
         Millis::from(256 - self.vrrp_priority(node)) * DEFAULT_ADVERT_INTERVAL_MS / 256
     }
-    /// Returns how long a backup waits without an advert before it takes over: three advert intervals and the skew time.
+    /// Returns how long a backup waits without an advert before it takes over: three advert
+    /// intervals and the skew time.
     fn master_down_interval(&self, node: usize) -> Millis {
         3 * DEFAULT_ADVERT_INTERVAL_MS + self.vrrp_skew(node)
     }
-    /// Makes keepalived's timer expire after `delay`. If that only postpones the timer, no new event is queued.
+    /// Makes keepalived's timer expire after `delay`. If that only postpones the timer, no new
+    /// event is queued.
     fn set_vrrp_timer(&mut self, node: usize, delay: Millis) {
         let at = self.now + delay;
         let master = &mut self.nodes[node];
@@ -83,7 +92,8 @@ impl Simulation {
             self.schedule_on_master(node, delay, MasterEvent::VrrpTimer(generation));
         }
     }
-    /// Handles keepalived's timer, unless a newer one has replaced it: a backup takes over, and the elected node sends its next advert.
+    /// Handles keepalived's timer, unless a newer one has replaced it: a backup takes over, and the
+    /// elected node sends its next advert.
     pub fn on_vrrp_timer(&mut self, node: usize, generation: u32) {
         let master = &mut self.nodes[node];
         if master.vrrp_timer_generation != generation {
@@ -108,17 +118,24 @@ impl Simulation {
     fn send_advert(&mut self, node: usize, priority: u32) {
         let lost = self.packet_loss_one_in > 0 && self.random.one_in(self.packet_loss_one_in);
         if self.can_reach(node, 1 - node) && self.adverts_cut[node] == 0 && !lost {
-            self.schedule_on_master(1 - node, 1 + self.extra_latency, MasterEvent::AdvertReceived { priority });
+            self.schedule_on_master(
+                1 - node,
+                1 + self.extra_latency,
+                MasterEvent::AdvertReceived { priority },
+            );
         }
     }
-    /// Handles a VRRP advert: a backup restarts its timer, and an elected node gives way to a higher priority.
+    /// Handles a VRRP advert: a backup restarts its timer, and an elected node gives way to a
+    /// higher priority.
     pub fn on_advert_received(&mut self, node: usize, priority: u32) {
         let own_priority = self.vrrp_priority(node);
         match self.nodes[node].vrrp {
             VrrpState::Backup if priority == 0 => self.set_vrrp_timer(node, self.vrrp_skew(node)),
             VrrpState::Backup => self.set_vrrp_timer(node, self.master_down_interval(node)),
             // With equal priorities, the node with the higher address stays elected.
-            VrrpState::Master if priority > own_priority || (priority == own_priority && node == 0) => {
+            VrrpState::Master
+                if priority > own_priority || (priority == own_priority && node == 0) =>
+            {
                 self.set_vrrp_state(node, VrrpState::Backup, RequestedRole::Backup);
                 self.set_vrrp_timer(node, self.master_down_interval(node));
             }

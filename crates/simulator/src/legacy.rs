@@ -1,15 +1,16 @@
 //! Approximates nodes of an older release. The entry point is [`Simulation::during_upgrade`].
 //!
-//! An older master sends the witnesses no context, has no disk position, and neither asks nor answers its peer. The releases before the node
-//! program also lack part of the core's state.
+//! An older master sends the witnesses no context, has no disk position, and neither asks nor
+//! answers its peer. The releases before the node program also lack part of the core's state.
 
 use failover_core::FailoverCore;
 
 use crate::{Simulation, WITNESS_COUNT};
 
 impl Simulation {
-    /// Creates the cluster and the schedule of `seed` in the middle of an upgrade. The seed also decides which witnesses and which master
-    /// still run the older release. If that release consists of shell scripts, one master always does.
+    /// Creates the cluster and the schedule of `seed` in the middle of an upgrade. The seed also
+    /// decides which witnesses and which master still run the older release. If that release
+    /// consists of shell scripts, one master always does.
     pub fn during_upgrade(seed: u64, is_shell: bool) -> Simulation {
         let mut simulation = Simulation::new(seed);
         let choices = if is_shell { 2 } else { 3 };
@@ -20,7 +21,8 @@ impl Simulation {
         }
         simulation
     }
-    /// Creates the cluster and the schedule of `seed` with the previous release on all nodes, as the baseline for a mixed cluster.
+    /// Creates the cluster and the schedule of `seed` with the previous release on all nodes, as
+    /// the baseline for a mixed cluster.
     pub fn before_upgrade(seed: u64) -> Simulation {
         let mut simulation = Simulation::new(seed);
         simulation.is_legacy_master.fill(true);
@@ -32,8 +34,8 @@ impl Simulation {
     }
 }
 
-/// Clears the state that the older release does not have. If it consists of shell scripts, it neither records that its data are outdated
-/// nor waits until the peer has released its votes.
+/// Clears the state that the older release does not have. If it consists of shell scripts, it
+/// neither records that its data are outdated nor waits until the peer has released its votes.
 pub fn strip_to_legacy_state(core: &mut FailoverCore, is_shell: bool) {
     core.runtime.rollback_check.confirmed = true;
     if is_shell {

@@ -1,8 +1,9 @@
-//! A deterministic simulator that runs fault schedules against the failover core: two masters, their witnesses, the network between them,
-//! and operators. The entry points are [`Simulation::new`] and [`Simulation::run`].
+//! A deterministic simulator that runs fault schedules against the failover core: two masters,
+//! their witnesses, the network between them, and operators. The entry points are
+//! [`Simulation::new`] and [`Simulation::run`].
 //!
-//! A seed gives the same run on every machine. `make simulate` runs many seeds, or prints one as a timeline. This file holds the state of
-//! the simulation and its event queue.
+//! A seed gives the same run on every machine. `make simulate` runs many seeds, or prints one as a
+//! timeline. This file holds the state of the simulation and its event queue.
 #![forbid(unsafe_code)]
 
 mod action_checks;
@@ -38,8 +39,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 pub use agent::{HEALTH_LEASE_MS, WATCHDOG_TIMEOUT_MS};
 use client::SimulatedClient;
 use failover_core::{
-    CoreEvent, DiskPosition, FailoverStep, MasterReport, Millis, PeerReply, RequestContext, VoteToken, WitnessMask, WitnessRecord,
-    WitnessSet, WitnessVerb,
+    CoreEvent, DiskPosition, FailoverStep, MasterReport, Millis, PeerReply, RequestContext,
+    VoteToken, WitnessMask, WitnessRecord, WitnessSet, WitnessVerb,
 };
 use faults::{FaultTarget, InjectedFault};
 use injection::SimulatedSwitchover;
@@ -56,7 +57,8 @@ pub const WITNESS_COUNT: usize = 5;
 pub const MACHINE_COUNT: usize = MASTER_COUNT + WITNESS_COUNT;
 /// The witnesses of the usual cluster. The others are spares for a change of the set.
 pub const INITIAL_WITNESSES: WitnessMask = 0b0_0111;
-pub const MACHINE_NAMES: [&str; MACHINE_COUNT] = ["node1", "node2", "witness1", "witness2", "witness3", "witness4", "witness5"];
+pub const MACHINE_NAMES: [&str; MACHINE_COUNT] =
+    ["node1", "node2", "witness1", "witness2", "witness3", "witness4", "witness5"];
 
 /// The time that the cluster gets to start before the first fault.
 pub const WARM_UP_MS: Millis = 40_000;
@@ -159,13 +161,15 @@ pub enum SimulationEvent {
     SwitchoverPoll(SimulatedSwitchover),
     ClearStayDown(usize),
     ForceFailover(usize),
-    /// After a failover that was forced without witnesses, checks whether they have confirmed it. The other machine stays off until then.
+    /// After a failover that was forced without witnesses, checks whether they have confirmed it.
+    /// The other machine stays off until then.
     ForcedVotesPoll(usize),
     /// An operator checks whether a rollback has left the cluster without a master that can serve.
     RollbackRecoveryPoll,
     /// The operator makes this master serve the data that it has.
     ForcePrimary(usize),
-    /// Checks whether everything has stopped on a master that is shutting down, and powers it off if so.
+    /// Checks whether everything has stopped on a master that is shutting down, and powers it off
+    /// if so.
     ShutdownPoll {
         node: usize,
         boot: u32,
@@ -184,7 +188,8 @@ pub enum SimulationEvent {
     },
 }
 
-/// An event in the queue. Events are ordered by their time, and then by the order in which they were scheduled.
+/// An event in the queue. Events are ordered by their time, and then by the order in which they
+/// were scheduled.
 struct QueuedEvent {
     at: Millis,
     serial: u64,
@@ -216,7 +221,8 @@ pub struct ScheduledFault {
     pub duration: Millis,
 }
 
-/// One run of the simulator: the cluster, its fault schedule, the event queue and the violations found.
+/// One run of the simulator: the cluster, its fault schedule, the event queue and the violations
+/// found.
 #[derive(Default)]
 pub struct Simulation {
     pub random: SeededRng,
@@ -227,7 +233,8 @@ pub struct Simulation {
     pub witnesses: [SimulatedWitness; WITNESS_COUNT],
     pub witness_set: WitnessSet,
 
-    /// For each ordered pair of machines, how many faults currently cut the link from the first to the second.
+    /// For each ordered pair of machines, how many faults currently cut the link from the first to
+    /// the second.
     pub link_cuts: [[u8; MACHINE_COUNT]; MACHINE_COUNT],
     pub adverts_cut: [u8; MASTER_COUNT],
     /// For each master, how many faults currently keep it powered off.
@@ -251,17 +258,22 @@ pub struct Simulation {
     pub fault_count: u32,
     /// When a fault last began or ended.
     pub last_fault_change_at: Millis,
-    /// When a fault that affects more than keepalived last began or ended, or until when a slow witness is writing.
+    /// When a fault that affects more than keepalived last began or ended, or until when a slow
+    /// witness is writing.
     pub last_disturbed_at: Millis,
     /// Whether any fault so far can justify a move of the service.
     pub has_failover_cause: bool,
-    /// Whether the service may move: there is a cause, and it is not a single fault that the active master must tolerate.
+    /// Whether the service may move: there is a cause, and it is not a single fault that the active
+    /// master must tolerate.
     pub may_move: bool,
-    /// Whether the active master has lost the votes because it missed its head start, and no master has served since.
+    /// Whether the active master has lost the votes because it missed its head start, and no master
+    /// has served since.
     pub may_move_once: bool,
-    /// The master that has to keep serving because its switchover is not committed yet, and the fault count when that began.
+    /// The master that has to keep serving because its switchover is not committed yet, and the
+    /// fault count when that began.
     pub must_serve_until_commit: Option<(usize, u32)>,
-    /// The master that has to stay unhealthy until its interrupted switchover has expired, and the fault count when that began.
+    /// The master that has to stay unhealthy until its interrupted switchover has expired, and the
+    /// fault count when that began.
     pub must_yield: Option<(usize, u32)>,
     /// When the last scheduled fault ends.
     last_fault_ends_at: Millis,
@@ -295,7 +307,8 @@ pub struct Simulation {
     recent_lines: Vec<((String, String), Millis)>,
 }
 
-/// `log_timeline!(simulation, source, "format", ...)` adds a line to the timeline, if one is being collected.
+/// `log_timeline!(simulation, source, "format", ...)` adds a line to the timeline, if one is being
+/// collected.
 #[macro_export]
 macro_rules! log_timeline {
     ($world:expr, $who:expr, $($text:tt)*) => {
@@ -311,7 +324,8 @@ impl Simulation {
     pub fn new(seed: u64) -> Simulation {
         Simulation::from_seed(seed, combinations::pick_combination)
     }
-    /// Like [`Self::new`], but the schedule stays the same when combinations of faults are appended. Regression tests need that.
+    /// Like [`Self::new`], but the schedule stays the same when combinations of faults are
+    /// appended. Regression tests need that.
     pub fn with_stable_schedule(seed: u64) -> Simulation {
         Simulation::from_seed(seed, combinations::pick_first_choice)
     }
@@ -322,14 +336,26 @@ impl Simulation {
         simulation.generate_schedule(pick_combination);
         simulation
     }
-    /// Creates a cluster with the given witnesses and faults. Everything else that is random is drawn from `random`.
-    pub fn with_schedule(mut random: SeededRng, witnesses: WitnessMask, schedule: Vec<ScheduledFault>) -> Simulation {
+    /// Creates a cluster with the given witnesses and faults. Everything else that is random is
+    /// drawn from `random`.
+    pub fn with_schedule(
+        mut random: SeededRng,
+        witnesses: WitnessMask,
+        schedule: Vec<ScheduledFault>,
+    ) -> Simulation {
         let (shortest, longest) = random.pick_weighted(probabilities::METADATA_LOAD_TIME_WEIGHTS);
         let metadata_load_time = random.range(shortest, longest);
         let drbd_9 = random.one_in(probabilities::DRBD_9_ONE_IN);
         let witness_set = WitnessSet { current: witnesses, ..WitnessSet::default() };
         let warm_standby = WarmStandbyModel::new(random.0);
-        let mut simulation = Simulation { random, metadata_load_time, warm_standby, drbd_9, witness_set, ..Simulation::default() };
+        let mut simulation = Simulation {
+            random,
+            metadata_load_time,
+            warm_standby,
+            drbd_9,
+            witness_set,
+            ..Simulation::default()
+        };
         for witness in &mut simulation.witnesses {
             witness.disk.record = Some(WitnessRecord::UNUSED);
         }
@@ -344,21 +370,27 @@ impl Simulation {
         simulation
     }
 
-    /// Schedules up to four random faults, or one of the prepared combinations. In half of the runs a final power loss of the active master
-    /// follows.
+    /// Schedules up to four random faults, or one of the prepared combinations. In half of the runs
+    /// a final power loss of the active master follows.
     fn generate_schedule(&mut self, pick_combination: combinations::CombinationPicker) {
         let mut at = WARM_UP_MS + self.metadata_load_time + self.random.below(10_000);
         let mut count = self.random.pick_weighted(probabilities::FAULT_COUNT_WEIGHTS);
         if self.random.one_in(probabilities::COMBINATION_ONE_IN) {
             let millis = |seconds: f64| (seconds * 1000.0) as Millis;
             for (after, fault, duration) in pick_combination(&mut self.random) {
-                self.add_fault(ScheduledFault { at: at + millis(after), fault, duration: millis(duration) });
+                self.add_fault(ScheduledFault {
+                    at: at + millis(after),
+                    fault,
+                    duration: millis(duration),
+                });
             }
             count = 0;
         }
         for _ in 0..count {
             let (fault, duration) = InjectedFault::random(&mut self.random);
-            if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) = fault {
+            if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) =
+                fault
+            {
                 at = at.max(WARM_UP_MS + self.metadata_load_time + ago);
             }
             self.add_fault(ScheduledFault { at, fault, duration });
@@ -376,30 +408,45 @@ impl Simulation {
         }
         self.runs_to_end = self.random.one_in(probabilities::RUN_TO_END_ONE_IN);
     }
-    /// Schedules the beginning and the end of a fault, and extends the run so that the cluster can recover from it.
+    /// Schedules the beginning and the end of a fault, and extends the run so that the cluster can
+    /// recover from it.
     pub fn add_fault(&mut self, scheduled: ScheduledFault) {
         let index = self.schedule.len();
-        if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) = scheduled.fault {
-            self.schedule_at(scheduled.at.saturating_sub(ago), SimulationEvent::TakeSnapshot(index));
+        if let InjectedFault::RolledBack(_, ago, _) | InjectedFault::WitnessRolledBack(_, ago) =
+            scheduled.fault
+        {
+            self.schedule_at(
+                scheduled.at.saturating_sub(ago),
+                SimulationEvent::TakeSnapshot(index),
+            );
         }
         self.schedule_at(scheduled.at, SimulationEvent::FaultBegins(index));
         self.schedule_at(scheduled.at + scheduled.duration, SimulationEvent::FaultEnds(index));
         self.last_fault_ends_at = self.last_fault_ends_at.max(scheduled.at + scheduled.duration);
-        // A node that has failed often stays unhealthy for minutes, and mfsmaster may have to load twice.
-        self.ends_at = self.ends_at.max(self.last_fault_ends_at + 600_000 + 3 * self.metadata_load_time);
+        // A node that has failed often stays unhealthy for minutes, and mfsmaster may have to load
+        // twice.
+        self.ends_at =
+            self.ends_at.max(self.last_fault_ends_at + 600_000 + 3 * self.metadata_load_time);
         self.schedule.push(scheduled);
     }
 
-    /// Processes events until the cluster has recovered from all faults or the time is over, and then checks its final state. The
-    /// violations are collected in [`Self::outcome`].
+    /// Processes events until the cluster has recovered from all faults or the time is over, and
+    /// then checks its final state. The violations are collected in [`Self::outcome`].
     pub fn run(&mut self) {
-        log_timeline!(self, "cluster", "{} witnesses, DRBD {}", self.witness_set.current.count_ones(), if self.drbd_9 { 9 } else { 8 });
+        log_timeline!(
+            self,
+            "cluster",
+            "{} witnesses, DRBD {}",
+            self.witness_set.current.count_ones(),
+            if self.drbd_9 { 9 } else { 8 }
+        );
         while let Some(Reverse(QueuedEvent { at, event, .. })) = self.queue.pop() {
             if at > self.ends_at {
                 break;
             }
             if self.serial > MAX_EVENTS {
-                return self.record_violation(ViolationKind::ExcessiveActivity, "the run does not end");
+                return self
+                    .record_violation(ViolationKind::ExcessiveActivity, "the run does not end");
             }
             self.now = at;
             self.dispatch_event(*event);
@@ -414,7 +461,8 @@ impl Simulation {
         self.check_final_state();
     }
 
-    /// Runs like [`Self::run`], but records a panic as a violation, so that its seed and its timeline can be reported.
+    /// Runs like [`Self::run`], but records a panic as a violation, so that its seed and its
+    /// timeline can be reported.
     pub fn run_catching_panic(&mut self) {
         if catch_unwind(AssertUnwindSafe(|| self.run())).is_err() {
             self.record_violation(ViolationKind::Panic, "the run has panicked");
@@ -440,18 +488,25 @@ impl Simulation {
         let minutes = self.now / 60_000;
         let seconds = self.now % 60_000;
         // Something that is retried continually is listed only once.
-        let previous = self.recent_lines.iter_mut().find(|(known, _)| known.0 == source && known.1 == text);
-        let is_repeat = previous.is_some_and(|(_, at)| std::mem::replace(at, self.now) + 5_000 > self.now);
+        let previous =
+            self.recent_lines.iter_mut().find(|(known, _)| known.0 == source && known.1 == text);
+        let is_repeat =
+            previous.is_some_and(|(_, at)| std::mem::replace(at, self.now) + 5_000 > self.now);
         if is_repeat {
             return;
         }
         self.recent_lines.push(((source.to_owned(), text.to_owned()), self.now));
         if let Some(lines) = &mut self.timeline {
-            lines.push(format!("{minutes:>3}:{:02}.{:03}  {source:<8}  {text}", seconds / 1_000, seconds % 1_000));
+            lines.push(format!(
+                "{minutes:>3}:{:02}.{:03}  {source:<8}  {text}",
+                seconds / 1_000,
+                seconds % 1_000
+            ));
         }
     }
 
-    /// Calls the handler of `event`. An event for a suspended master is deferred, and one for an earlier boot is dropped.
+    /// Calls the handler of `event`. An event for a suspended master is deferred, and one for an
+    /// earlier boot is dropped.
     fn dispatch_event(&mut self, event: SimulationEvent) {
         match event {
             SimulationEvent::OnMaster(node, boot, master_event) => {
@@ -465,11 +520,21 @@ impl Simulation {
                 }
             }
             SimulationEvent::PowerOn(node, boot) => self.power_on(node, boot),
-            SimulationEvent::WitnessRequestArrives { from, boot, request } => self.handle_witness_request(from, boot, request),
-            SimulationEvent::VoteWritten { from, boot, witness_boot, request } => self.on_vote_written(from, boot, witness_boot, request),
-            SimulationEvent::ReplicatedWriteArrives { from, session, record } => self.deliver_replicated_write(from, session, record),
-            SimulationEvent::ResyncTargetDone { source, session } => self.finish_resync_on_target(source, session),
-            SimulationEvent::ResyncSourceDone { source, session } => self.finish_resync_on_source(source, session),
+            SimulationEvent::WitnessRequestArrives { from, boot, request } => {
+                self.handle_witness_request(from, boot, request)
+            }
+            SimulationEvent::VoteWritten { from, boot, witness_boot, request } => {
+                self.on_vote_written(from, boot, witness_boot, request)
+            }
+            SimulationEvent::ReplicatedWriteArrives { from, session, record } => {
+                self.deliver_replicated_write(from, session, record)
+            }
+            SimulationEvent::ResyncTargetDone { source, session } => {
+                self.finish_resync_on_target(source, session)
+            }
+            SimulationEvent::ResyncSourceDone { source, session } => {
+                self.finish_resync_on_source(source, session)
+            }
             SimulationEvent::ClientWrites => self.issue_client_writes(),
             SimulationEvent::TakeSnapshot(index) => self.take_snapshot(index),
             SimulationEvent::FaultBegins(index) => self.begin_fault(index),
@@ -484,10 +549,15 @@ impl Simulation {
                 self.finish_clean_shutdown(node, boot, deadline, awaits_checkpoint)
             }
             SimulationEvent::FinishWitnessChange => self.finish_witness_change(),
-            SimulationEvent::WitnessSetArrives(node, witness_set) => self.apply_witness_set(node, witness_set),
-            SimulationEvent::ServiceDeadline { node: expected_master, set_at, fault_count, kind } => {
-                self.check_service_deadline(expected_master, set_at, fault_count, kind)
+            SimulationEvent::WitnessSetArrives(node, witness_set) => {
+                self.apply_witness_set(node, witness_set)
             }
+            SimulationEvent::ServiceDeadline {
+                node: expected_master,
+                set_at,
+                fault_count,
+                kind,
+            } => self.check_service_deadline(expected_master, set_at, fault_count, kind),
         }
     }
 
@@ -509,14 +579,24 @@ impl Simulation {
             MasterEvent::VrrpTimer(timer_generation) => self.on_vrrp_timer(node, timer_generation),
             MasterEvent::AdvertReceived { priority } => self.on_advert_received(node, priority),
             MasterEvent::ForCore(core_event) => self.send_to_core(node, core_event),
-            MasterEvent::ForAgent(agent, core_event) if agent == self.nodes[node].agent_start_number => self.send_to_core(node, core_event),
+            MasterEvent::ForAgent(agent, core_event)
+                if agent == self.nodes[node].agent_start_number =>
+            {
+                self.send_to_core(node, core_event)
+            }
             MasterEvent::ForAgent(..) => {}
-            MasterEvent::PeerAsks(query, report, journal_end) => self.answer_peer(node, query, report, journal_end),
+            MasterEvent::PeerAsks(query, report, journal_end) => {
+                self.answer_peer(node, query, report, journal_end)
+            }
             MasterEvent::PeerAnswers(query, reply) => self.on_peer_answered(node, query, reply),
             MasterEvent::ConnectToWitness(request) => self.connect_to_witness(node, request),
             MasterEvent::SendToWitness(request) => self.send_witness_request(node, request),
-            MasterEvent::StepEnds { step, generation, waited } => self.finish_step(node, step, generation, waited),
-            MasterEvent::PeerAcknowledged { session, record } => self.on_peer_acknowledged(node, session, record),
+            MasterEvent::StepEnds { step, generation, waited } => {
+                self.finish_step(node, step, generation, waited)
+            }
+            MasterEvent::PeerAcknowledged { session, record } => {
+                self.on_peer_acknowledged(node, session, record)
+            }
             MasterEvent::StatePersisted(agent) => self.on_state_persisted(node, agent),
             MasterEvent::AgentStarts => self.start_agent(node),
         }

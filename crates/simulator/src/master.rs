@@ -1,9 +1,10 @@
-//! One simulated master: what its failover core observes, and how the core's actions take effect. The entry point is
-//! [`Simulation::send_to_core`].
+//! One simulated master: what its failover core observes, and how the core's actions take effect.
+//! The entry point is [`Simulation::send_to_core`].
 
 use failover_core::{
-    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
-    Notification, ObservationMasks, PersistentState, RebootCause, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
+    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep,
+    LocalDataState, Millis, NodeObservation, Notification, ObservationMasks, PersistentState,
+    RebootCause, RequestedRole, StandAloneCause, WitnessReply, WitnessSet,
 };
 
 use crate::action_checks::ActionHistory;
@@ -20,7 +21,9 @@ use crate::rate_checks::ActionRates;
 use crate::records::RecordSet;
 use crate::violations::ViolationKind;
 use crate::warm_standby::{MasterRun, SimulatedWarmProcess};
-use crate::{MACHINE_NAMES, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};
+use crate::{
+    MACHINE_NAMES, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline,
+};
 
 /// A client's write that has not been acknowledged yet.
 pub struct PendingWrite {
@@ -58,7 +61,8 @@ pub struct SimulatedMaster {
     pub agent_running: bool,
     /// How many faults currently keep the HA agent stopped.
     pub agent_blockers: u8,
-    /// The uptime since which the HA agent has been frozen. Its events wait in `frozen_events` meanwhile.
+    /// The uptime since which the HA agent has been frozen. Its events wait in `frozen_events`
+    /// meanwhile.
     pub agent_frozen_since: Option<Millis>,
     pub frozen_events: Vec<CoreEvent>,
     /// The witnesses that the running HA agent has read from its settings.
@@ -70,10 +74,12 @@ pub struct SimulatedMaster {
     /// The state that is being written to the system disk.
     pub state_write: Option<PersistentState>,
     pub is_state_write_due: bool,
-    /// How many faults currently slow the system disk down, and how many make a state file unreadable.
+    /// How many faults currently slow the system disk down, and how many make a state file
+    /// unreadable.
     pub system_disk_slowdowns: u8,
     pub unreadable_files: u8,
-    /// How many faults currently make the checkpoint unreadable. The HA agent reads it only when it starts.
+    /// How many faults currently make the checkpoint unreadable. The HA agent reads it only when it
+    /// starts.
     pub checkpoint_faults: u8,
 
     // DRBD.
@@ -93,7 +99,8 @@ pub struct SimulatedMaster {
     pub peer_last_heard_at: Millis,
     /// When DRBD last declared the peer lost.
     pub connection_lost_at: Millis,
-    /// Whether DRBD sent its last fence request so late that the standby's claim could reach the witnesses first.
+    /// Whether DRBD sent its last fence request so late that the standby's claim could reach the
+    /// witnesses first.
     pub has_missed_head_start: bool,
     /// Whether DRBD holds back all writes.
     pub io_frozen: bool,
@@ -106,7 +113,8 @@ pub struct SimulatedMaster {
     /// Whether `drbdadm primary` is waiting for that answer too.
     pub promoting: bool,
     pub drbd_polling: bool,
-    /// How often the HA agent has made DRBD reconnect since it saw DRBD waiting for the peer. `None` if it has not seen that.
+    /// How often the HA agent has made DRBD reconnect since it saw DRBD waiting for the peer.
+    /// `None` if it has not seen that.
     pub reconnect_attempts: Option<u32>,
     /// Whether the backing disk has stopped answering.
     pub disk_hangs: bool,
@@ -129,7 +137,8 @@ pub struct SimulatedMaster {
     pub pending_write: Option<PendingWrite>,
     pub run: MasterRun,
     pub warm_process: Option<SimulatedWarmProcess>,
-    /// The acknowledged records that its data lacked when mfsmaster loaded them. Cleared when the first client is served.
+    /// The acknowledged records that its data lacked when mfsmaster loaded them. Cleared when the
+    /// first client is served.
     pub missing_at_load: Option<RecordSet>,
     /// Counts the steps that were started, because only the newest one takes effect.
     step_generation: u32,
@@ -151,7 +160,11 @@ impl SimulatedMaster {
     /// Creates a master that is powered off and has a blank disk.
     pub fn new(witness_set: WitnessSet) -> SimulatedMaster {
         let system_disk = SystemDisk { witness_set, ..SystemDisk::default() };
-        SimulatedMaster { system_disk, backing_disk: SimulatedDisk::blank(), ..SimulatedMaster::default() }
+        SimulatedMaster {
+            system_disk,
+            backing_disk: SimulatedDisk::blank(),
+            ..SimulatedMaster::default()
+        }
     }
     /// Returns whether the HA agent lacks the content of a state file.
     pub fn has_unreadable_state(&self) -> bool {
@@ -168,8 +181,8 @@ impl Simulation {
     pub fn uptime(&self, node: usize) -> Millis {
         self.now.saturating_sub(self.nodes[node].booted_at)
     }
-    /// Passes an event to a master's failover core, and checks and executes the resulting actions. While the HA agent is down the event is
-    /// lost, except for keepalived's latest request.
+    /// Passes an event to a master's failover core, and checks and executes the resulting actions.
+    /// While the HA agent is down the event is lost, except for keepalived's latest request.
     pub fn send_to_core(&mut self, node: usize, event: CoreEvent) {
         if !self.nodes[node].agent_running {
             // keepalived's latest request is read when the agent starts.
@@ -182,8 +195,11 @@ impl Simulation {
         if master.agent_frozen_since.is_some() {
             return master.frozen_events.extend((event != CoreEvent::Tick).then_some(event));
         }
-        // DRBD's handler has one request at a time, which an agent that has just started may find twice.
-        if event == CoreEvent::FenceRequested && (!master.fence_pending || master.history.pending_fence.is_some()) {
+        // DRBD's handler has one request at a time, which an agent that has just started may find
+        // twice.
+        if event == CoreEvent::FenceRequested
+            && (!master.fence_pending || master.history.pending_fence.is_some())
+        {
             return;
         }
         master.core.state_unreadable = master.has_unreadable_state();
@@ -207,7 +223,12 @@ impl Simulation {
         }
         let mut actions = Vec::new();
         self.nodes[node].core.handle_event(now, &observed, event, &mut actions);
-        if let Some(token) = self.nodes[node].core.persistent.held_votes.filter(|_| call.persistent.held_votes.is_none()) {
+        if let Some(token) = self.nodes[node]
+            .core
+            .persistent
+            .held_votes
+            .filter(|_| call.persistent.held_votes.is_none())
+        {
             self.check_recorded_votes(node, event, token);
         }
         self.check_decisions(node, &call, &actions);
@@ -228,7 +249,10 @@ impl Simulation {
         let mut observed = self.observe(node);
 
         let master = &mut self.nodes[node];
-        if matches!(event, CoreEvent::Notified(Notification::MasterExited | Notification::MasterStopped)) {
+        if matches!(
+            event,
+            CoreEvent::Notified(Notification::MasterExited | Notification::MasterStopped)
+        ) {
             master.masks.mark_master_exit_reported();
         }
         master.masks.apply(now, &master.core, &mut observed, || true);
@@ -252,14 +276,23 @@ impl Simulation {
             master_running: master.master_running,
             master_listening: master.master_listening,
             master_unresponsive_for: master.hangs_since.map_or(0, |since| self.now - since),
-            master_hung: master.master_sleeps && master.hangs_since.is_some_and(|since| self.now > since + 2_000),
+            master_hung: master.master_sleeps
+                && master.hangs_since.is_some_and(|since| self.now > since + 2_000),
         }
     }
 
     /// Applies one action of a master's core to the simulation.
     fn execute_action(&mut self, node: usize, action: CoreAction) {
         match action {
-            CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } => {
+            CoreAction::QueryWitness {
+                query_id,
+                witness,
+                verb,
+                token,
+                context,
+                not_before,
+                timeout,
+            } => {
                 let delay = not_before.saturating_sub(self.uptime(node));
                 let context = (!self.is_legacy_master[node]).then_some(context);
                 let agent = self.nodes[node].agent_start_number;
@@ -281,34 +314,52 @@ impl Simulation {
                 self.schedule_on_master(
                     node,
                     delay + timeout,
-                    MasterEvent::ForAgent(agent, CoreEvent::WitnessReplied { query_id, witness, reply: WitnessReply::Silent }),
+                    MasterEvent::ForAgent(
+                        agent,
+                        CoreEvent::WitnessReplied {
+                            query_id,
+                            witness,
+                            reply: WitnessReply::Silent,
+                        },
+                    ),
                 );
             }
             CoreAction::AnswerFence(may_continue) => self.on_fence_answered(node, may_continue),
             CoreAction::RunStep(step) => self.start_step(node, step),
             CoreAction::SelfFence(cause) => {
                 log_timeline!(self, MACHINE_NAMES[node], "reboots itself: {}", cause.message());
-                self.may_move_once |= cause == RebootCause::PeerHoldsVotes && self.nodes[node].has_missed_head_start;
+                self.may_move_once |=
+                    cause == RebootCause::PeerHoldsVotes && self.nodes[node].has_missed_head_start;
                 self.expect_peer_to_serve(node, self.active_faults);
                 self.power_off(node);
                 let boot = self.nodes[node].boot_count;
                 self.schedule_at(self.now + 1, SimulationEvent::PowerOn(node, boot));
             }
             CoreAction::SetHealthy(healthy) => {
-                log_timeline!(self, MACHINE_NAMES[node], "{}", if healthy { "healthy" } else { "not healthy" });
+                log_timeline!(
+                    self,
+                    MACHINE_NAMES[node],
+                    "{}",
+                    if healthy { "healthy" } else { "not healthy" }
+                );
                 self.nodes[node].healthy = healthy;
                 self.apply_health_check(node);
             }
             CoreAction::SetServing(serving) => self.nodes[node].serving = serving,
             CoreAction::PersistState => self.start_state_write(node),
-            CoreAction::QueryPeer { report, compares_journals, timeout } => self.query_peer(node, report, compares_journals, timeout),
+            CoreAction::QueryPeer { report, compares_journals, timeout } => {
+                self.query_peer(node, report, compares_journals, timeout)
+            }
             CoreAction::ReadDiskPosition => self.start_disk_read(node),
             CoreAction::ReadStandAloneCause => self.start_standalone_cause_read(node),
-            CoreAction::Report(event) => log_timeline!(self, MACHINE_NAMES[node], "{}", event.message()),
+            CoreAction::Report(event) => {
+                log_timeline!(self, MACHINE_NAMES[node], "{}", event.message())
+            }
         }
     }
 
-    /// Starts a step on a master. The steps of a promotion or demotion end after a simulated duration; most others take effect at once.
+    /// Starts a step on a master. The steps of a promotion or demotion end after a simulated
+    /// duration; most others take effect at once.
     fn start_step(&mut self, node: usize, step: FailoverStep) {
         match step {
             FailoverStep::ReconnectDrbd => {
@@ -351,32 +402,49 @@ impl Simulation {
             _ => {}
         }
         // The virtual IP is added and removed concurrently with any other step.
-        self.nodes[node].step_generation += u32::from(!matches!(step, FailoverStep::AddVip | FailoverStep::RemoveVip));
+        self.nodes[node].step_generation +=
+            u32::from(!matches!(step, FailoverStep::AddVip | FailoverStep::RemoveVip));
         let generation = self.nodes[node].step_generation;
         log_timeline!(self, MACHINE_NAMES[node], "{}", describe_step(step));
         let duration = match step {
             FailoverStep::StartMaster => {
                 // A new agent waits for the mfsmaster that its predecessor has started.
                 let master = &mut self.nodes[node];
-                if !std::mem::replace(&mut master.master_running, true) || master.load_ends_at <= self.now {
-                    self.nodes[node].load_ends_at = self.now + master.extra_start_time + self.begin_master_start(node);
+                if !std::mem::replace(&mut master.master_running, true)
+                    || master.load_ends_at <= self.now
+                {
+                    self.nodes[node].load_ends_at =
+                        self.now + master.extra_start_time + self.begin_master_start(node);
                 }
                 self.nodes[node].load_ends_at - self.now
             }
             FailoverStep::StopMaster => {
                 self.nodes[node].master_listening = false;
-                let save_time =
-                    if self.nodes[node].has_long_save { probabilities::LONG_SAVE_TIME } else { (self.metadata_load_time / 4).min(45_000) };
+                let save_time = if self.nodes[node].has_long_save {
+                    probabilities::LONG_SAVE_TIME
+                } else {
+                    (self.metadata_load_time / 4).min(45_000)
+                };
                 self.random_duration(probabilities::MASTER_STOP_TIME) + save_time
             }
             _ => self.random_duration(probabilities::STEP_TIME),
         };
-        self.schedule_on_master(node, duration, MasterEvent::StepEnds { step, generation, waited: 0 });
+        self.schedule_on_master(
+            node,
+            duration,
+            MasterEvent::StepEnds { step, generation, waited: 0 },
+        );
     }
 
-    /// Applies the effect of a step and reports its result to the core, unless a newer step has replaced it. `waited` is how long it has
-    /// been blocked on the volume so far.
-    pub fn finish_step(&mut self, node: usize, step: FailoverStep, generation: u32, waited: Millis) {
+    /// Applies the effect of a step and reports its result to the core, unless a newer step has
+    /// replaced it. `waited` is how long it has been blocked on the volume so far.
+    pub fn finish_step(
+        &mut self,
+        node: usize,
+        step: FailoverStep,
+        generation: u32,
+        waited: Millis,
+    ) {
         let master = &mut self.nodes[node];
         if master.step_generation != generation && step != FailoverStep::RemoveVip {
             return;
@@ -384,11 +452,18 @@ impl Simulation {
         // Whatever touches the volume waits while DRBD holds back writes or the disk hangs.
         if (master.io_frozen || master.disk_hangs)
             && master.mounted
-            && matches!(step, FailoverStep::StartMaster | FailoverStep::StopMaster | FailoverStep::UnmountVolume)
+            && matches!(
+                step,
+                FailoverStep::StartMaster | FailoverStep::StopMaster | FailoverStep::UnmountVolume
+            )
         {
             // A process that waits for a hanging disk survives being killed.
             if waited < if master.disk_hangs { 12_000 } else { 55_000 } {
-                return self.schedule_on_master(node, 500, MasterEvent::StepEnds { step, generation, waited: waited + 500 });
+                return self.schedule_on_master(
+                    node,
+                    500,
+                    MasterEvent::StepEnds { step, generation, waited: waited + 500 },
+                );
             }
             return self.send_to_core(node, CoreEvent::StepFinished { step, succeeded: false });
         }
@@ -402,19 +477,22 @@ impl Simulation {
                 true
             }
             FailoverStep::MountVolume => {
-                master.mounted = master.role == DrbdRole::Primary && (master.disk != DrbdDiskState::Diskless || master.session != 0);
+                master.mounted = master.role == DrbdRole::Primary
+                    && (master.disk != DrbdDiskState::Diskless || master.session != 0);
                 master.writable = master.mounted;
                 master.mounted
             }
             FailoverStep::StartMaster => {
                 // mfsmaster may have been killed while it was loading.
-                let started = master.writable && master.master_running && master.start_blockers == 0;
+                let started =
+                    master.writable && master.master_running && master.start_blockers == 0;
                 master.master_listening = started;
                 master.master_running = started;
                 master.hangs_since = None;
                 master.master_sleeps = false;
                 self.nodes[node].missing_at_load = Some(self.records_missing_from_volume(node));
-                self.nodes[node].run = MasterRun { started_at: self.now, records: self.volume_records(node).to_vec() };
+                self.nodes[node].run =
+                    MasterRun { started_at: self.now, records: self.volume_records(node).to_vec() };
                 started
             }
             FailoverStep::StopMaster => {
@@ -446,7 +524,11 @@ impl Simulation {
     pub fn kill_mfsmaster(&mut self, node: usize) {
         if self.nodes[node].master_running {
             let delay = self.random_duration(probabilities::EXIT_REPORT_TIME);
-            self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::Notified(Notification::MasterExited)));
+            self.schedule_on_master(
+                node,
+                delay,
+                MasterEvent::ForCore(CoreEvent::Notified(Notification::MasterExited)),
+            );
         }
         self.end_mfsmaster(node);
     }
@@ -462,8 +544,8 @@ impl Simulation {
 
     // ---- power ----
 
-    /// Boots a master with the content of its disks, and schedules the start of its services. Does nothing if it is running, is without
-    /// power, or has booted again since `boot`.
+    /// Boots a master with the content of its disks, and schedules the start of its services. Does
+    /// nothing if it is running, is without power, or has booted again since `boot`.
     pub fn power_on(&mut self, node: usize, boot: u32) {
         let master = &self.nodes[node];
         if master.powered_on || master.boot_count != boot || self.power_cuts[node] > 0 {
@@ -471,7 +553,11 @@ impl Simulation {
         }
         log_timeline!(self, MACHINE_NAMES[node], "boots");
         // The first boot is the installation of the cluster, and takes almost no time.
-        let wait = if boot == 0 { 500 * node as Millis } else { self.random_duration(probabilities::BOOT_TIME) };
+        let wait = if boot == 0 {
+            500 * node as Millis
+        } else {
+            self.random_duration(probabilities::BOOT_TIME)
+        };
         let previous = std::mem::take(&mut self.nodes[node]);
         self.nodes[node] = SimulatedMaster {
             powered_on: true,
@@ -496,10 +582,16 @@ impl Simulation {
     pub fn power_off(&mut self, node: usize) {
         self.save_drbd_metadata(node);
         let master = &mut self.nodes[node];
-        // The agent has not been able to record the failure of the disk, because it was not working or its system disk was slow.
-        let has_not_noticed = !master.is_agent_working() && master.core.runtime.data_state != LocalDataState::Diskless;
-        let has_not_saved = master.state_write.is_some() && master.system_disk.state != master.core.persistent;
-        if master.drbd_up && master.disk == DrbdDiskState::Diskless && (has_not_noticed || has_not_saved) {
+        // The agent has not been able to record the failure of the disk, because it was not working
+        // or its system disk was slow.
+        let has_not_noticed = !master.is_agent_working()
+            && master.core.runtime.data_state != LocalDataState::Diskless;
+        let has_not_saved =
+            master.state_write.is_some() && master.system_disk.state != master.core.persistent;
+        if master.drbd_up
+            && master.disk == DrbdDiskState::Diskless
+            && (has_not_noticed || has_not_saved)
+        {
             self.record_disk_failure(node);
             self.record_contact_loss(node);
         }
@@ -518,42 +610,67 @@ impl Simulation {
         self.start_drbd_polling();
     }
 
-    /// Schedules a check that the peer of the lost master `node` serves within a minute plus the loading time. This applies only if both
-    /// were healthy and nothing else is wrong.
+    /// Schedules a check that the peer of the lost master `node` serves within a minute plus the
+    /// loading time. This applies only if both were healthy and nothing else is wrong.
     pub fn expect_peer_to_serve(&mut self, node: usize, other_faults: u32) {
         let other = 1 - node;
         let served = self.accepts_writes(node) || self.accepts_writes(other);
-        // Without witnesses, and until the first ones have been added, only the active master continues alone.
-        let may_continue =
-            self.witness_lists().all(|list| if list == 0 { self.accepts_writes(other) } else { self.can_majority_of_list_vote(list) });
-        if self.is_green(node) && self.is_green(other) && served && other_faults == 0 && may_continue {
-            let kind = if self.accepts_writes(node) { ViolationKind::StandbyDidNotTakeOver } else { ViolationKind::ActiveStopped };
+        // Without witnesses, and until the first ones have been added, only the active master
+        // continues alone.
+        let may_continue = self.witness_lists().all(|list| {
+            if list == 0 {
+                self.accepts_writes(other)
+            } else {
+                self.can_majority_of_list_vote(list)
+            }
+        });
+        if self.is_green(node)
+            && self.is_green(other)
+            && served
+            && other_faults == 0
+            && may_continue
+        {
+            let kind = if self.accepts_writes(node) {
+                ViolationKind::StandbyDidNotTakeOver
+            } else {
+                ViolationKind::ActiveStopped
+            };
             log_timeline!(self, MACHINE_NAMES[node], "is lost while both were green");
             self.schedule_at(
                 self.now + 60_000 + self.metadata_load_time,
-                SimulationEvent::ServiceDeadline { node: other, set_at: self.now, fault_count: self.fault_count, kind },
+                SimulationEvent::ServiceDeadline {
+                    node: other,
+                    set_at: self.now,
+                    fault_count: self.fault_count,
+                    kind,
+                },
             );
         }
     }
-    /// Returns whether a hold or a requested restart of mfsmaster pauses failover on a master, according to its state files.
+    /// Returns whether a hold or a requested restart of mfsmaster pauses failover on a master,
+    /// according to its state files.
     pub fn is_paused(&self, node: usize) -> bool {
         let runtime = &self.nodes[node].core.runtime;
         self.uptime(node) < runtime.hold_until.max(runtime.restarting_until)
     }
-    /// Returns whether a master is cut off: it has neither its peer nor recorded votes, although it would need one of them to serve.
+    /// Returns whether a master is cut off: it has neither its peer nor recorded votes, although it
+    /// would need one of them to serve.
     pub fn is_cut_off(&self, node: usize) -> bool {
         let master = &self.nodes[node];
-        let is_peer_stale = matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
-        let needs_votes = !matches!(master.link, DrbdLinkState::Connected | DrbdLinkState::Syncing) && !is_peer_stale;
+        let is_peer_stale =
+            matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
+        let needs_votes = !matches!(master.link, DrbdLinkState::Connected | DrbdLinkState::Syncing)
+            && !is_peer_stale;
         needs_votes && self.lacks_votes(node)
     }
-    /// Returns whether a master has witnesses and has not recorded their votes. [`Self::check_recorded_votes`] verifies that record.
+    /// Returns whether a master has witnesses and has not recorded their votes.
+    /// [`Self::check_recorded_votes`] verifies that record.
     pub fn lacks_votes(&self, node: usize) -> bool {
         let master = &self.nodes[node];
         master.agent_witness_set.members() != 0 && master.core.persistent.held_votes.is_none()
     }
-    /// Returns whether `mfsctl status` would show a master as green: running, healthy, in sync, not on hold, and in the keepalived state
-    /// that matches its role.
+    /// Returns whether `mfsctl status` would show a master as green: running, healthy, in sync, not
+    /// on hold, and in the keepalived state that matches its role.
     pub fn is_green(&self, node: usize) -> bool {
         let master = &self.nodes[node];
         let (expected_vrrp, requested_role) = if master.role == DrbdRole::Primary {
@@ -563,8 +680,12 @@ impl Simulation {
         };
         let runtime = &master.core.runtime;
         // `mfsctl status` warns of a pause.
-        let is_operational = master.powered_on && !master.suspended && runtime.healthy && self.uptime(node) >= runtime.hold_until;
-        let has_current_settings = master.agent_witness_set.epoch == self.witness_set.epoch || self.rollback_counts[node] == 0;
+        let is_operational = master.powered_on
+            && !master.suspended
+            && runtime.healthy
+            && self.uptime(node) >= runtime.hold_until;
+        let has_current_settings = master.agent_witness_set.epoch == self.witness_set.epoch
+            || self.rollback_counts[node] == 0;
         is_operational
             && has_current_settings
             && master.vrrp == expected_vrrp
@@ -573,7 +694,8 @@ impl Simulation {
     }
 }
 
-/// Returns the timeline's text for a step of a promotion or demotion, and an empty string for any other step.
+/// Returns the timeline's text for a step of a promotion or demotion, and an empty string for any
+/// other step.
 fn describe_step(step: FailoverStep) -> &'static str {
     match step {
         FailoverStep::PromoteDrbd => "becomes Primary",

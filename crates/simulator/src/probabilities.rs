@@ -1,11 +1,13 @@
-//! How often each fault occurs, how long it lasts, and how long operations take. Faults are far more frequent than in reality, so that they
-//! overlap. The main table is [`FAULT_WEIGHTS`].
+//! How often each fault occurs, how long it lasts, and how long operations take. Faults are far
+//! more frequent than in reality, so that they overlap. The main table is [`FAULT_WEIGHTS`].
 //!
-//! In each table, the first number of an entry is its weight. A pair of times is a range in milliseconds.
+//! In each table, the first number of an entry is its weight. A pair of times is a range in
+//! milliseconds.
 
 use failover_core::Millis;
 
-/// The kinds of faults from which a random schedule draws. `InjectedFault::random` turns one into a concrete fault.
+/// The kinds of faults from which a random schedule draws. `InjectedFault::random` turns one into a
+/// concrete fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RandomFaultKind {
     PowerLoss,
@@ -106,7 +108,8 @@ pub const FAULT_COUNT_WEIGHTS: &[(u64, u64)] = &[(1, 1), (1, 2), (1, 3), (1, 4)]
 /// The longest time from the beginning of one fault to that of the next.
 pub const FAULT_GAP_WEIGHTS: &[(u64, Millis)] = &[(1, 500), (1, 5_000), (1, 30_000), (1, 100_000)];
 /// How long a fault lasts.
-pub const FAULT_DURATION_WEIGHTS: &[(u64, (Millis, Millis))] = &[(1, (200, 15_000)), (1, (15_000, 120_000))];
+pub const FAULT_DURATION_WEIGHTS: &[(u64, (Millis, Millis))] =
+    &[(1, (200, 15_000)), (1, (15_000, 120_000))];
 /// One run in this many has one of the prepared combinations instead of random faults.
 pub const COMBINATION_ONE_IN: u64 = 10;
 /// One run in this many does not end with a power loss of the active master after a quiet period.
@@ -116,8 +119,10 @@ pub const HOLD_EXPIRES_ONE_IN: u64 = 3;
 /// One run in this many continues to its end even after the cluster has recovered.
 pub const RUN_TO_END_ONE_IN: u64 = 16;
 
-/// How long mfsmaster loads its metadata: for ten thousand files, for millions, and for a hundred million.
-pub const METADATA_LOAD_TIME_WEIGHTS: &[(u64, (Millis, Millis))] = &[(12, (500, 3_000)), (3, (3_000, 15_000)), (1, (60_000, 240_000))];
+/// How long mfsmaster loads its metadata: for ten thousand files, for millions, and for a hundred
+/// million.
+pub const METADATA_LOAD_TIME_WEIGHTS: &[(u64, (Millis, Millis))] =
+    &[(12, (500, 3_000)), (3, (3_000, 15_000)), (1, (60_000, 240_000))];
 /// One cluster in this many has DRBD 9.
 pub const DRBD_9_ONE_IN: u64 = 4;
 /// One cluster in this many has a warm standby.

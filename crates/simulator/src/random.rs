@@ -1,4 +1,5 @@
-//! A pseudo-random generator, SplitMix64, that gives the same sequence for a seed on every machine: [`SeededRng`].
+//! A pseudo-random generator, SplitMix64, that gives the same sequence for a seed on every machine:
+//! [`SeededRng`].
 
 /// A SplitMix64 generator. The field is its state, which starts as the seed.
 #[derive(Default)]

@@ -27,7 +27,11 @@ impl RecordSet {
     /// Returns the records that are in either set.
     pub fn union(&self, other: &RecordSet) -> RecordSet {
         let word = |set: &RecordSet, index: usize| set.0.get(index).copied().unwrap_or(0);
-        RecordSet((0..self.0.len().max(other.0.len())).map(|index| word(self, index) | word(other, index)).collect())
+        RecordSet(
+            (0..self.0.len().max(other.0.len()))
+                .map(|index| word(self, index) | word(other, index))
+                .collect(),
+        )
     }
     /// Returns the highest record, or 0 if the set is empty.
     pub fn last(&self) -> u64 {
@@ -36,7 +40,10 @@ impl RecordSet {
     }
     /// Returns the records in ascending order.
     pub fn to_vec(&self) -> Vec<u32> {
-        (1..=self.last()).filter(|record| self.contains(*record)).map(|record| record as u32).collect()
+        (1..=self.last())
+            .filter(|record| self.contains(*record))
+            .map(|record| record as u32)
+            .collect()
     }
     /// Returns the number of records in the set.
     pub fn count(&self) -> u32 {

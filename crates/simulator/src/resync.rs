@@ -1,5 +1,5 @@
-//! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The entry point is
-//! [`Simulation::connect_drbd`].
+//! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The
+//! entry point is [`Simulation::connect_drbd`].
 
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, StandAloneCause};
 
@@ -19,7 +19,8 @@ enum ResyncDecision {
 }
 
 impl Simulation {
-    /// Compares the generation identifiers of both disks as DRBD does, and returns which resync they need.
+    /// Compares the generation identifiers of both disks as DRBD does, and returns which resync
+    /// they need.
     fn compare_generations(&self) -> ResyncDecision {
         let a = &self.nodes[0].backing_disk;
         let b = &self.nodes[1].backing_disk;
@@ -32,10 +33,15 @@ impl Simulation {
             };
         }
         if a.current_uuid == b.current_uuid {
-            // A node that missed the end of a resync, or was cut off as Primary, may have written something that only it has.
+            // A node that missed the end of a resync, or was cut off as Primary, may have written
+            // something that only it has.
             let a_missed = a.bitmap_uuid != 0;
             let b_missed = b.bitmap_uuid != 0;
-            return match if a_missed == b_missed { (a.was_primary, b.was_primary) } else { (a_missed, b_missed) } {
+            return match if a_missed == b_missed {
+                (a.was_primary, b.was_primary)
+            } else {
+                (a_missed, b_missed)
+            } {
                 (true, false) => ResyncDecision::ResyncFrom(0, false),
                 (false, true) => ResyncDecision::ResyncFrom(1, false),
                 _ => ResyncDecision::NoResync,
@@ -54,8 +60,8 @@ impl Simulation {
         }
     }
 
-    /// Runs DRBD's handshake between the masters. Either it refuses the connection and leaves one or both `StandAlone`, or it connects them
-    /// and starts any resync that they need.
+    /// Runs DRBD's handshake between the masters. Either it refuses the connection and leaves one
+    /// or both `StandAlone`, or it connects them and starts any resync that they need.
     pub fn connect_drbd(&mut self, node: usize) {
         let peer = 1 - node;
         let primary = |n: usize| self.nodes[n].role == DrbdRole::Primary;
@@ -66,13 +72,19 @@ impl Simulation {
             // "Becoming sync source due to disk states."
             by_generation if is_consistent(0) != is_consistent(1) => ResyncDecision::ResyncFrom(
                 usize::from(is_consistent(1)),
-                matches!(by_generation, ResyncDecision::SplitBrain | ResyncDecision::ResyncFrom(_, true)),
+                matches!(
+                    by_generation,
+                    ResyncDecision::SplitBrain | ResyncDecision::ResyncFrom(_, true)
+                ),
             ),
             by_generation => by_generation,
         };
         // A diskless Primary accepts only the data generation that it had.
         let foreign = |n: usize| {
-            primary(n) && is_diskless(n) && self.nodes[n].backing_disk.current_uuid != self.nodes[1 - n].backing_disk.current_uuid
+            primary(n)
+                && is_diskless(n)
+                && self.nodes[n].backing_disk.current_uuid
+                    != self.nodes[1 - n].backing_disk.current_uuid
         };
         let refused = match decision {
             _ if foreign(0) || foreign(1) => [foreign(0), foreign(1)],
@@ -80,16 +92,26 @@ impl Simulation {
             // With DRBD 9, the other side keeps waiting for a connection.
             ResyncDecision::SplitBrain => [true, !self.drbd_9],
             // "I shall become SyncSource, but I am inconsistent!"
-            ResyncDecision::ResyncFrom(source, _) if self.nodes[source].disk <= DrbdDiskState::Inconsistent => [true, true],
+            ResyncDecision::ResyncFrom(source, _)
+                if self.nodes[source].disk <= DrbdDiskState::Inconsistent =>
+            {
+                [true, true]
+            }
             // A Primary does not take the peer's data over its own.
-            ResyncDecision::ResyncFrom(source, _) if primary(1 - source) && self.nodes[1 - source].disk >= DrbdDiskState::Consistent => {
+            ResyncDecision::ResyncFrom(source, _)
+                if primary(1 - source)
+                    && self.nodes[1 - source].disk >= DrbdDiskState::Consistent =>
+            {
                 [source == 1, source == 0]
             }
             _ => [false, false],
         };
         if refused != [false, false] {
-            let reason =
-                if decision == ResyncDecision::SplitBrain { "split brain" } else { "a Primary would lose its data, or both are Primary" };
+            let reason = if decision == ResyncDecision::SplitBrain {
+                "split brain"
+            } else {
+                "a Primary would lose its data, or both are Primary"
+            };
             log_timeline!(self, "DRBD", "refuses the connection: {reason}");
             for (node, refused) in self.nodes.iter_mut().zip(refused) {
                 if refused {
@@ -99,10 +121,13 @@ impl Simulation {
             }
             return;
         }
-        if let Some(primary) = (0..2).find(|&n| primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)) {
+        if let Some(primary) = (0..2).find(|&n| {
+            primary(n) && !is_diskless(n) && is_diskless(1 - n) && self.holds_majority(1 - n)
+        }) {
             self.record_limitation(Limitation::PrimaryBesideDisklessHolder, primary);
         }
-        let held_back_records = [0, 1].map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
+        let held_back_records = [0, 1]
+            .map(|n| self.held_back_record(n).filter(|_| decision == ResyncDecision::NoResync));
         self.serial += 1;
         let session = self.serial;
         for n in [node, peer] {
@@ -116,7 +141,8 @@ impl Simulation {
             master.connection_count += 1;
             master.io_frozen = false;
             master.backing_disk.was_primary = false;
-            // Nothing marks its data as old, so the disk becomes `UpToDate`. DRBD 8 does this even if the peer is diskless.
+            // Nothing marks its data as old, so the disk becomes `UpToDate`. DRBD 8 does this even
+            // if the peer is diskless.
             if master.disk > DrbdDiskState::Inconsistent && !(drbd_9 && peer_is_diskless) {
                 master.disk = DrbdDiskState::UpToDate;
             }
@@ -130,24 +156,38 @@ impl Simulation {
             self,
             "DRBD",
             "the masters are connected{}",
-            if decision == ResyncDecision::NoResync { "" } else { ", and one copies what it lacks" }
+            if decision == ResyncDecision::NoResync {
+                ""
+            } else {
+                ", and one copies what it lacks"
+            }
         );
         for n in [node, peer] {
             // A pending write is sent again.
-            if let Some(record) = self.nodes[n].pending_write.as_ref().map(|write| write.record).or(held_back_records[n]) {
-                self.schedule_at(self.now + 1, SimulationEvent::ReplicatedWriteArrives { from: n, session, record });
+            if let Some(record) = self.nodes[n]
+                .pending_write
+                .as_ref()
+                .map(|write| write.record)
+                .or(held_back_records[n])
+            {
+                self.schedule_at(
+                    self.now + 1,
+                    SimulationEvent::ReplicatedWriteArrives { from: n, session, record },
+                );
             }
             self.try_complete_write(n);
         }
     }
-    /// Returns the unacknowledged record that a frozen Primary has written to its own disk only. DRBD keeps that request in its transfer
-    /// log, even if mfsmaster has been killed since.
+    /// Returns the unacknowledged record that a frozen Primary has written to its own disk only.
+    /// DRBD keeps that request in its transfer log, even if mfsmaster has been killed since.
     fn held_back_record(&self, node: usize) -> Option<u32> {
         let record = self.nodes[node].backing_disk.records.last();
-        let is_unreplicated = record > self.nodes[1 - node].backing_disk.records.last() && !self.client.acknowledged.contains(record);
+        let is_unreplicated = record > self.nodes[1 - node].backing_disk.records.last()
+            && !self.client.acknowledged.contains(record);
         u32::try_from(record).ok().filter(|_| self.nodes[node].io_frozen && is_unreplicated)
     }
-    /// Starts a resync from the master `source`, which makes the target's disk inconsistent, and schedules its end.
+    /// Starts a resync from the master `source`, which makes the target's disk inconsistent, and
+    /// schedules its end.
     fn start_resync(&mut self, source: usize, session: u64, is_full: bool) {
         let id = self.random.next_u64();
         let from = &mut self.nodes[source];
@@ -166,17 +206,31 @@ impl Simulation {
         if is_full {
             target.backing_disk.untracked_missing = RecordSet::default();
         }
-        let duration = self.random_duration(if is_full { probabilities::FULL_RESYNC_TIME } else { probabilities::RESYNC_TIME });
-        self.schedule_at(self.now + duration, SimulationEvent::ResyncTargetDone { source, session });
+        let duration = self.random_duration(if is_full {
+            probabilities::FULL_RESYNC_TIME
+        } else {
+            probabilities::RESYNC_TIME
+        });
+        self.schedule_at(
+            self.now + duration,
+            SimulationEvent::ResyncTargetDone { source, session },
+        );
     }
-    /// Simulates `drbdadm create-md` on a master whose resource is down, so that all data are copied from its peer.
+    /// Simulates `drbdadm create-md` on a master whose resource is down, so that all data are
+    /// copied from its peer.
     pub fn recreate_drbd_metadata(&mut self, node: usize) {
-        let SimulatedDisk { records, file_system, .. } = std::mem::take(&mut self.nodes[node].backing_disk);
-        self.nodes[node].backing_disk =
-            SimulatedDisk { records, file_system, state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
+        let SimulatedDisk { records, file_system, .. } =
+            std::mem::take(&mut self.nodes[node].backing_disk);
+        self.nodes[node].backing_disk = SimulatedDisk {
+            records,
+            file_system,
+            state: DrbdDiskState::Inconsistent,
+            ..SimulatedDisk::default()
+        };
         self.forget_rollback(node);
     }
-    /// Gives a master's data new DRBD metadata that declare them up to date, and unrelated to those of its peer.
+    /// Gives a master's data new DRBD metadata that declare them up to date, and unrelated to those
+    /// of its peer.
     pub fn declare_new_volume(&mut self, node: usize) {
         self.recreate_drbd_metadata(node);
         let disk = &mut self.nodes[node].backing_disk;
@@ -184,21 +238,30 @@ impl Simulation {
         disk.state = DrbdDiskState::UpToDate;
         disk.peer_outdated = true;
     }
-    /// Completes a resync on its target, which gets the source's records and becomes `UpToDate`. Waits while the link is cut, and does
-    /// nothing if the resync was interrupted.
+    /// Completes a resync on its target, which gets the source's records and becomes `UpToDate`.
+    /// Waits while the link is cut, and does nothing if the resync was interrupted.
     pub fn finish_resync_on_target(&mut self, source: usize, session: u64) {
         let target = 1 - source;
         let same_session = self.nodes.iter().all(|node| node.session == session);
-        if !same_session || self.nodes[source].disk != DrbdDiskState::UpToDate || self.nodes[target].disk != DrbdDiskState::Inconsistent {
+        if !same_session
+            || self.nodes[source].disk != DrbdDiskState::UpToDate
+            || self.nodes[target].disk != DrbdDiskState::Inconsistent
+        {
             return;
         }
         if !self.is_replication_link_usable(source) {
-            return self.schedule_at(self.now + 100, SimulationEvent::ResyncTargetDone { source, session });
+            return self.schedule_at(
+                self.now + 100,
+                SimulationEvent::ResyncTargetDone { source, session },
+            );
         }
         let from = self.nodes[source].backing_disk.clone();
         let master = &mut self.nodes[target];
-        let mut disk =
-            SimulatedDisk { bitmap_uuid: 0, untracked_missing: std::mem::take(&mut master.backing_disk.untracked_missing), ..from };
+        let mut disk = SimulatedDisk {
+            bitmap_uuid: 0,
+            untracked_missing: std::mem::take(&mut master.backing_disk.untracked_missing),
+            ..from
+        };
         disk.history_uuids.push(from.bitmap_uuid);
         disk.records = disk.records.difference(&disk.untracked_missing);
         if let Some(write) = &master.pending_write {
@@ -218,7 +281,10 @@ impl Simulation {
             return;
         }
         if !self.is_replication_link_usable(source) {
-            return self.schedule_at(self.now + 100, SimulationEvent::ResyncSourceDone { source, session });
+            return self.schedule_at(
+                self.now + 100,
+                SimulationEvent::ResyncSourceDone { source, session },
+            );
         }
         let master = &mut self.nodes[source];
         master.link = DrbdLinkState::Connected;
@@ -254,8 +320,8 @@ impl Simulation {
         self.try_complete_write(node);
         self.try_complete_write(1 - node);
     }
-    /// Attaches a standby's disk again, and resyncs what it lacks from the peer. Returns false if that is not possible now, so that a
-    /// reboot is needed.
+    /// Attaches a standby's disk again, and resyncs what it lacks from the peer. Returns false if
+    /// that is not possible now, so that a reboot is needed.
     pub fn try_reattach_disk(&mut self, node: usize) -> bool {
         let peer = 1 - node;
         let session = self.nodes[node].session;
@@ -268,7 +334,9 @@ impl Simulation {
         }
         match self.compare_generations() {
             ResyncDecision::NoResync => self.nodes[node].disk = DrbdDiskState::UpToDate,
-            ResyncDecision::ResyncFrom(source, is_full) if source == peer => self.start_resync(peer, session, is_full),
+            ResyncDecision::ResyncFrom(source, is_full) if source == peer => {
+                self.start_resync(peer, session, is_full)
+            }
             _ => return false,
         }
         log_timeline!(self, MACHINE_NAMES[node], "its disk is attached again");

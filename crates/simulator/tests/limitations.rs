@@ -8,7 +8,8 @@ use simulator::faults::{FaultTarget, InjectedFault};
 use simulator::random::SeededRng;
 use simulator::{INITIAL_WITNESSES, Limitation, ScheduledFault, Simulation, WARM_UP_MS};
 
-/// Returns faults that can lead to `limitation`, each with its offset from the beginning and its duration in seconds.
+/// Returns faults that can lead to `limitation`, each with its offset from the beginning and its
+/// duration in seconds.
 fn faults_for(limitation: Limitation) -> Vec<(f64, InjectedFault, f64)> {
     let witnesses_off = F::WitnessesOff(vec![0, 1, 2]);
     match limitation {
@@ -19,7 +20,11 @@ fn faults_for(limitation: Limitation) -> Vec<(f64, InjectedFault, f64)> {
             (6.0, F::PowerLoss(Active), 200.0),
         ],
         Limitation::MasterLostBeforeRelease => {
-            vec![(0.0, F::SlowWitnesses(vec![0, 1, 2]), 3.0), (0.0, F::MastersPartitioned, 3.0), (9.0, F::PowerLoss(Active), 100.0)]
+            vec![
+                (0.0, F::SlowWitnesses(vec![0, 1, 2]), 3.0),
+                (0.0, F::MastersPartitioned, 3.0),
+                (9.0, F::PowerLoss(Active), 100.0),
+            ]
         }
         Limitation::PrimaryBesideDisklessHolder => vec![
             (0.0, F::Suspended(Active, true), 60.0),
@@ -35,10 +40,18 @@ fn faults_for(limitation: Limitation) -> Vec<(f64, InjectedFault, f64)> {
             (65.0, F::AgentKilled(Active), 150.0),
         ],
         Limitation::OnlyCopyRolledBack => {
-            vec![(0.0, F::PowerLoss(Standby), 150.0), (120.0, F::RolledBack(Active, 60_000, BothDisks), 10.0)]
+            vec![
+                (0.0, F::PowerLoss(Standby), 150.0),
+                (120.0, F::RolledBack(Active, 60_000, BothDisks), 10.0),
+            ]
         }
-        Limitation::NotProvablyOlder => vec![(0.0, F::PowerLoss(Standby), 60.0), (105.0, F::RolledBack(Active, 90_000, DrbdDisk), 200.0)],
-        Limitation::BothMastersRolledBack => [0, 1].map(|node| (60.0, F::RolledBack(Master(node), 60_000, DrbdDisk), 10.0)).to_vec(),
+        Limitation::NotProvablyOlder => vec![
+            (0.0, F::PowerLoss(Standby), 60.0),
+            (105.0, F::RolledBack(Active, 90_000, DrbdDisk), 200.0),
+        ],
+        Limitation::BothMastersRolledBack => {
+            [0, 1].map(|node| (60.0, F::RolledBack(Master(node), 60_000, DrbdDisk), 10.0)).to_vec()
+        }
         Limitation::WitnessForgotUnnoticed => vec![
             (0.0, F::PowerLoss(Standby), 50.0),
             (20.0, F::PowerLoss(Active), 200.0),
@@ -51,7 +64,8 @@ fn faults_for(limitation: Limitation) -> Vec<(f64, InjectedFault, f64)> {
             (59.0, F::WitnessLosesDisk(2), 5.0),
             (60.0, F::RolledBack(Active, 60_000, DrbdDisk), 10.0),
         ],
-        // The simulated operator lets the old master return early only beside a peer that was once rolled back.
+        // The simulated operator lets the old master return early only beside a peer that was once
+        // rolled back.
         Limitation::ForcedFailoverUnrecorded => vec![
             (60.0, F::RolledBack(Standby, 60_000, SystemDisk), 5.0),
             (199.0, witnesses_off, 40.0),
@@ -62,7 +76,8 @@ fn faults_for(limitation: Limitation) -> Vec<(f64, InjectedFault, f64)> {
     }
 }
 
-/// Returns whether `limitation` excuses a violation in the run of its faults with this seed. No violation may be left without an excuse.
+/// Returns whether `limitation` excuses a violation in the run of its faults with this seed. No
+/// violation may be left without an excuse.
 fn is_reached(limitation: Limitation, seed: u64) -> bool {
     let mut simulation = Simulation::with_schedule(SeededRng(seed), INITIAL_WITNESSES, Vec::new());
     simulation.metadata_load_time = 1_500;
@@ -70,13 +85,21 @@ fn is_reached(limitation: Limitation, seed: u64) -> bool {
 
     let millis = |seconds: f64| (seconds * 1000.0) as Millis;
     for (at, fault, duration) in faults_for(limitation) {
-        simulation.add_fault(ScheduledFault { at: WARM_UP_MS + seed * 700 + millis(at), fault, duration: millis(duration) });
+        simulation.add_fault(ScheduledFault {
+            at: WARM_UP_MS + seed * 700 + millis(at),
+            fault,
+            duration: millis(duration),
+        });
     }
     simulation.timeline = Some(Vec::new());
     simulation.run();
 
     let unexcused = simulation.outcome.avoidable_violations().next();
-    assert!(unexcused.is_none(), "{limitation:?}, seed {seed}:\n{}", simulation.timeline.unwrap().join("\n"));
+    assert!(
+        unexcused.is_none(),
+        "{limitation:?}, seed {seed}:\n{}",
+        simulation.timeline.unwrap().join("\n")
+    );
     simulation.outcome.violations.iter().any(|violation| violation.excuse == Some(limitation))
 }
 

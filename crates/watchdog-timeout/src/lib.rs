@@ -1,7 +1,7 @@
 //! Reads and sets the timeout of an open watchdog device. The entry point is [`WatchdogTimeout`].
 //!
-//! Only `ioctl` works with every driver, so this crate needs unsafe code. IPMI has no entry in sysfs, and a `wdctl` that is killed leaves
-//! the device armed.
+//! Only `ioctl` works with every driver, so this crate needs unsafe code. IPMI has no entry in
+//! sysfs, and a `wdctl` that is killed leaves the device armed.
 
 use std::ffi::c_int;
 use std::fs::File;
@@ -32,7 +32,8 @@ impl WatchdogTimeout for File {
 
 #[allow(unsafe_code)]
 fn exchange_seconds(device: &File, request: libc::Ioctl, mut seconds: c_int) -> io::Result<i32> {
-    // SAFETY: Both requests access one `int` through the pointer, which outlives the call. `device` keeps the descriptor open.
+    // SAFETY: Both requests access one `int` through the pointer, which outlives the call. `device`
+    // keeps the descriptor open.
     let status = unsafe { libc::ioctl(device.as_raw_fd(), request, &raw mut seconds) };
     if status < 0 { Err(io::Error::last_os_error()) } else { Ok(seconds) }
 }

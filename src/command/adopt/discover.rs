@@ -1,4 +1,5 @@
-//! `mfsctl adopt HOST... --output FILE`: writes the inventory of an unmanaged cluster. The entry point is [`write_discovered_inventory`].
+//! `mfsctl adopt HOST... --output FILE`: writes the inventory of an unmanaged cluster. The entry
+//! point is [`write_discovered_inventory`].
 
 use std::path::Path;
 
@@ -13,15 +14,25 @@ use crate::inventory::starter::generate_secret;
 use crate::inventory::{parse_inventory_text, rule};
 use crate::report;
 use crate::survey;
-use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries, write_new_inventory};
+use crate::workflow::new_inventory::{
+    examine_machines, ssh_inventory_entries, write_new_inventory,
+};
 
-/// Inspects `hosts`, writes what it finds to a new inventory file at `path`, and prints the machines and their risks.
+/// Inspects `hosts`, writes what it finds to a new inventory file at `path`, and prints the
+/// machines and their risks.
 ///
 /// Changes nothing on the machines, and never overwrites an existing file.
-pub fn write_discovered_inventory(context: &CommandContext, hosts: &[String], cluster_name: &str, path: &Path) -> Result<()> {
-    rule::validate_plain_name(cluster_name).map_err(|rule| Error::input(format!("--name {cluster_name:?}: {rule}")))?;
+pub fn write_discovered_inventory(
+    context: &CommandContext,
+    hosts: &[String],
+    cluster_name: &str,
+    path: &Path,
+) -> Result<()> {
+    rule::validate_plain_name(cluster_name)
+        .map_err(|rule| Error::input(format!("--name {cluster_name:?}: {rule}")))?;
     if path.exists() {
-        return Err(Error::input(format!("{} already exists and was not changed", path.display())).hint("name another file with --output"));
+        return Err(Error::input(format!("{} already exists and was not changed", path.display()))
+            .hint("name another file with --output"));
     }
     let machines = examine_machines(context, hosts, |host_arg, ssh, node, transport| {
         let mut machine = survey::unmanaged::survey_unmanaged_machine(node, transport)?;
@@ -31,14 +42,17 @@ pub fn write_discovered_inventory(context: &CommandContext, hosts: &[String], cl
     })?;
     let mut remarks = AdoptionRemarks::default();
     let draft = draft::draft_inventory(&machines, cluster_name, &mut remarks).map_err(|fault| {
-        Error::input(format!("{fault}; nothing was written"))
-            .hint("name every machine of the cluster; `mfsctl docs built by hand` says what is needed")
+        Error::input(format!("{fault}; nothing was written")).hint(
+            "name every machine of the cluster; `mfsctl docs built by hand` says what is needed",
+        )
     })?;
     unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
     let text = render::render_inventory(&draft, [&generate_secret(), &generate_secret()]);
     let display_path = path.display().to_string();
-    let blockers: Vec<AdoptionRemark> = remarks.0.iter().filter(|r| r.severity == RemarkSeverity::Blocker).cloned().collect();
-    // Parse the draft, so that a value that is not valid in an inventory is reported with its position.
+    let blockers: Vec<AdoptionRemark> =
+        remarks.0.iter().filter(|r| r.severity == RemarkSeverity::Blocker).cloned().collect();
+    // Parse the draft, so that a value that is not valid in an inventory is reported with its
+    // position.
     let loaded = parse_inventory_text(&display_path, &text).map_err(|errors| {
         // The blocking remarks often explain the cause of these errors.
         if !blockers.is_empty() {
@@ -50,16 +64,25 @@ pub fn write_discovered_inventory(context: &CommandContext, hosts: &[String], cl
     if context.is_json() {
         report::print_json(&report::adopt::adoption_json(&draft, &remarks.0, &display_path));
     } else {
-        report::print_data(report::adopt::render_discovered_machines(&draft, context.color).trim_end());
+        report::print_data(
+            report::adopt::render_discovered_machines(&draft, context.color).trim_end(),
+        );
         report::print_data(report::adopt::render_remarks(&remarks.0).trim_end());
     }
     loaded.warnings.iter().for_each(|warning| report::print_message(&warning.to_string()));
     report::print_message(&format!(
-        "\nwrote {display_path} (mode 0600, it contains the cluster's secrets); nothing on the machines was changed"
+        "\n\
+         wrote {display_path} (mode 0600, it contains the cluster's secrets); nothing on the \
+         machines was changed"
     ));
     report::print_message(&match blockers.len() {
-        0 => format!("next: `mfsctl -i {} adopt --dry-run` shows the adoption plan", shell_quote(&display_path)),
-        _ => "next: correct the listed problems, then run this command again with a new output file".to_owned(),
+        0 => format!(
+            "next: `mfsctl -i {} adopt --dry-run` shows the adoption plan",
+            shell_quote(&display_path)
+        ),
+        _ => "next: correct the listed problems, then run this command again with a new output \
+              file"
+            .to_owned(),
     });
     Ok(())
 }

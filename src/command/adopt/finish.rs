@@ -1,5 +1,5 @@
-//! The part of an adoption that follows the switchover. It does not affect the active master, and clients notice nothing. The entry point
-//! is [`finish_adoption`].
+//! The part of an adoption that follows the switchover. It does not affect the active master, and
+//! clients notice nothing. The entry point is [`finish_adoption`].
 
 use std::time::Duration;
 
@@ -17,12 +17,21 @@ use crate::workflow::switchover::SwitchoverDirection;
 /// Maximum time for a restarted chunkserver to report its chunks to the master.
 const CHUNKSERVER_RETURN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Runs the stages that follow the switchover: the old failover scripts, the mounts, each chunkserver, and then a full provisioning.
+/// Runs the stages that follow the switchover: the old failover scripts, the mounts, each
+/// chunkserver, and then a full provisioning.
 ///
-/// Adds what was done to `results`. Returns one line for each host that stopped; the list is empty on success, and may be empty after an
-/// interrupt.
-pub fn finish_adoption(operation: &mut Operation, results: &mut HostResults) -> Result<Vec<String>> {
-    let mut failures = apply_stages(operation, "adopt", PlanScope::for_stages(&["old-takeover", "mounts"]), results)?;
+/// Adds what was done to `results`. Returns one line for each host that stopped; the list is empty
+/// on success, and may be empty after an interrupt.
+pub fn finish_adoption(
+    operation: &mut Operation,
+    results: &mut HostResults,
+) -> Result<Vec<String>> {
+    let mut failures = apply_stages(
+        operation,
+        "adopt",
+        PlanScope::for_stages(&["old-takeover", "mounts"]),
+        results,
+    )?;
     failures.extend(adopt_chunkservers(operation, results)?);
     if !failures.is_empty() || operation.interrupt.is_requested() {
         return Ok(failures);
@@ -34,8 +43,8 @@ pub fn finish_adoption(operation: &mut Operation, results: &mut HostResults) -> 
     Ok(failures)
 }
 
-/// Provisions the chunkservers one at a time, so that no two are offline together. Stops after the first one that fails, and returns the
-/// reasons.
+/// Provisions the chunkservers one at a time, so that no two are offline together. Stops after the
+/// first one that fails, and returns the reasons.
 fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> Result<Vec<String>> {
     let cluster = operation.cluster;
     let before = take_snapshot(operation);
@@ -43,7 +52,10 @@ fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> R
         let scope = PlanScope::for_hosts([node.name.clone()], &["names", "chunkservers"]);
         let mut failures = apply_stages(operation, "provision", scope, results)?;
         if failures.is_empty() && !operation.interrupt.is_requested() {
-            failures.extend(wait_for_chunkservers(operation, &before).map(|reason| format!("{}: {reason}", node.name)));
+            failures.extend(
+                wait_for_chunkservers(operation, &before)
+                    .map(|reason| format!("{}: {reason}", node.name)),
+            );
         }
         if !failures.is_empty() || operation.interrupt.is_requested() {
             return Ok(failures);
@@ -52,8 +64,8 @@ fn adopt_chunkservers(operation: &mut Operation, results: &mut HostResults) -> R
     Ok(Vec::new())
 }
 
-/// Waits until every chunkserver of `before` is connected and no more chunks are missing than before. Returns `None` on success, or the
-/// check that still fails when the wait ends.
+/// Waits until every chunkserver of `before` is connected and no more chunks are missing than
+/// before. Returns `None` on success, or the check that still fails when the wait ends.
 fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) -> Option<String> {
     let direction = SwitchoverDirection::from_active(operation.cluster, &before.state);
     let checks = [PostChangeCheck::ChunkserversBack, PostChangeCheck::ChunksNotWorse];
@@ -64,12 +76,26 @@ fn wait_for_chunkservers(operation: &mut Operation, before: &ClusterSnapshot) ->
     })
 }
 
-/// Observes the hosts of `scope`, applies that part of the playbook, and adds the outcome to `results`. Returns one line, with secrets
-/// masked, for each host that stopped.
-fn apply_stages(operation: &mut Operation, playbook: &str, scope: PlanScope, results: &mut HostResults) -> Result<Vec<String>> {
+/// Observes the hosts of `scope`, applies that part of the playbook, and adds the outcome to
+/// `results`. Returns one line, with secrets masked, for each host that stopped.
+fn apply_stages(
+    operation: &mut Operation,
+    playbook: &str,
+    scope: PlanScope,
+    results: &mut HostResults,
+) -> Result<Vec<String>> {
     let state = operation.observe_hosts(&scope.hosts_to_observe(operation.cluster));
-    let stage_results = operation.converge(PlaybookJob::new(playbook, operation.cluster, scope, adoption_run_options(), state)?)?;
-    let failures = run::format_stop_reasons(&stage_results).iter().map(|line| operation.masker.mask(line)).collect();
+    let stage_results = operation.converge(PlaybookJob::new(
+        playbook,
+        operation.cluster,
+        scope,
+        adoption_run_options(),
+        state,
+    )?)?;
+    let failures = run::format_stop_reasons(&stage_results)
+        .iter()
+        .map(|line| operation.masker.mask(line))
+        .collect();
     run::merge_results(results, stage_results);
     Ok(failures)
 }

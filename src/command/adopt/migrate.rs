@@ -1,5 +1,5 @@
-//! Adopts an unmanaged cluster: both masters are prepared while the cluster serves, the service moves in one switchover, and the other
-//! nodes follow. The entry point is [`adopt_cluster`].
+//! Adopts an unmanaged cluster: both masters are prepared while the cluster serves, the service
+//! moves in one switchover, and the other nodes follow. The entry point is [`adopt_cluster`].
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -38,19 +38,23 @@ use crate::workflow::switchover::{self, SwitchoverDirection, SwitchoverOutcome};
 use crate::workflow::vip_probe::ensure_no_vip_conflict;
 
 /// Stages of the `adopt` playbook that run before the switchover.
-const PREPARATION_STAGES: [&str; 7] = ["kept", "witnesses", "standby", "serving", "joins", "copies", "retry"];
+const PREPARATION_STAGES: [&str; 7] =
+    ["kept", "witnesses", "standby", "serving", "joins", "copies", "retry"];
 /// Stages of the `adopt` playbook that perform the switchover.
 const SWITCHOVER_STAGES: [&str; 5] = ["elect", "elected", "release", "take-over", "settle"];
-/// Maximum time for the prepared standby to become ready to take over. It includes the wait for metaloggers that download all metadata.
+/// Maximum time for the prepared standby to become ready to take over. It includes the wait for
+/// metaloggers that download all metadata.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Adopts the cluster of the inventory, resuming where an earlier run stopped. With `--undo` it reverts the preparation instead.
+/// Adopts the cluster of the inventory, resuming where an earlier run stopped. With `--undo` it
+/// reverts the preparation instead.
 pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     let accepted = change::parse_accepted_checks(&args.accept, &[CheckName::VirtualIp])?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let state = operation.lock_and_observe("adopt", args.dry_run, &cluster.all_names())?;
-    let remaining = adoption::remaining_adoption_work(&cluster, &state).map_err(|refusal| refusal_error(&[refusal]))?;
+    let remaining = adoption::remaining_adoption_work(&cluster, &state)
+        .map_err(|refusal| refusal_error(&[refusal]))?;
     if args.undo {
         return undo::run_adopt_undo(&mut operation, args, remaining, &state);
     }
@@ -59,32 +63,47 @@ pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     match remaining {
         RemainingAdoptionWork::Nothing => {
             report::print_message(
-                "nothing to do: there is no unmanaged failover setup to adopt; `mfsctl provision` applies the inventory to the cluster",
+                "nothing to do: there is no unmanaged failover setup to adopt; `mfsctl provision` \
+                 applies the inventory to the cluster",
             );
             return Ok(());
         }
         RemainingAdoptionWork::AfterSwitchover => {
-            let steps =
-                "the switchover is already done; remaining work: old scripts, mounts, chunkservers one by one, then `mfsctl provision`";
+            let steps = "the switchover is already done; remaining work: old scripts, mounts, \
+                         chunkservers one by one, then `mfsctl provision`";
             report::print_message(steps);
             if args.dry_run {
                 report::record_planned_steps(steps);
                 return Ok(());
             }
-            operation.confirm(args.yes, "finish the adoption; the active master does not change")?;
+            operation
+                .confirm(args.yes, "finish the adoption; the active master does not change")?;
             operation.journal_start()?;
         }
         RemainingAdoptionWork::Everything(from, to) => {
             let direction = SwitchoverDirection { cluster: &cluster, from, to };
-            let Some(switchover_outcome) = prepare_and_switch_over(&mut operation, args, &accepted, direction, state, &mut results)? else {
+            let Some(switchover_outcome) = prepare_and_switch_over(
+                &mut operation,
+                args,
+                &accepted,
+                direction,
+                state,
+                &mut results,
+            )?
+            else {
                 return Ok(());
             };
             timings = switchover_outcome.timings;
         }
     }
     let failures = finish::finish_adoption(&mut operation, &mut results)?;
-    let record = RunRecord { receipt: timings.as_ref(), ..RunRecord::new(operation.run_result(failures.is_empty()), &results) };
-    finish_run(&mut operation, &record, |operation| Ok(adoption_report(operation, &record, &failures)))
+    let record = RunRecord {
+        receipt: timings.as_ref(),
+        ..RunRecord::new(operation.run_result(failures.is_empty()), &results)
+    };
+    finish_run(&mut operation, &record, |operation| {
+        Ok(adoption_report(operation, &record, &failures))
+    })
 }
 
 /// Combines refusals into one error that lists each problem and has each fix as a hint.
@@ -94,7 +113,8 @@ fn refusal_error(reasons: &[StepRefusal]) -> Error {
     reasons.iter().fold(error, |error, r| error.hint(r.fix.clone()))
 }
 
-/// Checks the preconditions, asks for confirmation, prepares both masters and performs the switchover. Returns `None` for a dry run.
+/// Checks the preconditions, asks for confirmation, prepares both masters and performs the
+/// switchover. Returns `None` for a dry run.
 fn prepare_and_switch_over(
     operation: &mut Operation,
     args: &AdoptArgs,
@@ -106,14 +126,22 @@ fn prepare_and_switch_over(
     let mut refusals = adoption::find_adoption_blockers(direction.cluster, &state, direction.from);
     refusals.extend(check_master_files(operation, direction)?);
     // Once the masters have been prepared, they no longer look as the discovery expects.
-    if refusals.is_empty() && state.values().flatten().all(|facts| adoption_stage(facts) == AdoptionStage::NotStarted) {
+    if refusals.is_empty()
+        && state.values().flatten().all(|facts| adoption_stage(facts) == AdoptionStage::NotStarted)
+    {
         refusals = repeat_discovery(operation, &state)?;
     }
     if !refusals.is_empty() {
         return Err(refusal_error(&refusals));
     }
     let moves_metadata = master::data_path_if_mount_point(direction.cluster, &state).is_some();
-    let job = PlaybookJob::new("adopt", direction.cluster, PlanScope::for_stages(&PREPARATION_STAGES), adoption_run_options(), state)?;
+    let job = PlaybookJob::new(
+        "adopt",
+        direction.cluster,
+        PlanScope::for_stages(&PREPARATION_STAGES),
+        adoption_run_options(),
+        state,
+    )?;
     let forecast = describe_expected_pause(&operation.past_switchover_timings(), None);
     print_adoption_plan(operation, args, direction, &job.plan, &forecast);
     change::ensure_no_refused_or_unknown_hosts(operation, &[&job.plan])?;
@@ -121,7 +149,10 @@ fn prepare_and_switch_over(
     if args.dry_run {
         return Ok(None);
     }
-    operation.confirm(args.yes, &format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name))?;
+    operation.confirm(
+        args.yes,
+        &format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name),
+    )?;
     operation.journal_start()?;
     prepare_masters(operation, job, direction, results)?;
     let switchover_outcome = switch_over_when_ready(operation, direction, moves_metadata, results)?;
@@ -132,42 +163,62 @@ fn prepare_and_switch_over(
             ..RunRecord::new(switchover_outcome.status.into(), results)
         });
         return Err(match switchover_outcome.status {
-            SwitchoverStatus::RolledBack => error.hint("`mfsctl adopt --undo` restores the old failover setup"),
+            SwitchoverStatus::RolledBack => {
+                error.hint("`mfsctl adopt --undo` restores the old failover setup")
+            }
             _ => error.hint("then `mfsctl adopt` finishes the adoption"),
         });
     }
     Ok(Some(switchover_outcome))
 }
 
-/// Inspects the files of both masters again, and returns the obstacles to adoption that they contain now. `mfsctl adopt --output` listed
-/// the same kind of obstacles when it wrote the inventory.
-fn check_master_files(operation: &mut Operation, direction: SwitchoverDirection) -> Result<Vec<StepRefusal>> {
+/// Inspects the files of both masters again, and returns the obstacles to adoption that they
+/// contain now. `mfsctl adopt --output` listed the same kind of obstacles when it wrote the
+/// inventory.
+fn check_master_files(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+) -> Result<Vec<StepRefusal>> {
     let mut refusals = Vec::new();
     for node in direction.cluster.masters() {
         let machine = operation
             .fleet
-            .with_connection(&node.name, |transport| survey::unmanaged::survey_unmanaged_machine(node, transport))
+            .with_connection(&node.name, |transport| {
+                survey::unmanaged::survey_unmanaged_machine(node, transport)
+            })
             .map_err(Error::failed)?;
-        let node_refusals =
-            unmanaged::find_boot_and_cron_conflicts(&machine, &direction.cluster.drbd.device, &direction.cluster.mount_point);
-        refusals
-            .extend(node_refusals.into_iter().map(|refusal| StepRefusal { found: format!("{}: {}", node.name, refusal.found), ..refusal }));
+        let node_refusals = unmanaged::find_boot_and_cron_conflicts(
+            &machine,
+            &direction.cluster.drbd.device,
+            &direction.cluster.mount_point,
+        );
+        refusals.extend(node_refusals.into_iter().map(|refusal| StepRefusal {
+            found: format!("{}: {}", node.name, refusal.found),
+            ..refusal
+        }));
     }
     Ok(refusals)
 }
 
-/// Repeats the discovery on the reachable nodes, and returns its blockers. The discovery writes an inventory in spite of them, and the
-/// machines may have changed since.
+/// Repeats the discovery on the reachable nodes, and returns its blockers. The discovery writes an
+/// inventory in spite of them, and the machines may have changed since.
 fn repeat_discovery(operation: &mut Operation, state: &ClusterState) -> Result<Vec<StepRefusal>> {
-    let reachable = state.iter().filter(|(_, facts)| facts.is_ok()).map(|(name, _)| name.clone()).collect();
+    let reachable =
+        state.iter().filter(|(_, facts)| facts.is_ok()).map(|(name, _)| name.clone()).collect();
     let surveys = operation.fleet.query_hosts(&reachable, |node, transport| {
-        Ok(UnmanagedMachine { ssh_target: node.address.to_string(), ..survey::unmanaged::survey_unmanaged_machine(node, transport)? })
+        Ok(UnmanagedMachine {
+            ssh_target: node.address.to_string(),
+            ..survey::unmanaged::survey_unmanaged_machine(node, transport)?
+        })
     });
-    let machines = surveys.into_values().collect::<std::result::Result<Vec<_>, _>>().map_err(Error::failed)?;
+    let machines =
+        surveys.into_values().collect::<std::result::Result<Vec<_>, _>>().map_err(Error::failed)?;
     let mut remarks = AdoptionRemarks::default();
-    let draft = draft_inventory(&machines, &operation.cluster.name, &mut remarks).map_err(Error::refused)?;
+    let draft = draft_inventory(&machines, &operation.cluster.name, &mut remarks)
+        .map_err(Error::refused)?;
     unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
-    let blockers = remarks.0.into_iter().filter(|remark| remark.severity == RemarkSeverity::Blocker);
+    let blockers =
+        remarks.0.into_iter().filter(|remark| remark.severity == RemarkSeverity::Blocker);
     let to_refusal = |AdoptionRemark { node, observation, advice, .. }| StepRefusal {
         found: format!("{}: {observation}", node.as_deref().unwrap_or("cluster")),
         fix: advice,
@@ -175,22 +226,35 @@ fn repeat_discovery(operation: &mut Operation, state: &ClusterState) -> Result<V
     Ok(blockers.map(to_refusal).collect())
 }
 
-/// Prints the three phases of the adoption, with the plan for the preparation and the forecast of the client pause. JSON is printed only
-/// for a dry run.
-fn print_adoption_plan(operation: &Operation, args: &AdoptArgs, direction: SwitchoverDirection, plan: &ClusterPlan, forecast: &str) {
+/// Prints the three phases of the adoption, with the plan for the preparation and the forecast of
+/// the client pause. JSON is printed only for a dry run.
+fn print_adoption_plan(
+    operation: &Operation,
+    args: &AdoptArgs,
+    direction: SwitchoverDirection,
+    plan: &ClusterPlan,
+    forecast: &str,
+) {
     if operation.context.is_json() {
         if args.dry_run {
             let plan = report::plan::plan_json(plan, args.diff, &operation.masker);
-            let document = json!({ "from": direction.from.name, "to": direction.to.name, "forecast": forecast, "plan": plan });
+            let document = json!({
+                "from": direction.from.name,
+                "to": direction.to.name,
+                "forecast": forecast,
+                "plan": plan,
+            });
             report::print_json(&document);
         }
         return;
     }
     let text = format!(
-        "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic failover is unavailable for about a \
-         minute:\n\n{}\n\
+        "1. Prepare both masters; clients notice nothing, and everything can be undone. Automatic \
+         failover is unavailable for about a minute:\n\n\
+         {}\n\
          2. Switch over from {} to {}: THE ONLY DOWNTIME; {forecast}\n\
-         3. Configure the rest, as `mfsctl provision` does: {} as standby, chunkservers one by one, mounts without unmounting",
+         3. Configure the rest, as `mfsctl provision` does: {} as standby, chunkservers one by \
+         one, mounts without unmounting",
         operation.render_plan(plan, args.diff),
         direction.from.name,
         direction.to.name,
@@ -199,8 +263,14 @@ fn print_adoption_plan(operation: &Operation, args: &AdoptArgs, direction: Switc
     if args.dry_run { report::print_data(&text) } else { report::print_message(&text) }
 }
 
-/// Runs the preparation stages. If they fail or are interrupted, undoes them, ends the operation and returns an error.
-fn prepare_masters(operation: &mut Operation, job: PlaybookJob, direction: SwitchoverDirection, results: &mut HostResults) -> Result<()> {
+/// Runs the preparation stages. If they fail or are interrupted, undoes them, ends the operation
+/// and returns an error.
+fn prepare_masters(
+    operation: &mut Operation,
+    job: PlaybookJob,
+    direction: SwitchoverDirection,
+    results: &mut HostResults,
+) -> Result<()> {
     let initial_plan = job.plan.clone();
     let stage_results = operation.converge(job)?;
     let failures = run::format_stop_reasons(&stage_results);
@@ -209,17 +279,32 @@ fn prepare_masters(operation: &mut Operation, job: PlaybookJob, direction: Switc
         return Ok(());
     }
     operation.monitor.print_note("not finished; undoing it");
-    let undo_results = undo::undo_preparation(operation, &initial_plan, direction.from, direction.to);
+    let undo_results =
+        undo::undo_preparation(operation, &initial_plan, direction.from, direction.to);
     let undo_failures = run::format_stop_reasons(&undo_results);
     run::merge_results(results, undo_results);
-    operation.journal_end_as(if undo_failures.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete }, results);
-    let reason = if failures.is_empty() { "stopped by the operator".to_owned() } else { operation.masker.mask(&failures.join("\n")) };
+    operation.journal_end_as(
+        if undo_failures.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete },
+        results,
+    );
+    let reason = if failures.is_empty() {
+        "stopped by the operator".to_owned()
+    } else {
+        operation.masker.mask(&failures.join("\n"))
+    };
     if !undo_failures.is_empty() {
-        let message = format!("{reason}\nnot everything could be undone:\n{}", operation.masker.mask(&undo_failures.join("\n")));
-        return Err(Error::new(ErrorKind::Incomplete, message).hint("`mfsctl adopt --undo` retries the rollback"));
+        let message = format!(
+            "{reason}\nnot everything could be undone:\n{}",
+            operation.masker.mask(&undo_failures.join("\n"))
+        );
+        return Err(Error::new(ErrorKind::Incomplete, message)
+            .hint("`mfsctl adopt --undo` retries the rollback"));
     }
-    Err(Error::new(ErrorKind::RolledBack, format!("{reason}\nthe old failover setup is restored, and clients noticed nothing"))
-        .hint("fix what is shown above, then run the same command again"))
+    Err(Error::new(
+        ErrorKind::RolledBack,
+        format!("{reason}\nthe old failover setup is restored, and clients noticed nothing"),
+    )
+    .hint("fix what is shown above, then run the same command again"))
 }
 
 /// Waits until every preflight check passes, and then performs the adoption's single switchover.
@@ -231,7 +316,8 @@ fn switch_over_when_ready(
 ) -> Result<SwitchoverOutcome> {
     let mut switchover_playbook = playbook::load_embedded_playbook("adopt")?;
     switchover_playbook.stages.retain(|stage| SWITCHOVER_STAGES.contains(&stage.id.as_str()));
-    // If the metadata is relocated, the old master keeps its old configuration until the switchover.
+    // If the metadata is relocated, the old master keeps its old configuration until the
+    // switchover.
     if moves_metadata {
         switchover_playbook.gates.retain(|check| *check != PreflightCheck::SameConfiguration);
     }
@@ -239,8 +325,8 @@ fn switch_over_when_ready(
     switchover::execute_switchover(operation, &switchover_playbook, direction, &snapshot)
 }
 
-/// Waits until the preflight checks and the standby's own self-test pass, and returns the last snapshot. On a timeout or an interrupt, ends
-/// the operation and returns an error.
+/// Waits until the preflight checks and the standby's own self-test pass, and returns the last
+/// snapshot. On a timeout or an interrupt, ends the operation and returns an error.
 fn wait_for_standby(
     operation: &mut Operation,
     playbook: &Playbook,
@@ -252,17 +338,34 @@ fn wait_for_standby(
     loop {
         let snapshot = take_snapshot(operation);
         let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
-        let first_failed = preflight.iter().find(|g| !g.passed).map(|g| (format!("{}: {}", g.name, g.measured), g.fix.clone()));
-        let Some((reason, fix)) = first_failed.or_else(|| run_standby_self_test(operation, direction.to)) else { return Ok(snapshot) };
+        let first_failed = preflight
+            .iter()
+            .find(|g| !g.passed)
+            .map(|g| (format!("{}: {}", g.name, g.measured), g.fix.clone()));
+        let Some((reason, fix)) =
+            first_failed.or_else(|| run_standby_self_test(operation, direction.to))
+        else {
+            return Ok(snapshot);
+        };
         if operation.interrupt.is_requested() || Instant::now() > deadline {
-            let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
+            let kind = if operation.interrupt.is_requested() {
+                ErrorKind::Interrupted
+            } else {
+                ErrorKind::Incomplete
+            };
             operation.journal_end_as(kind.into(), results);
             return Err(Error::new(
                 kind,
-                format!("{} is prepared and serves; {} cannot take over yet: {reason}", direction.from.name, direction.to.name),
+                format!(
+                    "{} is prepared and serves; {} cannot take over yet: {reason}",
+                    direction.from.name, direction.to.name
+                ),
             )
             .hint(fix)
-            .hint("then run the same command again; `mfsctl adopt --undo` restores the old failover setup"));
+            .hint(
+                "then run the same command again; `mfsctl adopt --undo` restores the old failover \
+                 setup",
+            ));
         }
         if reason != last_reason {
             operation.monitor.print_note(&format!("waiting for {}: {reason}", direction.to.name));
@@ -272,8 +375,8 @@ fn wait_for_standby(
     }
 }
 
-/// Runs `mfs-ha prove` on the standby, so that it tests its readiness now instead of within the next minute. Returns `None` if it is ready,
-/// otherwise the reason and the fix.
+/// Runs `mfs-ha prove` on the standby, so that it tests its readiness now instead of within the
+/// next minute. Returns `None` if it is ready, otherwise the reason and the fix.
 fn run_standby_self_test(operation: &mut Operation, standby: &Node) -> Option<(String, String)> {
     let prove = CommandRequest::new([HA_SCRIPT, "prove"]).with_timeout(Duration::from_secs(60));
     let reason = match operation.fleet.run_if_connected(&standby.name, &prove) {
@@ -285,21 +388,37 @@ fn run_standby_self_test(operation: &mut Operation, standby: &Node) -> Option<(S
     Some((reason, "correct the problem on the standby first".to_owned()))
 }
 
-/// Builds the report of an adoption whose master has moved. `failures` describes where the remaining work has stopped.
+/// Builds the report of an adoption whose master has moved. `failures` describes where the
+/// remaining work has stopped.
 fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String]) -> RunReport {
     let RunRecord { result, hosts, receipt, .. } = *record;
     let seconds = operation.elapsed_seconds();
     let document = json!({
-        "run": operation.run_id, "result": result, "seconds": seconds, "receipt": receipt, "hosts": hosts_json(operation, hosts),
+        "run": operation.run_id,
+        "result": result,
+        "seconds": seconds,
+        "receipt": receipt,
+        "hosts": hosts_json(operation, hosts),
     });
-    let timings = receipt.map(|receipt| report::switchover::render_switchover_timings(receipt, operation.context.color));
+    let timings = receipt.map(|receipt| {
+        report::switchover::render_switchover_timings(receipt, operation.context.color)
+    });
     let verdict = if result == RunResult::Done {
-        Ok(vec![format!("done in {seconds} s: mfsctl now manages this cluster; check it with `mfsctl status`")])
+        Ok(vec![format!(
+            "done in {seconds} s: mfsctl now manages this cluster; check it with `mfsctl status`"
+        )])
     } else {
-        let reason = format!("the switchover is done, but the adoption is not finished\n{}", failures.join("\n"));
+        let reason = format!(
+            "the switchover is done, but the adoption is not finished\n{}",
+            failures.join("\n")
+        );
         Err(unfinished_error(operation, reason.trim_end()))
     };
-    RunReport { document: Some(document), text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(), verdict }
+    RunReport {
+        document: Some(document),
+        text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(),
+        verdict,
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! `mfsctl adopt --undo`: reverts an adoption, which is possible until the switchover. The entry point is [`run_adopt_undo`].
+//! `mfsctl adopt --undo`: reverts an adoption, which is possible until the switchover. The entry
+//! point is [`run_adopt_undo`].
 
 use super::{AdoptArgs, adoption_run_options};
 use crate::engine::run::{self, HostResults};
@@ -12,21 +13,36 @@ use crate::report;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
-/// Restores the saved files and the old keepalived setup of a partly adopted cluster, after confirmation. Refuses once the service has
-/// moved.
-pub fn run_adopt_undo(operation: &mut Operation, args: &AdoptArgs, remaining: RemainingAdoptionWork, state: &ClusterState) -> Result<()> {
+/// Restores the saved files and the old keepalived setup of a partly adopted cluster, after
+/// confirmation. Refuses once the service has moved.
+pub fn run_adopt_undo(
+    operation: &mut Operation,
+    args: &AdoptArgs,
+    remaining: RemainingAdoptionWork,
+    state: &ClusterState,
+) -> Result<()> {
     let RemainingAdoptionWork::Everything(from, to) = remaining else {
         let message = "the switchover is done, so the old failover setup cannot be restored";
         return Err(Error::refused(message).hint("`mfsctl adopt` finishes the adoption"));
     };
-    if [from, to].iter().all(|n| facts_of(state, &n.name).is_some_and(|facts| adoption_stage(facts) == AdoptionStage::NotStarted)) {
+    if [from, to].iter().all(|n| {
+        facts_of(state, &n.name)
+            .is_some_and(|facts| adoption_stage(facts) == AdoptionStage::NotStarted)
+    }) {
         report::print_message("nothing to undo: no adoption was started");
         return Ok(());
     }
     let scope = PlanScope::for_stages(&["standby", "serving", "retry"]);
-    let plan = plan::build_plan(&playbook::load_embedded_playbook("adopt")?, operation.cluster, state, &scope, &adoption_run_options())?;
+    let plan = plan::build_plan(
+        &playbook::load_embedded_playbook("adopt")?,
+        operation.cluster,
+        state,
+        &scope,
+        &adoption_run_options(),
+    )?;
     let description = format!(
-        "the saved files and the old keepalived setup will be restored on {} and {}; {} keeps serving",
+        "the saved files and the old keepalived setup will be restored on {} and {}; {} keeps \
+         serving",
         from.name, to.name, from.name
     );
     if args.dry_run {
@@ -42,15 +58,23 @@ pub fn run_adopt_undo(operation: &mut Operation, args: &AdoptArgs, remaining: Re
         report::print_message("done: the old failover setup is restored");
         return Ok(());
     }
-    Err(Error::new(ErrorKind::Incomplete, operation.masker.mask(&failures.join("\n"))).hint("fix what is shown above, then run this again"))
+    Err(Error::new(ErrorKind::Incomplete, operation.masker.mask(&failures.join("\n")))
+        .hint("fix what is shown above, then run this again"))
 }
 
-/// Runs the undo actions of the stages that prepared the masters and chunkservers, whichever run began them, and returns the result for
-/// each host.
+/// Runs the undo actions of the stages that prepared the masters and chunkservers, whichever run
+/// began them, and returns the result for each host.
 ///
-/// Of the two masters, the active one (`from`) is restored first, so that it wins the election again.
-pub fn undo_preparation(operation: &mut Operation, plan: &ClusterPlan, from: &Node, to: &Node) -> HostResults {
-    let chunkservers = operation.cluster.nodes_with_role(NodeRole::Chunkserver).map(|node| (node, "retry"));
+/// Of the two masters, the active one (`from`) is restored first, so that it wins the election
+/// again.
+pub fn undo_preparation(
+    operation: &mut Operation,
+    plan: &ClusterPlan,
+    from: &Node,
+    to: &Node,
+) -> HostResults {
+    let chunkservers =
+        operation.cluster.nodes_with_role(NodeRole::Chunkserver).map(|node| (node, "retry"));
     let mut results = HostResults::new();
     for (node, stage) in chunkservers.chain([(from, "serving"), (to, "standby")]) {
         results.entry(node.name.clone()).or_default().done.push((stage.to_owned(), String::new()));

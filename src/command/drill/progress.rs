@@ -1,4 +1,5 @@
-//! Waits for the drill's client to complete writes through the master that is active now. The entry point is [`wait_for_new_records`].
+//! Waits for the drill's client to complete writes through the master that is active now. The entry
+//! point is [`wait_for_new_records`].
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -29,8 +30,8 @@ pub enum WriteProgress {
     WriterStopped,
 }
 
-/// Waits until the client has completed [`REQUIRED_RECORDS`] in batches that began at or after `since`. Earlier batches do not count,
-/// because the previous master may have served them.
+/// Waits until the client has completed [`REQUIRED_RECORDS`] in batches that began at or after
+/// `since`. Earlier batches do not count, because the previous master may have served them.
 ///
 /// # Errors
 /// Returns the first error of `keep_alive`, which is called regularly.
@@ -63,13 +64,16 @@ mod tests {
     use super::*;
     use crate::error::Error;
 
-    /// Waits after a move, for a client that reports one batch from before the move and batches of these sizes from after it.
+    /// Waits after a move, for a client that reports one batch from before the move and batches of
+    /// these sizes from after it.
     fn wait_after_move(new_batches: &[u64], keeps_writing: bool) -> WriteProgress {
         let (sender, batches) = channel();
         let before = Instant::now();
         let moved = before + Duration::from_secs(1);
         sender.send(FinishedBatch { began: before, records: 100 }).unwrap();
-        new_batches.iter().for_each(|&records| sender.send(FinishedBatch { began: moved, records }).unwrap());
+        new_batches
+            .iter()
+            .for_each(|&records| sender.send(FinishedBatch { began: moved, records }).unwrap());
         let _sender = keeps_writing.then_some(sender);
         wait_for_new_records(&batches, moved, Duration::from_secs(1), || Ok(())).unwrap()
     }
@@ -89,7 +93,10 @@ mod tests {
     fn a_failed_keep_alive_ends_the_wait() {
         let (_sender, batches) = channel();
         assert!(
-            wait_for_new_records(&batches, Instant::now(), Duration::from_secs(60), || Err(Error::failed("the lock is lost"))).is_err()
+            wait_for_new_records(&batches, Instant::now(), Duration::from_secs(60), || Err(
+                Error::failed("the lock is lost")
+            ))
+            .is_err()
         );
     }
 }

@@ -1,5 +1,5 @@
-//! Collects the cluster's metrics on a background thread, one collection at a time, and keeps the latest result. The entry point is
-//! [`MetricsCollector`].
+//! Collects the cluster's metrics on a background thread, one collection at a time, and keeps the
+//! latest result. The entry point is [`MetricsCollector`].
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -15,12 +15,15 @@ use crate::inventory::model::Cluster;
 use crate::report::metrics::{self, exporter::ExporterStats};
 use crate::workflow::observe;
 
-/// The longest time that a collection is expected to take: a node's survey may take a minute, and a connection half a minute.
+/// The longest time that a collection is expected to take: a node's survey may take a minute, and a
+/// connection half a minute.
 const MAX_COLLECTION_TIME: Duration = Duration::from_secs(120);
-/// Age at which connections are replaced. libssh2 keeps every reply to a keepalive, and scans all of them on each read.
+/// Age at which connections are replaced. libssh2 keeps every reply to a keepalive, and scans all
+/// of them on each read.
 const MAX_CONNECTION_AGE: Duration = Duration::from_secs(6 * 3600);
 
-/// A point in time according to two clocks: the monotonic clock stops while the machine is suspended, and the wall clock may be set back.
+/// A point in time according to two clocks: the monotonic clock stops while the machine is
+/// suspended, and the wall clock may be set back.
 #[derive(Clone, Copy)]
 struct DualTimestamp {
     monotonic: Instant,
@@ -34,11 +37,13 @@ impl DualTimestamp {
 
     /// Returns the time elapsed since this point, according to the clock that shows more.
     fn age(self) -> Duration {
-        let wall_clock_age = Duration::try_from_secs_f64(observe::unix_time_now() - self.unix_time).unwrap_or_default();
+        let wall_clock_age = Duration::try_from_secs_f64(observe::unix_time_now() - self.unix_time)
+            .unwrap_or_default();
         self.monotonic.elapsed().max(wall_clock_age)
     }
 
-    /// Returns whether connections opened at this time must be replaced, because they are too old or the machine was suspended since.
+    /// Returns whether connections opened at this time must be replaced, because they are too old
+    /// or the machine was suspended since.
     ///
     /// It would take a while to find out which connections have survived a suspend.
     fn needs_reconnect(self) -> bool {
@@ -55,7 +60,8 @@ struct MetricsSnapshot {
     collections: u64,
 }
 
-/// A background thread that collects the cluster's metrics periodically, together with its latest result.
+/// A background thread that collects the cluster's metrics periodically, together with its latest
+/// result.
 pub struct MetricsCollector {
     pub cluster: String,
     interval: Duration,
@@ -64,14 +70,23 @@ pub struct MetricsCollector {
 }
 
 impl MetricsCollector {
-    /// Starts the background thread, which collects at once and then every `interval` until `stop` is requested.
+    /// Starts the background thread, which collects at once and then every `interval` until `stop`
+    /// is requested.
     ///
     /// The thread is never joined, because a node that hangs must not delay the exit.
-    pub fn start(cluster: Cluster, connector: Arc<dyn Connector>, jobs: usize, interval: Duration, stop: InterruptFlag) -> Self {
+    pub fn start(
+        cluster: Cluster,
+        connector: Arc<dyn Connector>,
+        jobs: usize,
+        interval: Duration,
+        stop: InterruptFlag,
+    ) -> Self {
         let name = cluster.name.clone();
         let latest = Arc::new(Mutex::new(None));
         let worker_latest = Arc::clone(&latest);
-        let worker = thread::spawn(move || run_collection_loop(&cluster, &*connector, jobs, interval, &worker_latest, &stop));
+        let worker = thread::spawn(move || {
+            run_collection_loop(&cluster, &*connector, jobs, interval, &worker_latest, &stop)
+        });
         Self { cluster: name, interval, latest, worker }
     }
 
@@ -80,7 +95,8 @@ impl MetricsCollector {
         self.worker.is_finished()
     }
 
-    /// Returns the response to a GET request for `/metrics` or `/healthz`, or `None` for any other path.
+    /// Returns the response to a GET request for `/metrics` or `/healthz`, or `None` for any other
+    /// path.
     pub fn handle_get(&self, path: &str) -> Option<HttpResponse> {
         match path {
             "/metrics" => Some(HttpResponse::metrics(self.render_metrics())),
@@ -89,7 +105,8 @@ impl MetricsCollector {
         }
     }
 
-    /// Renders the latest cluster metrics, if there are any, followed by the exporter's own metrics.
+    /// Renders the latest cluster metrics, if there are any, followed by the exporter's own
+    /// metrics.
     fn render_metrics(&self) -> String {
         let latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let snapshot = latest.as_ref();
@@ -101,15 +118,30 @@ impl MetricsCollector {
             collections: snapshot.map_or(0, |s| s.collections),
             interval: self.interval.as_secs_f64(),
         };
-        format!("{}{}", snapshot.map_or("", |s| s.text.as_str()), metrics::exporter::render_exporter_metrics(&exporter_metrics))
+        format!(
+            "{}{}",
+            snapshot.map_or("", |s| s.text.as_str()),
+            metrics::exporter::render_exporter_metrics(&exporter_metrics)
+        )
     }
 
-    /// Returns the response for `/healthz`: 200 while the latest collection is recent, otherwise 503.
+    /// Returns the response for `/healthz`: 200 while the latest collection is recent,
+    /// otherwise 503.
     fn health_response(&self) -> HttpResponse {
-        let age = self.latest.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|s| s.finished_at.age());
+        let age = self
+            .latest
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()
+            .map(|s| s.finished_at.age());
         match age {
-            Some(age) if age <= 2 * self.interval + MAX_COLLECTION_TIME => HttpResponse::text(200, "ok\n"),
-            Some(age) => HttpResponse::text(503, &format!("the last collection is {} s old\n", age.as_secs())),
+            Some(age) if age <= 2 * self.interval + MAX_COLLECTION_TIME => {
+                HttpResponse::text(200, "ok\n")
+            }
+            Some(age) => HttpResponse::text(
+                503,
+                &format!("the last collection is {} s old\n", age.as_secs()),
+            ),
             None => HttpResponse::text(503, "no metrics have been collected yet\n"),
         }
     }
@@ -129,7 +161,13 @@ fn run_collection_loop(
     let mut collections = 0;
     while !stop.is_requested() {
         let started_at = DualTimestamp::now();
-        let (report, _) = observe::observe_cluster(cluster, &mut fleet, &observe::survey_for_health, None, &|_| {});
+        let (report, _) = observe::observe_cluster(
+            cluster,
+            &mut fleet,
+            &observe::survey_for_health,
+            None,
+            &|_| {},
+        );
         let text = metrics::render_metrics(&report, &health::evaluate_health(&report));
         collections += 1;
         let snapshot = MetricsSnapshot {
@@ -149,8 +187,15 @@ fn run_collection_loop(
 
 /// Waits until `interval` has passed since `started_at`, and keeps the connections alive meanwhile.
 ///
-/// A connection that is found dead here is reopened by the next collection, which would otherwise consider the node dead.
-fn wait_for_next_collection(cluster: &Cluster, fleet: &mut Fleet, started_at: DualTimestamp, interval: Duration, stop: &InterruptFlag) {
+/// A connection that is found dead here is reopened by the next collection, which would otherwise
+/// consider the node dead.
+fn wait_for_next_collection(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    started_at: DualTimestamp,
+    interval: Duration,
+    stop: &InterruptFlag,
+) {
     loop {
         for node in &cluster.nodes {
             let _ = fleet.slot(&node.name).keep_alive();
@@ -176,9 +221,22 @@ mod tests {
         let fake = FakeConnector::new();
         let stop = InterruptFlag::default();
         for node in reference_cluster().nodes {
-            fake.host(&node.name).set_down(Some(RemoteError::Unreachable { node: node.name.clone(), reason: "down".into() }));
+            fake.host(&node.name).set_down(Some(RemoteError::Unreachable {
+                node: node.name.clone(),
+                reason: "down".into(),
+            }));
         }
-        (MetricsCollector::start(reference_cluster(), Arc::new(fake.clone()), 4, interval, stop.clone()), fake, stop)
+        (
+            MetricsCollector::start(
+                reference_cluster(),
+                Arc::new(fake.clone()),
+                4,
+                interval,
+                stop.clone(),
+            ),
+            fake,
+            stop,
+        )
     }
 
     /// Polls `condition`, and panics with `failure_message` if it is still false after 20 seconds.
@@ -193,14 +251,20 @@ mod tests {
     /// Returns the value of the first sample whose line starts with `metric`.
     fn metric_value(collector: &MetricsCollector, metric: &str) -> f64 {
         let page = collector.render_metrics();
-        page.lines().find_map(|line| line.strip_prefix(metric)?.rsplit_once(' ')?.1.parse().ok()).unwrap()
+        page.lines()
+            .find_map(|line| line.strip_prefix(metric)?.rsplit_once(' ')?.1.parse().ok())
+            .unwrap()
     }
 
     #[test]
     fn collects_repeatedly_without_overlap_until_stopped() {
         let (collector, fake, stop) = start_collector(Duration::from_millis(300));
         wait_until("no snapshot", || collector.render_metrics().contains("mfs_node_reachable"));
-        assert!(collector.render_metrics().contains("mfs_cluster_healthy{cluster=\"reference\"} 0"), "{}", collector.render_metrics());
+        assert!(
+            collector.render_metrics().contains("mfs_cluster_healthy{cluster=\"reference\"} 0"),
+            "{}",
+            collector.render_metrics()
+        );
         let collections = || metric_value(&collector, "mfs_exporter_gathers_total{") as usize;
         wait_until("no second gathering", || collections() >= 2);
         assert_eq!(collector.handle_get("/healthz").unwrap().status, 200);
@@ -212,12 +276,18 @@ mod tests {
 
     #[test]
     fn connections_are_replaced_when_old_or_after_a_suspend() {
-        let before = |seconds: f64| DualTimestamp { monotonic: Instant::now(), unix_time: observe::unix_time_now() - seconds };
+        let before = |seconds: f64| DualTimestamp {
+            monotonic: Instant::now(),
+            unix_time: observe::unix_time_now() - seconds,
+        };
         assert!(!before(0.0).needs_reconnect() && before(60.0).needs_reconnect());
         // A wall clock that was set back is ignored.
         assert!(!before(-3600.0).needs_reconnect());
         if let Some(at) = Instant::now().checked_sub(MAX_CONNECTION_AGE) {
-            assert!(DualTimestamp { monotonic: at, unix_time: observe::unix_time_now() }.needs_reconnect());
+            assert!(
+                DualTimestamp { monotonic: at, unix_time: observe::unix_time_now() }
+                    .needs_reconnect()
+            );
         }
     }
 
@@ -227,24 +297,46 @@ mod tests {
         wait_until("no snapshot", || collector.render_metrics().contains("mfs_node_reachable"));
         stop.request();
         wait_until("it goes on", || collector.has_stopped());
-        let age = |collector: &MetricsCollector| metric_value(collector, "mfs_exporter_snapshot_age_seconds{");
+        let age = |collector: &MetricsCollector| {
+            metric_value(collector, "mfs_exporter_snapshot_age_seconds{")
+        };
         let first = age(&collector);
         thread::sleep(Duration::from_millis(50));
         assert!(age(&collector) >= first + 0.05, "the age is of the scrape, not of the gathering");
         let old = MetricsCollector { interval: Duration::ZERO, ..collector };
-        let ended = |end: DualTimestamp| old.latest.lock().unwrap().as_mut().unwrap().finished_at = end;
+        let ended =
+            |end: DualTimestamp| old.latest.lock().unwrap().as_mut().unwrap().finished_at = end;
         ended(DualTimestamp {
-            monotonic: Instant::now().checked_sub(MAX_COLLECTION_TIME + Duration::from_secs(5)).unwrap(),
+            monotonic: Instant::now()
+                .checked_sub(MAX_COLLECTION_TIME + Duration::from_secs(5))
+                .unwrap(),
             unix_time: observe::unix_time_now(),
         });
         let health = old.handle_get("/healthz").unwrap();
-        assert!(health.status == 503 && health.body.contains("125 s old"), "{} {}", health.status, health.body);
-        assert!(old.render_metrics().contains("mfs_node_reachable"), "what is old is served, and says so");
+        assert!(
+            health.status == 503 && health.body.contains("125 s old"),
+            "{} {}",
+            health.status,
+            health.body
+        );
+        assert!(
+            old.render_metrics().contains("mfs_node_reachable"),
+            "what is old is served, and says so"
+        );
         // The machine slept for a night.
-        ended(DualTimestamp { monotonic: Instant::now(), unix_time: observe::unix_time_now() - 28_800.0 });
+        ended(DualTimestamp {
+            monotonic: Instant::now(),
+            unix_time: observe::unix_time_now() - 28_800.0,
+        });
         assert!(age(&old) >= 28_799.0 && old.handle_get("/healthz").unwrap().status == 503);
         *old.latest.lock().unwrap() = None;
-        assert_eq!(old.handle_get("/healthz").unwrap().body, "no metrics have been collected yet\n");
-        assert!(old.render_metrics().contains("mfs_exporter_info") && !old.render_metrics().contains("mfs_exporter_snapshot_age"));
+        assert_eq!(
+            old.handle_get("/healthz").unwrap().body,
+            "no metrics have been collected yet\n"
+        );
+        assert!(
+            old.render_metrics().contains("mfs_exporter_info")
+                && !old.render_metrics().contains("mfs_exporter_snapshot_age")
+        );
     }
 }

@@ -1,7 +1,8 @@
-//! A minimal HTTP server with one request per connection, a bounded number of connections, and a deadline for each. The entry point is
-//! [`serve_http`].
+//! A minimal HTTP server with one request per connection, a bounded number of connections, and a
+//! deadline for each. The entry point is [`serve_http`].
 //!
-//! `httparse` parses the requests; this module limits the time and memory that a socket can consume.
+//! `httparse` parses the requests; this module limits the time and memory that a socket can
+//! consume.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -14,7 +15,8 @@ use remote::semaphore::Semaphore;
 
 /// Maximum number of connections served at once. Further connections wait.
 const MAX_CONNECTIONS: usize = 128;
-/// Maximum number of connections whose request is awaited. A new one displaces the oldest, so that idle clients cannot keep a scrape out.
+/// Maximum number of connections whose request is awaited. A new one displaces the oldest, so that
+/// idle clients cannot keep a scrape out.
 const MAX_AWAITED_REQUESTS: usize = 64;
 /// Maximum size of a request, including its headers.
 const MAX_REQUEST_BYTES: usize = 8 << 10;
@@ -24,7 +26,8 @@ const MAX_HEADERS: usize = 64;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for a client to receive the complete response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time spent discarding what a client still sends, so that it can read the response before the socket is closed.
+/// Time spent discarding what a client still sends, so that it can read the response before the
+/// socket is closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(300);
 /// Interval at which the server checks for new connections and for the request to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -61,7 +64,12 @@ impl HttpResponse {
         };
         let allow_header = if self.status == 405 { "Allow: GET, HEAD\r\n" } else { "" };
         format!(
-            "HTTP/1.1 {} {reason}\r\nContent-Type: {}\r\nContent-Length: {}\r\nCache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n{allow_header}Connection: close\r\n\r\n",
+            "HTTP/1.1 {} {reason}\r\n\
+             Content-Type: {}\r\n\
+             Content-Length: {}\r\n\
+             Cache-Control: no-store\r\n\
+             X-Content-Type-Options: nosniff\r\n\
+             {allow_header}Connection: close\r\n\r\n",
             self.status,
             self.content_type,
             self.body.len()
@@ -72,14 +80,20 @@ impl HttpResponse {
 /// A function that returns the response for a request path, or `None` if there is no such page.
 pub type HttpRouter<'a> = &'a (dyn Fn(&str) -> Option<HttpResponse> + Sync);
 
-/// Serves HTTP requests, each on its own thread, until `should_stop` returns true. Open requests are completed before it returns.
-pub fn serve_http(listener: &TcpListener, router: HttpRouter, should_stop: &dyn Fn() -> bool) -> io::Result<()> {
+/// Serves HTTP requests, each on its own thread, until `should_stop` returns true. Open requests
+/// are completed before it returns.
+pub fn serve_http(
+    listener: &TcpListener,
+    router: HttpRouter,
+    should_stop: &dyn Fn() -> bool,
+) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let connection_limit = &Semaphore::new(MAX_CONNECTIONS);
     let mut awaited: VecDeque<Weak<TcpStream>> = VecDeque::new();
     thread::scope(|scope| {
         while !should_stop() {
-            // No client is waiting, a client has already left, or the file descriptors are exhausted. None of these is fatal.
+            // No client is waiting, a client has already left, or the file descriptors are
+            // exhausted. None of these is fatal.
             let Ok((stream, _)) = listener.accept() else {
                 thread::sleep(POLL_INTERVAL);
                 continue;
@@ -93,7 +107,11 @@ pub fn serve_http(listener: &TcpListener, router: HttpRouter, should_stop: &dyn 
             }
             let stream = Arc::new(stream);
             awaited.push_back(Arc::downgrade(&stream));
-            let Ok(permit) = connection_limit.acquire(|| if should_stop() { Err(()) } else { Ok(()) }) else { break };
+            let Ok(permit) =
+                connection_limit.acquire(|| if should_stop() { Err(()) } else { Ok(()) })
+            else {
+                break;
+            };
             scope.spawn(move || {
                 // A client that disconnects is not an error of the server.
                 let _ = handle_connection(&stream, router);
@@ -115,10 +133,15 @@ fn handle_connection(stream: &TcpStream, router: HttpRouter) -> io::Result<()> {
         Ok(_) => HttpResponse::text(405, "only GET and HEAD\n"),
         Err(status) => HttpResponse::text(*status, "not a valid request\n"),
     };
-    let body = if request_line.is_ok_and(|(method, _)| method == "HEAD") { "" } else { response.body.as_str() };
+    let body = if request_line.is_ok_and(|(method, _)| method == "HEAD") {
+        ""
+    } else {
+        response.body.as_str()
+    };
     let text = format!("{}{body}", response.render_head());
     write_before_deadline(stream, text.as_bytes(), Instant::now() + RESPONSE_TIMEOUT)?;
-    // Closing a socket with unread input resets the connection, and the client could lose the response.
+    // Closing a socket with unread input resets the connection, and the client could lose the
+    // response.
     stream.shutdown(Shutdown::Write)?;
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     while let Some(remaining) = time_until(deadline) {
@@ -130,9 +153,12 @@ fn handle_connection(stream: &TcpStream, router: HttpRouter) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads a request before `deadline`, and returns its method and its path without the query string. The inner error is the HTTP status for
-/// an invalid, oversized or late request.
-fn read_request(mut stream: &TcpStream, deadline: Instant) -> io::Result<Result<(String, String), u16>> {
+/// Reads a request before `deadline`, and returns its method and its path without the query string.
+/// The inner error is the HTTP status for an invalid, oversized or late request.
+fn read_request(
+    mut stream: &TcpStream,
+    deadline: Instant,
+) -> io::Result<Result<(String, String), u16>> {
     let mut bytes = Vec::new();
     let mut buffer = [0; 2048];
     loop {
@@ -142,7 +168,9 @@ fn read_request(mut stream: &TcpStream, deadline: Instant) -> io::Result<Result<
             Ok(0) if bytes.is_empty() => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(0) => return Ok(Err(400)),
             Ok(n) => n,
-            Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => return Ok(Err(408)),
+            Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
+                return Ok(Err(408));
+            }
             Err(e) if e.kind() == io::ErrorKind::Interrupted => continue,
             Err(e) => return Err(e),
         };
@@ -155,14 +183,21 @@ fn read_request(mut stream: &TcpStream, deadline: Instant) -> io::Result<Result<
                 return Ok(Ok((parsed.method.unwrap_or_default().to_owned(), path.to_owned())));
             }
             Ok(httparse::Status::Partial) if bytes.len() < MAX_REQUEST_BYTES => {}
-            Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => return Ok(Err(431)),
+            Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
+                return Ok(Err(431));
+            }
             Err(_) => return Ok(Err(400)),
         }
     }
 }
 
-/// Writes all of `bytes`, and fails if that takes until after `deadline`, however slowly the client reads.
-fn write_before_deadline(mut stream: &TcpStream, mut bytes: &[u8], deadline: Instant) -> io::Result<()> {
+/// Writes all of `bytes`, and fails if that takes until after `deadline`, however slowly the client
+/// reads.
+fn write_before_deadline(
+    mut stream: &TcpStream,
+    mut bytes: &[u8],
+    deadline: Instant,
+) -> io::Result<()> {
     while !bytes.is_empty() {
         stream.set_write_timeout(Some(time_until(deadline).ok_or(io::ErrorKind::TimedOut)?))?;
         match stream.write(bytes) {
@@ -175,14 +210,16 @@ fn write_before_deadline(mut stream: &TcpStream, mut bytes: &[u8], deadline: Ins
     Ok(())
 }
 
-/// Returns the time remaining until `deadline`, or `None` if it has passed, because a socket rejects a timeout of zero.
+/// Returns the time remaining until `deadline`, or `None` if it has passed, because a socket
+/// rejects a timeout of zero.
 fn time_until(deadline: Instant) -> Option<Duration> {
     Some(deadline.saturating_duration_since(Instant::now())).filter(|d| !d.is_zero())
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests the exporter's HTTP server over loopback sockets: routing, invalid requests, slow clients, the connection limit and shutdown.
+    //! Tests the exporter's HTTP server over loopback sockets: routing, invalid requests, slow
+    //! clients, the connection limit and shutdown.
 
     use std::net::SocketAddr;
     use std::sync::Arc;
@@ -204,11 +241,15 @@ mod tests {
             let stop = Arc::new(AtomicBool::new(false));
             let flag = Arc::clone(&stop);
             let site = |path: &str| match path {
-                "/metrics" => Some(HttpResponse::metrics(format!("mfs_x 1\n{}", "# filler\n".repeat(20_000)))),
+                "/metrics" => {
+                    Some(HttpResponse::metrics(format!("mfs_x 1\n{}", "# filler\n".repeat(20_000))))
+                }
                 "/healthz" => Some(HttpResponse::text(503, "old\n")),
                 _ => None,
             };
-            let server = thread::spawn(move || serve_http(&listener, &site, &|| flag.load(Ordering::Relaxed)));
+            let server = thread::spawn(move || {
+                serve_http(&listener, &site, &|| flag.load(Ordering::Relaxed))
+            });
             Self { address, stop, server: Some(server) }
         }
 
@@ -250,27 +291,49 @@ mod tests {
         let server = TestServer::start();
         let page = server.get("/metrics?x=1");
         let (head, body) = page.split_once("\r\n\r\n").unwrap();
-        assert!(head.starts_with("HTTP/1.1 200 OK\r\n") && head.contains("text/plain; version=0.0.4"), "{head}");
-        assert!(head.contains(&format!("Content-Length: {}", body.len())) && body.starts_with("mfs_x 1\n"));
+        assert!(
+            head.starts_with("HTTP/1.1 200 OK\r\n") && head.contains("text/plain; version=0.0.4"),
+            "{head}"
+        );
+        assert!(
+            head.contains(&format!("Content-Length: {}", body.len()))
+                && body.starts_with("mfs_x 1\n")
+        );
         let head_only = server.round_trip("HEAD /metrics HTTP/1.1\r\nHost: x\r\n\r\n");
-        assert!(head_only.ends_with("\r\n\r\n") && head_only.contains("Content-Length: 180008"), "{head_only}");
+        assert!(
+            head_only.ends_with("\r\n\r\n") && head_only.contains("Content-Length: 180008"),
+            "{head_only}"
+        );
         assert!(server.get("/healthz").starts_with("HTTP/1.1 503 "));
         for path in ["/", "/metrics/", "/../etc/passwd", "/METRICS"] {
             assert!(server.get(path).starts_with("HTTP/1.1 404 "), "{path}");
         }
-        let posted = server.round_trip("POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc");
-        assert!(posted.starts_with("HTTP/1.1 405 ") && posted.contains("Allow: GET, HEAD"), "{posted}");
+        let posted =
+            server.round_trip("POST /metrics HTTP/1.1\r\nHost: x\r\nContent-Length: 3\r\n\r\nabc");
+        assert!(
+            posted.starts_with("HTTP/1.1 405 ") && posted.contains("Allow: GET, HEAD"),
+            "{posted}"
+        );
     }
 
     #[test]
     fn malformed_and_oversized_requests_are_rejected() {
         let server = TestServer::start();
-        for garbage in ["\x16\x03\x01\x02\x00\x01\r\n\r\n", "GET\r\n\r\n", "GET /metrics\r\n\r\n", "GET /metrics HTTP/9.9\r\n\r\n"] {
+        for garbage in [
+            "\x16\x03\x01\x02\x00\x01\r\n\r\n",
+            "GET\r\n\r\n",
+            "GET /metrics\r\n\r\n",
+            "GET /metrics HTTP/9.9\r\n\r\n",
+        ] {
             let response = server.round_trip(garbage);
             assert!(response.starts_with("HTTP/1.1 400 "), "{garbage:?}: {response}");
         }
         let many = "X: y\r\n".repeat(MAX_HEADERS + 1);
-        assert!(server.round_trip(&format!("GET / HTTP/1.1\r\n{many}\r\n")).starts_with("HTTP/1.1 431 "));
+        assert!(
+            server
+                .round_trip(&format!("GET / HTTP/1.1\r\n{many}\r\n"))
+                .starts_with("HTTP/1.1 431 ")
+        );
         let long = format!("GET /{} HTTP/1.1\r\n", "a".repeat(MAX_REQUEST_BYTES));
         assert!(server.round_trip(&long).starts_with("HTTP/1.1 431 "));
         let mut half = server.connect_and_send("GET /metr");
@@ -297,7 +360,10 @@ mod tests {
         assert!(begin.elapsed() < REQUEST_TIMEOUT, "{:?}", begin.elapsed());
         assert!(read_response(&mut silent).starts_with("HTTP/1.1 408 "));
         let response = read_response(&mut trickle);
-        assert!(response.starts_with("HTTP/1.1 408 ") || response.starts_with("HTTP/1.1 400 "), "{response}");
+        assert!(
+            response.starts_with("HTTP/1.1 408 ") || response.starts_with("HTTP/1.1 400 "),
+            "{response}"
+        );
         assert!(begin.elapsed() < REQUEST_TIMEOUT * 3, "{:?}", begin.elapsed());
         let _ = trickle.shutdown(Shutdown::Write);
         dripper.join().unwrap();
@@ -307,10 +373,12 @@ mod tests {
     fn connections_are_served_concurrently_and_unfinished_requests_delay_no_scrape() {
         let server = TestServer::start();
         thread::scope(|scope| {
-            let scrapes: Vec<_> = (0..MAX_CONNECTIONS / 2).map(|_| scope.spawn(|| server.get("/metrics"))).collect();
+            let scrapes: Vec<_> =
+                (0..MAX_CONNECTIONS / 2).map(|_| scope.spawn(|| server.get("/metrics"))).collect();
             assert!(scrapes.into_iter().all(|s| s.join().unwrap().ends_with("# filler\n")));
         });
-        let _unfinished: Vec<TcpStream> = (0..2 * MAX_CONNECTIONS).map(|_| server.connect_and_send("GET /")).collect();
+        let _unfinished: Vec<TcpStream> =
+            (0..2 * MAX_CONNECTIONS).map(|_| server.connect_and_send("GET /")).collect();
         let begin = Instant::now();
         assert!(server.get("/metrics").starts_with("HTTP/1.1 200 "));
         assert!(begin.elapsed() < REQUEST_TIMEOUT / 2, "{:?}", begin.elapsed());
@@ -319,18 +387,24 @@ mod tests {
     #[test]
     fn queued_connection_does_not_delay_shutdown() {
         let server = TestServer::start();
-        let _silent: Vec<TcpStream> = (0..=MAX_CONNECTIONS).map(|_| server.connect_and_send("")).collect();
+        let _silent: Vec<TcpStream> =
+            (0..=MAX_CONNECTIONS).map(|_| server.connect_and_send("")).collect();
         thread::sleep(POLL_INTERVAL * 3);
         let begin = Instant::now();
         drop(server);
-        assert!(begin.elapsed() < REQUEST_TIMEOUT + Duration::from_secs(3), "{:?}: its request was waited for, too", begin.elapsed());
+        assert!(
+            begin.elapsed() < REQUEST_TIMEOUT + Duration::from_secs(3),
+            "{:?}: its request was waited for, too",
+            begin.elapsed()
+        );
     }
 
     #[test]
     fn open_request_is_completed_during_shutdown() {
         let server = TestServer::start();
         let mut open = server.connect_and_send("GET /metrics HTTP/1.1\r\n");
-        // Connections are accepted in order, so after this request the open one has been accepted too.
+        // Connections are accepted in order, so after this request the open one has been accepted
+        // too.
         server.get("/healthz");
         server.stop.store(true, Ordering::Relaxed);
         thread::sleep(POLL_INTERVAL * 3);

@@ -1,4 +1,5 @@
-//! `mfsctl failover --force`: promotes one master while the other one is unreachable. The entry point is [`run_forced_failover`].
+//! `mfsctl failover --force`: promotes one master while the other one is unreachable. The entry
+//! point is [`run_forced_failover`].
 
 use std::time::{Duration, Instant};
 
@@ -27,15 +28,17 @@ use crate::workflow::resync_source::query_witness_votes;
 use crate::workflow::switchover::SwitchoverDirection;
 use crate::workflow::switchover::verify::{SwitchoverStatus, check_target_serves};
 
-/// Maximum time until the promoted master is observed to be active, after it has reported that it serves.
+/// Maximum time until the promoted master is observed to be active, after it has reported that it
+/// serves.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs `mfsctl failover --force`: chooses the master to promote, prints what is known and what may be lost, obtains the operator's
-/// consent, and promotes that master without its peer.
+/// Runs `mfsctl failover --force`: chooses the master to promote, prints what is known and what may
+/// be lost, obtains the operator's consent, and promotes that master without its peer.
 pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()> {
     let cluster = context.load_cluster()?;
     let requested = target_from_flags(&cluster, args)?;
-    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "failover --force", args.change.dry_run)?;
+    let (mut operation, snapshot) =
+        start_operation_with_snapshot(context, &cluster, "failover --force", args.change.dry_run)?;
     let node = choose_target_master(&cluster, args, requested, &snapshot.state)?;
     let peer = cluster.peer(node);
     let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
@@ -43,15 +46,25 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     check_peer_is_not_primary(&cluster, peer, &snapshot)?;
     let facts = step::facts_of(&snapshot.state, &node.name);
     let drbd = facts.and_then(|f| f.drbd.resource(&cluster));
-    if step::is_primary(&cluster, &snapshot.state, &node.name) && facts.is_some_and(|f| f.network.has_address(cluster.vip.address)) {
+    if step::is_primary(&cluster, &snapshot.state, &node.name)
+        && facts.is_some_and(|f| f.network.has_address(cluster.vip.address))
+    {
         return report_already_primary(direction, &snapshot);
     }
     let votes = query_witness_votes(&mut operation, node)?;
     let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
-    let mut assessment = forced_failover::assess_forced_failover(&node.name, &peer.name, drbd, has_older_data, &votes)
-        .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
+    let mut assessment = forced_failover::assess_forced_failover(
+        &node.name,
+        &peer.name,
+        drbd,
+        has_older_data,
+        &votes,
+    )
+    .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
     let hold = facts.and_then(|f| f.ha_agent.hold.as_ref());
-    assessment.known.extend(hold.map(|hold| format!("{} is {}; the forced failover ends the pause", node.name, hold.describe())));
+    assessment.known.extend(hold.map(|hold| {
+        format!("{} is {}; the forced failover ends the pause", node.name, hold.describe())
+    }));
     let plan = plan_forced_failover(&cluster, node, &assessment);
     print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
@@ -63,26 +76,35 @@ pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Res
     apply_forced_failover(&mut operation, direction, &plan)
 }
 
-/// Handles a target that is already Primary and has the virtual IP, so that there is nothing to take over. Succeeds if it serves, and
-/// refuses otherwise.
-fn report_already_primary(direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> Result<()> {
+/// Handles a target that is already Primary and has the virtual IP, so that there is nothing to
+/// take over. Succeeds if it serves, and refuses otherwise.
+fn report_already_primary(
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+) -> Result<()> {
     let node = direction.to;
     let checks = check_target_serves(direction, snapshot);
     if checks.iter().all(|a| a.passed) {
         report::print_message(&format!("nothing to do: {} is active", node.name));
         return Ok(());
     }
-    let message = format!("{} is already Primary and has the virtual IP, but does not serve", node.name);
+    let message =
+        format!("{} is already Primary and has the virtual IP, but does not serve", node.name);
     Err(Error::new(ErrorKind::Refused, message)
         .nothing_changed()
         .with_details(&report::preflight::format_failed_checks(&checks))
-        .hint(format!("it may still be loading the metadata: `mfsctl logs {} --unit ha --unit master`", node.name)))
+        .hint(format!(
+            "it may still be loading the metadata: `mfsctl logs {} --unit ha --unit master`",
+            node.name
+        )))
 }
 
-/// Returns the master that the flags select for promotion: the one given with `--to`, or the peer of the one given with `--dead`. Returns
-/// `None` if neither flag is given.
+/// Returns the master that the flags select for promotion: the one given with `--to`, or the peer
+/// of the one given with `--dead`. Returns `None` if neither flag is given.
 fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Option<&'a Node>> {
-    let resolve = |flag: &str, name: &Option<String>| name.as_deref().map(|name| require_master(cluster, flag, name)).transpose();
+    let resolve = |flag: &str, name: &Option<String>| {
+        name.as_deref().map(|name| require_master(cluster, flag, name)).transpose()
+    };
     let to = resolve("--to", &args.to)?;
     let dead = resolve("--dead", &args.dead)?;
     if let (Some(to), true) = (to, args.to == args.dead) {
@@ -92,8 +114,8 @@ fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Op
     Ok(to.or(dead.map(|dead| cluster.peer(dead))))
 }
 
-/// Chooses the master to promote: `requested` if it is given, otherwise the only reachable master, otherwise one of two that hold the same
-/// data. Fails if the choice is unreachable or ambiguous.
+/// Chooses the master to promote: `requested` if it is given, otherwise the only reachable master,
+/// otherwise one of two that hold the same data. Fails if the choice is unreachable or ambiguous.
 fn choose_target_master<'a>(
     cluster: &'a Cluster,
     args: &FailoverArgs,
@@ -114,62 +136,106 @@ fn choose_target_master<'a>(
                 .hint("only a node that can be reached can take over"));
         }
         if is_reachable(peer) {
-            let message = format!("--dead {0}: {0} answers, and {name} does not: {reason}", peer.name);
-            return Err(Error::input(message).nothing_changed().hint(format!("the node that must be dead is {name}")));
+            let message =
+                format!("--dead {0}: {0} answers, and {name} does not: {reason}", peer.name);
+            return Err(Error::input(message)
+                .nothing_changed()
+                .hint(format!("the node that must be dead is {name}")));
         }
     }
-    let reachable: Vec<&Node> = cluster.nodes_with_role(NodeRole::Master).filter(|node| is_reachable(node)).collect();
+    let reachable: Vec<&Node> =
+        cluster.nodes_with_role(NodeRole::Master).filter(|node| is_reachable(node)).collect();
     match reachable[..] {
         [only] => Ok(only),
         [] => Err(Error::new(ErrorKind::Refused, "no master can be reached")
             .nothing_changed()
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")),
         _ => choose_among_synced_secondaries(cluster, state).ok_or_else(|| {
-            let has_primary = reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
+            let has_primary =
+                reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
             let hint = match has_primary {
-                true => "`mfsctl switchover` does a planned switchover; to force one of them to take over, name it with --to NODE",
+                true => {
+                    "`mfsctl switchover` does a planned switchover; to force one of them to take \
+                     over, name it with --to NODE"
+                }
                 false => {
-                    "neither master is serving, and they are not in sync: `mfsctl split-brain show` compares their data; then name \
-                     one with --to NODE"
+                    "neither master is serving, and they are not in sync: `mfsctl split-brain \
+                     show` compares their data; then name one with --to NODE"
                 }
             };
-            Error::new(ErrorKind::Refused, "both masters can be reached").nothing_changed().hint(hint)
+            Error::new(ErrorKind::Refused, "both masters can be reached")
+                .nothing_changed()
+                .hint(hint)
         }),
     }
 }
 
-/// Chooses a master if both are Secondary and in sync, so that either may serve: a healthy one if there is one, otherwise the preferred
-/// one. Returns `None` in any other state.
-fn choose_among_synced_secondaries<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
+/// Chooses a master if both are Secondary and in sync, so that either may serve: a healthy one if
+/// there is one, otherwise the preferred one. Returns `None` in any other state.
+fn choose_among_synced_secondaries<'a>(
+    cluster: &'a Cluster,
+    state: &ClusterState,
+) -> Option<&'a Node> {
     let facts = |node: &Node| step::facts_of(state, &node.name);
     let is_synced_secondary = |node: &&Node| {
         let drbd = facts(node).and_then(|facts| facts.drbd.resource(cluster));
-        drbd.is_some_and(|drbd| drbd.is_in_sync() && [&drbd.role, &drbd.peer_role].iter().all(|role| **role == DrbdResourceRole::Secondary))
+        drbd.is_some_and(|drbd| {
+            drbd.is_in_sync()
+                && [&drbd.role, &drbd.peer_role]
+                    .iter()
+                    .all(|role| **role == DrbdResourceRole::Secondary)
+        })
     };
     let masters = cluster.masters();
-    let is_unfit =
-        |node: &&Node| facts(node).is_some_and(|facts| facts.ha_agent.planned_stop.is_some() || facts.ha_agent.healthy == Some(false));
-    if masters.iter().all(is_synced_secondary) { masters.into_iter().min_by_key(is_unfit) } else { None }
+    let is_unfit = |node: &&Node| {
+        facts(node).is_some_and(|facts| {
+            facts.ha_agent.planned_stop.is_some() || facts.ha_agent.healthy == Some(false)
+        })
+    };
+    if masters.iter().all(is_synced_secondary) {
+        masters.into_iter().min_by_key(is_unfit)
+    } else {
+        None
+    }
 }
 
-/// Refuses if the peer is reachable and still Primary. Such a peer must be asked to step down, and is never overridden by force.
-fn check_peer_is_not_primary(cluster: &Cluster, peer: &Node, snapshot: &ClusterSnapshot) -> Result<()> {
+/// Refuses if the peer is reachable and still Primary. Such a peer must be asked to step down, and
+/// is never overridden by force.
+fn check_peer_is_not_primary(
+    cluster: &Cluster,
+    peer: &Node,
+    snapshot: &ClusterSnapshot,
+) -> Result<()> {
     if !step::is_primary(cluster, &snapshot.state, &peer.name) {
         return Ok(());
     }
-    Err(Error::new(ErrorKind::Refused, format!("{} can be reached and is Primary: it is not dead", peer.name))
-        .nothing_changed()
-        .hint("`mfsctl switchover` does a planned switchover")
-        .hint(format!(
-            "if its mfsmaster hangs: on {}, run `mfs-ha demote`, then `mfs-ha decline`; or power it off; then run this again",
-            peer.name
-        )))
+    Err(Error::new(
+        ErrorKind::Refused,
+        format!("{} can be reached and is Primary: it is not dead", peer.name),
+    )
+    .nothing_changed()
+    .hint("`mfsctl switchover` does a planned switchover")
+    .hint(format!(
+        "if its mfsmaster hangs: on {}, run `mfs-ha demote`, then `mfs-ha decline`; or power it \
+         off; then run this again",
+        peer.name
+    )))
 }
 
 /// Builds the single-stage plan, with its undo actions, that promotes `node` without its peer.
-fn plan_forced_failover(cluster: &Cluster, node: &Node, assessment: &ForcedFailoverAssessment) -> ClusterPlan {
-    let (actions, undo) = step::ha_agent::switchover::forced_failover_actions(cluster, assessment.force_level, assessment.older_data);
-    let as_steps = |actions| vec![PlannedStep { name: "forced-takeover", outcome: StepOutcome::Actions(actions) }];
+fn plan_forced_failover(
+    cluster: &Cluster,
+    node: &Node,
+    assessment: &ForcedFailoverAssessment,
+) -> ClusterPlan {
+    let (actions, undo) = step::ha_agent::switchover::forced_failover_actions(
+        cluster,
+        assessment.force_level,
+        assessment.older_data,
+    );
+    let as_steps = |actions| {
+        vec![PlannedStep { name: "forced-takeover", outcome: StepOutcome::Actions(actions) }]
+    };
     let stage = PlaybookStage {
         id: "force".to_owned(),
         title: format!("{} takes over alone", node.name),
@@ -179,10 +245,16 @@ fn plan_forced_failover(cluster: &Cluster, node: &Node, assessment: &ForcedFailo
     };
     let host = HostStage { id: stage.id.clone(), steps: as_steps(actions), undo: as_steps(undo) };
     let hosts = vec![HostPlan { node: node.name.clone(), unknown: None, stages: vec![host] }];
-    ClusterPlan { playbook: "failover --force".to_owned(), stages: vec![stage], hosts, notes: Vec::new() }
+    ClusterPlan {
+        playbook: "failover --force".to_owned(),
+        stages: vec![stage],
+        hosts,
+        notes: Vec::new(),
+    }
 }
 
-/// Prints what is known, what is not known, what may be lost, and the plan. JSON is printed only for a dry run.
+/// Prints what is known, what is not known, what may be lost, and the plan. JSON is printed only
+/// for a dry run.
 fn print_assessment_and_plan(
     operation: &Operation,
     args: &FailoverArgs,
@@ -194,7 +266,12 @@ fn print_assessment_and_plan(
     if operation.context.is_json() {
         if args.change.dry_run {
             let plan = report::plan::plan_json(plan, false, &operation.masker);
-            report::print_json(&json!({ "to": node.name, "without": peer.name, "judgement": assessment, "plan": plan }));
+            report::print_json(&json!({
+                "to": node.name,
+                "without": peer.name,
+                "judgement": assessment,
+                "plan": plan,
+            }));
         }
         return;
     }
@@ -203,13 +280,18 @@ fn print_assessment_and_plan(
     assessment.unknown.iter().for_each(|line| text.push_str(&format!("  unknown:    {line}\n")));
     text.push_str(&format!("  may be lost: {}\n", assessment.loss));
     text.push_str(&operation.render_plan(plan, false));
-    if args.change.dry_run { report::print_data(&text) } else { report::print_message(text.trim_end()) }
+    if args.change.dry_run {
+        report::print_data(&text)
+    } else {
+        report::print_message(text.trim_end())
+    }
 }
 
 /// Obtains the operator's consent to the forced failover.
 ///
-/// Outdated data requires `--use-outdated-data`. An ordinary confirmation is enough only if the data is current and the witnesses can exclude the
-/// peer; otherwise the operator must type the peer's name or give it with `--dead`.
+/// Outdated data requires `--use-outdated-data`. An ordinary confirmation is enough only if the
+/// data is current and the witnesses can exclude the peer; otherwise the operator must type the
+/// peer's name or give it with `--dead`.
 fn confirm_forced_failover(
     operation: &mut Operation,
     args: &FailoverArgs,
@@ -218,21 +300,37 @@ fn confirm_forced_failover(
     assessment: &ForcedFailoverAssessment,
 ) -> Result<()> {
     if assessment.older_data && !args.use_outdated_data {
-        return Err(Error::new(ErrorKind::Refused, format!("{}'s data is not up to date", node.name))
-            .nothing_changed()
-            .hint(format!("what would be lost: {}", assessment.loss))
-            .hint("to accept this loss, add --use-outdated-data; if you can bring the other node back, nothing is lost"));
+        return Err(Error::new(
+            ErrorKind::Refused,
+            format!("{}'s data is not up to date", node.name),
+        )
+        .nothing_changed()
+        .hint(format!("what would be lost: {}", assessment.loss))
+        .hint(
+            "to accept this loss, add --use-outdated-data; if you can bring the other node back, \
+             nothing is lost",
+        ));
     }
     if assessment.force_level == ForceLevel::Claim && !assessment.older_data {
-        return operation.confirm(args.change.yes, &format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss));
+        return operation.confirm(
+            args.change.yes,
+            &format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss),
+        );
     }
-    let message = format!("{} must be off and stay off: two masters at once destroy data. May be lost: {}", peer.name, assessment.loss);
+    let message = format!(
+        "{} must be off and stay off: two masters at once destroy data. May be lost: {}",
+        peer.name, assessment.loss
+    );
     operation.confirm_by_typing(&peer.name, args.dead.as_deref(), "--dead", &message)
 }
 
-/// Runs the plan and undoes it if it fails, then observes the target until the outcome is clear or [`VERIFY_TIMEOUT`] has passed, and
-/// records and reports that outcome.
-fn apply_forced_failover(operation: &mut Operation, direction: SwitchoverDirection, plan: &ClusterPlan) -> Result<()> {
+/// Runs the plan and undoes it if it fails, then observes the target until the outcome is clear or
+/// [`VERIFY_TIMEOUT`] has passed, and records and reports that outcome.
+fn apply_forced_failover(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    plan: &ClusterPlan,
+) -> Result<()> {
     let SwitchoverDirection { cluster, from: peer, to: node } = direction;
     let results = operation.run_plan(plan);
     let failure = results.values().find_map(|r| r.stopped.clone());
@@ -241,7 +339,8 @@ fn apply_forced_failover(operation: &mut Operation, direction: SwitchoverDirecti
         operation.monitor.print_note("not finished; rolling back as far as possible");
         undone = all_succeeded(&operation.undo_plan(plan, &results));
     }
-    // A peer without a connection was unreachable at the start. Every observation would wait just as long for it again.
+    // A peer without a connection was unreachable at the start. Every observation would wait just
+    // as long for it again.
     let slot = operation.fleet.slot(&peer.name);
     let is_peer_unreachable = slot.transport().is_none();
     if is_peer_unreachable {
@@ -253,16 +352,28 @@ fn apply_forced_failover(operation: &mut Operation, direction: SwitchoverDirecti
         let checks = check_target_serves(direction, &snapshot);
         let facts = step::facts_of(&snapshot.state, &node.name);
         let primary = facts.map(|_| step::is_primary(cluster, &snapshot.state, &node.name));
-        let outcome = classify_outcome(primary, facts.is_some_and(|f| f.ha_agent.holds_votes), &checks, undone);
+        let outcome = classify_outcome(
+            primary,
+            facts.is_some_and(|f| f.ha_agent.holds_votes),
+            &checks,
+            undone,
+        );
         // A node that is Primary continues by itself, even if an action appeared to fail.
-        if matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack) || started_at.elapsed() > VERIFY_TIMEOUT {
+        if matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack)
+            || started_at.elapsed() > VERIFY_TIMEOUT
+        {
             break (outcome, checks);
         }
         std::thread::sleep(Duration::from_secs(1));
     };
-    let reason = failure.map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason)).unwrap_or_default();
+    let reason = failure
+        .map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason))
+        .unwrap_or_default();
     let failed = report::preflight::format_failed_checks(&checks);
-    let log_hint = format!("see `mfsctl logs {} --unit ha`; fix the reported problem, then run the same command again", node.name);
+    let log_hint = format!(
+        "see `mfsctl logs {} --unit ha`; fix the reported problem, then run the same command again",
+        node.name
+    );
     let error = |kind, message: String| Error::new(kind, operation.masker.mask(&message));
     let verdict = match outcome {
         SwitchoverStatus::Done => {
@@ -273,32 +384,56 @@ fn apply_forced_failover(operation: &mut Operation, direction: SwitchoverDirecti
             };
             Ok(vec![format!("done: {} serves{later}", node.name)])
         }
-        SwitchoverStatus::RolledBack => {
-            Err(error(ErrorKind::RolledBack, format!("{} has not taken over and is not Primary{reason}", node.name)).hint(log_hint))
-        }
-        SwitchoverStatus::Incomplete => Err(error(ErrorKind::Incomplete, format!("{} does not serve{reason}{failed}", node.name))
-            .hint(log_hint)
-            .hint(format!("{} may still take over automatically: until it serves, leave {} as it is", node.name, peer.name))),
-        SwitchoverStatus::Unknown => {
-            Err(error(ErrorKind::Unknown, format!("the result is not known: {} cannot be reached{reason}", node.name))
-                .hint(format!("{} continues on its own; check with `mfsctl status`, or run the same command again to resume", node.name)))
-        }
+        SwitchoverStatus::RolledBack => Err(error(
+            ErrorKind::RolledBack,
+            format!("{} has not taken over and is not Primary{reason}", node.name),
+        )
+        .hint(log_hint)),
+        SwitchoverStatus::Incomplete => Err(error(
+            ErrorKind::Incomplete,
+            format!("{} does not serve{reason}{failed}", node.name),
+        )
+        .hint(log_hint)
+        .hint(format!(
+            "{} may still take over automatically: until it serves, leave {} as it is",
+            node.name, peer.name
+        ))),
+        SwitchoverStatus::Unknown => Err(error(
+            ErrorKind::Unknown,
+            format!("the result is not known: {} cannot be reached{reason}", node.name),
+        )
+        .hint(format!(
+            "{} continues on its own; check with `mfsctl status`, or run the same command again to \
+             resume",
+            node.name
+        ))),
     };
     let result = RunResult::from(outcome);
     finish_run(operation, &RunRecord::new(result, &results), |operation| {
         let document = json!({
-            "run": operation.run_id, "result": result, "to": node.name, "without": peer.name, "seconds": operation.elapsed_seconds(), "checks": checks,
+            "run": operation.run_id,
+            "result": result,
+            "to": node.name,
+            "without": peer.name,
+            "seconds": operation.elapsed_seconds(),
+            "checks": checks,
         });
         Ok(RunReport { document: Some(document), text: Vec::new(), verdict })
     })
 }
 
-/// Classifies a forced failover by the current state of the target. `is_primary` is `None` if the target is unreachable.
+/// Classifies a forced failover by the current state of the target. `is_primary` is `None` if the
+/// target is unreachable.
 ///
-/// It counts as rolled back only if the undo succeeded and the target holds no votes. If nothing could be undone because the connection was
-/// lost, the target takes over by itself when its pause ends. So does a target that holds the votes, because no undo action gives them
-/// back.
-fn classify_outcome(is_primary: Option<bool>, holds_votes: bool, checks: &[CheckResult], was_undone: bool) -> SwitchoverStatus {
+/// It counts as rolled back only if the undo succeeded and the target holds no votes. If nothing
+/// could be undone because the connection was lost, the target takes over by itself when its pause
+/// ends. So does a target that holds the votes, because no undo action gives them back.
+fn classify_outcome(
+    is_primary: Option<bool>,
+    holds_votes: bool,
+    checks: &[CheckResult],
+    was_undone: bool,
+) -> SwitchoverStatus {
     match is_primary {
         _ if checks.iter().all(|a| a.passed) => SwitchoverStatus::Done,
         None => SwitchoverStatus::Unknown,
@@ -328,9 +463,17 @@ mod tests {
                 dead,
                 use_outdated_data: false,
             };
-            let facts = |name: &str| if answering.contains(&name) { Ok(HostFacts::default()) } else { Err("no route".to_owned()) };
-            let state: ClusterState = ["node1", "node2"].map(|name| (name.to_owned(), facts(name))).into();
-            let taken = choose_target_master(&cluster, &args, target_from_flags(&cluster, &args)?, &state);
+            let facts = |name: &str| {
+                if answering.contains(&name) {
+                    Ok(HostFacts::default())
+                } else {
+                    Err("no route".to_owned())
+                }
+            };
+            let state: ClusterState =
+                ["node1", "node2"].map(|name| (name.to_owned(), facts(name))).into();
+            let taken =
+                choose_target_master(&cluster, &args, target_from_flags(&cluster, &args)?, &state);
             taken.map(|node| node.name.clone())
         };
         let kind = |taken: Result<String>| taken.unwrap_err().kind;
@@ -343,7 +486,8 @@ mod tests {
             assert_eq!(taker(to, dead, answering).unwrap(), "node1", "{to:?} {dead:?}");
         }
         assert_eq!(kind(taker(None, Some("node2"), &["node2"])), ErrorKind::Input);
-        // A script that retries until a master is back must not mistake this for an error in its arguments.
+        // A script that retries until a master is back must not mistake this for an error in its
+        // arguments.
         assert_eq!(kind(taker(None, Some("node2"), &[])), ErrorKind::Refused);
         assert_eq!(kind(taker(Some("node1"), None, &["node2"])), ErrorKind::Refused);
         assert_eq!(kind(taker(None, None, &["node1", "node2"])), ErrorKind::Refused);
@@ -351,8 +495,13 @@ mod tests {
 
     #[test]
     fn outcome_follows_the_observed_state() {
-        let answers =
-            |passed| vec![CheckResult { name: crate::health::preflight::CheckName::TargetIsActive, passed, ..CheckResult::default() }];
+        let answers = |passed| {
+            vec![CheckResult {
+                name: crate::health::preflight::CheckName::TargetIsActive,
+                passed,
+                ..CheckResult::default()
+            }]
+        };
         for (primary, votes, passed, undone, expected) in [
             (Some(true), true, true, true, SwitchoverStatus::Done),
             (Some(true), true, false, true, SwitchoverStatus::Incomplete),
@@ -361,7 +510,10 @@ mod tests {
             (Some(false), false, false, false, SwitchoverStatus::Incomplete),
             (None, false, false, true, SwitchoverStatus::Unknown),
         ] {
-            assert!(classify_outcome(primary, votes, &answers(passed), undone) == expected, "{primary:?} {votes} {passed} {undone}");
+            assert!(
+                classify_outcome(primary, votes, &answers(passed), undone) == expected,
+                "{primary:?} {votes} {passed} {undone}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl file check`: lists the files that have missing chunks. The entry point is [`run_file_check`].
+//! `mfsctl file check`: lists the files that have missing chunks. The entry point is
+//! [`run_file_check`].
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -38,8 +39,8 @@ pub struct FileCheckArgs {
     pub paths: Vec<OsString>,
 }
 
-const RESTORE_CHUNKSERVERS_HINT: &str =
-    "`mfsctl status` shows which chunkservers are offline: bring them back first, because their chunks are not lost";
+const RESTORE_CHUNKSERVERS_HINT: &str = "`mfsctl status` shows which chunkservers are offline: \
+                                         bring them back first, because their chunks are not lost";
 
 /// A file that cannot be read completely, because chunks are missing.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,8 +52,8 @@ struct DamagedFile {
     deleted: bool,
 }
 
-/// Runs `mfsctl file check`: prints the files with missing chunks, and fails if there are any. Without paths it uses the master's list;
-/// otherwise it checks every file below the paths.
+/// Runs `mfsctl file check`: prints the files with missing chunks, and fails if there are any.
+/// Without paths it uses the master's list; otherwise it checks every file below the paths.
 pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<()> {
     let paths = files::parse_paths(&args.paths)?;
     let cluster = context.load_cluster()?;
@@ -60,52 +61,66 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     let mut unlisted = 0;
     let mut missing_in_deleted = 0;
     let Operation { fleet, monitor, interrupt, .. } = &mut operation;
-    let (mut damaged, counts) = files::with_session(&cluster, fleet, RequiredAccess::Read, |files| {
-        if paths.is_empty() {
-            let (damaged, chunks) = query_damaged_files(files)?;
-            let missing = files.query_master_report()?.chunks.all.missing;
-            unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
-            return Ok((damaged, None));
-        }
-        let entries = files::lookup_paths(files, &paths)?;
-        let mut damaged = Vec::new();
-        let mut sum = CopyHistogram::default();
-        let mut files_checked = 0_u64;
-        let mut total_files = 0_u64;
-        for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
-            total_files += u64::from(files.query_stats(directory.inode)?.files);
-        }
-        for (path, entry) in paths.iter().zip(entries) {
-            if !entry.attr.is_directory() {
-                tally_chunk_copies(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
-                continue;
+    let (mut damaged, counts) =
+        files::with_session(&cluster, fleet, RequiredAccess::Read, |files| {
+            if paths.is_empty() {
+                let (damaged, chunks) = query_damaged_files(files)?;
+                let missing = files.query_master_report()?.chunks.all.missing;
+                unlisted =
+                    if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
+                return Ok((damaged, None));
             }
-            files.walk_tree(entry.inode, &mut |files, batch| {
-                let batch: Vec<_> = batch
-                    .into_iter()
-                    .filter(|(_, e)| e.attr.is_file())
-                    .map(|(relative_path, e)| (path::join_path(path, &relative_path), e.inode))
-                    .collect();
-                files_checked += batch.len() as u64;
-                tally_chunk_copies(files, batch, &mut damaged, &mut sum)?;
-                files::show_file_progress(
-                    monitor,
-                    "checking",
-                    files_checked as f64 / total_files.max(1) as f64,
-                    format!("{} files", format::format_number(files_checked)),
-                );
-                if interrupt.is_requested() { Err(Error::new(ErrorKind::Interrupted, "stopped by the operator")) } else { Ok(()) }
-            })?;
-        }
-        if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
-            missing_in_deleted = files.query_master_report()?.chunks.all.missing;
-        }
-        Ok((damaged, Some(sum)))
-    })?;
+            let entries = files::lookup_paths(files, &paths)?;
+            let mut damaged = Vec::new();
+            let mut sum = CopyHistogram::default();
+            let mut files_checked = 0_u64;
+            let mut total_files = 0_u64;
+            for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
+                total_files += u64::from(files.query_stats(directory.inode)?.files);
+            }
+            for (path, entry) in paths.iter().zip(entries) {
+                if !entry.attr.is_directory() {
+                    tally_chunk_copies(
+                        files,
+                        vec![(path.clone(), entry.inode)],
+                        &mut damaged,
+                        &mut sum,
+                    )?;
+                    continue;
+                }
+                files.walk_tree(entry.inode, &mut |files, batch| {
+                    let batch: Vec<_> = batch
+                        .into_iter()
+                        .filter(|(_, e)| e.attr.is_file())
+                        .map(|(relative_path, e)| (path::join_path(path, &relative_path), e.inode))
+                        .collect();
+                    files_checked += batch.len() as u64;
+                    tally_chunk_copies(files, batch, &mut damaged, &mut sum)?;
+                    files::show_file_progress(
+                        monitor,
+                        "checking",
+                        files_checked as f64 / total_files.max(1) as f64,
+                        format!("{} files", format::format_number(files_checked)),
+                    );
+                    if interrupt.is_requested() {
+                        Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"))
+                    } else {
+                        Ok(())
+                    }
+                })?;
+            }
+            if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
+                missing_in_deleted = files.query_master_report()?.chunks.all.missing;
+            }
+            Ok((damaged, Some(sum)))
+        })?;
     damaged.sort();
     print_damaged_files(context, &cluster.name, &damaged, counts.as_ref());
     if unlisted > 0 {
-        let message = format!("{} missing chunks are in files that are not yet in the master's list", format::format_number(unlisted));
+        let message = format!(
+            "{} missing chunks are in files that are not yet in the master's list",
+            format::format_number(unlisted)
+        );
         return Err(Error::failed(message)
             .hint("`mfsctl file check /` checks every file now, and lists the affected ones")
             .hint(RESTORE_CHUNKSERVERS_HINT));
@@ -113,7 +128,8 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
     if damaged.is_empty() {
         if counts.is_none() {
             report::print_message(
-                "the master's last check of all files found no missing chunks; `mfsctl file check /` checks every file now",
+                "the master's last check of all files found no missing chunks; `mfsctl file check \
+                 /` checks every file now",
             );
         }
         if missing_in_deleted > 0 {
@@ -124,14 +140,19 @@ pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<
         }
         return Ok(());
     }
-    Err(Error::failed(format!("{} files have missing chunks", format::format_number(damaged.len() as u64)))
-        .hint(RESTORE_CHUNKSERVERS_HINT)
-        .hint(
-            "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers damaged chunks, and discards lost ones",
-        ))
+    Err(Error::failed(format!(
+        "{} files have missing chunks",
+        format::format_number(damaged.len() as u64)
+    ))
+    .hint(RESTORE_CHUNKSERVERS_HINT)
+    .hint(
+        "`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` recovers \
+         damaged chunks, and discards lost ones",
+    ))
 }
 
-/// Queries the chunk counts of the files in `batch`, adds them to `sum`, and appends the files with missing chunks to `damaged`.
+/// Queries the chunk counts of the files in `batch`, adds them to `sum`, and appends the files with
+/// missing chunks to `damaged`.
 fn tally_chunk_copies(
     files: &mut FileSystemSession,
     batch: Vec<(Vec<u8>, Inode)>,
@@ -149,42 +170,64 @@ fn tally_chunk_copies(
     Ok(())
 }
 
-/// Returns the files on the master's list of missing chunks, without those that have become readable again, and the number of chunks on
-/// that list.
+/// Returns the files on the master's list of missing chunks, without those that have become
+/// readable again, and the number of chunks on that list.
 fn query_damaged_files(files: &mut FileSystemSession) -> Result<(Vec<DamagedFile>, u64)> {
     let list = files.list_missing_chunks()?;
     let chunks: BTreeSet<u64> = list.iter().map(|c| c.chunk).collect();
-    let inodes: Vec<u32> = list.iter().map(|c| c.inode).collect::<BTreeSet<_>>().into_iter().collect();
+    let inodes: Vec<u32> =
+        list.iter().map(|c| c.inode).collect::<BTreeSet<_>>().into_iter().collect();
     let numbers: Vec<Inode> = inodes.iter().map(|i| Inode(*i)).collect();
     let current_counts = files.count_copies(&numbers)?;
     let locations = files.resolve_paths(&inodes)?;
     let mut damaged = Vec::new();
     for (inode, counts) in inodes.iter().zip(current_counts) {
-        let Some(missing) = counts.map(|c| c.missing()).filter(|missing| *missing > 0) else { continue };
+        let Some(missing) = counts.map(|c| c.missing()).filter(|missing| *missing > 0) else {
+            continue;
+        };
         for location in locations.get(inode).into_iter().flatten() {
-            let (InodeLocation::Live(path) | InodeLocation::Trash(path) | InodeLocation::Sustained(path)) = location;
-            damaged.push(DamagedFile { path: path.clone(), missing_chunks: missing, deleted: !matches!(location, InodeLocation::Live(_)) });
+            let (InodeLocation::Live(path)
+            | InodeLocation::Trash(path)
+            | InodeLocation::Sustained(path)) = location;
+            damaged.push(DamagedFile {
+                path: path.clone(),
+                missing_chunks: missing,
+                deleted: !matches!(location, InodeLocation::Live(_)),
+            });
         }
     }
     Ok((damaged, chunks.len() as u64))
 }
 
 /// Prints the damaged files and, if given, the numbers of chunks by their number of copies.
-fn print_damaged_files(context: &CommandContext, cluster_name: &str, damaged: &[DamagedFile], counts: Option<&CopyHistogram>) {
+fn print_damaged_files(
+    context: &CommandContext,
+    cluster_name: &str,
+    damaged: &[DamagedFile],
+    counts: Option<&CopyHistogram>,
+) {
     if context.is_json() {
         let list = damaged.iter().map(|file| {
-            let mut entry = json_with_paths(&[("path", &file.path)], json!({ "missing_chunks": file.missing_chunks }));
+            let mut entry = json_with_paths(
+                &[("path", &file.path)],
+                json!({ "missing_chunks": file.missing_chunks }),
+            );
             if file.deleted {
                 entry["deleted"] = true.into();
             }
             entry
         });
-        report::print_json(&json!({ "cluster": cluster_name, "counts": counts, "files": list.collect::<Vec<_>>() }));
+        report::print_json(&json!({
+            "cluster": cluster_name,
+            "counts": counts,
+            "files": list.collect::<Vec<_>>(),
+        }));
         return;
     }
     let suffix = |file: &DamagedFile| if file.deleted { " (deleted file)" } else { "" };
-    let printed_all =
-        files::stream_lines(damaged, |f| format!("{} chunks missing{}  {}", f.missing_chunks, suffix(f), path::display_path(&f.path)));
+    let printed_all = files::stream_lines(damaged, |f| {
+        format!("{} chunks missing{}  {}", f.missing_chunks, suffix(f), path::display_path(&f.path))
+    });
     if printed_all && let Some(counts) = counts {
         report::print_data(&report::files::render_copy_counts(counts, context.color));
     }

@@ -1,5 +1,5 @@
-//! `mfsctl file repair`: recovers the unreadable chunks of files from their remaining replicas, or gives them up. The entry point is
-//! [`run_file_repair`].
+//! `mfsctl file repair`: recovers the unreadable chunks of files from their remaining replicas, or
+//! gives them up. The entry point is [`run_file_repair`].
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -13,20 +13,25 @@ use serde_json::json;
 
 use super::disk_errors::dismiss_errors_of_sound_disks;
 use super::repair_plan::RepairPlan;
-use super::repair_targets::{DamagedFile, RepairTarget, find_all_damaged_files, find_named_files, find_unreadable_chunks};
+use super::repair_targets::{
+    DamagedFile, RepairTarget, find_all_damaged_files, find_named_files, find_unreadable_chunks,
+};
 use super::replicas::{RemainingReplicas, recover_on_node};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::health::repair::{describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers};
+use crate::health::repair::{
+    describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers,
+};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::report;
 use crate::workflow::daemons;
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
 
-/// Maximum wait for two of the master's loops over all chunks, unless they are known to take longer.
+/// Maximum wait for two of the master's loops over all chunks, unless they are known to take
+/// longer.
 const CHUNK_LOOP_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Whether a repair has given up any chunk yet.
@@ -39,8 +44,8 @@ enum RepairProgress {
 /// Maximum wait until a restarted chunkserver offers its recovered replicas.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a repair skips it and reports it as
-/// unchanged.
+/// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a
+/// repair skips it and reports it as unchanged.
 const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Make damaged files readable again
@@ -76,13 +81,15 @@ pub struct FileRepairArgs {
     /// Files
     #[arg(required_unless_present = "all", value_name = "PATH")]
     pub paths: Vec<OsString>,
-    /// Repair every file that has a missing chunk, deleted ones too, and dismiss the disk errors that a power cut has caused
+    /// Repair every file that has a missing chunk, deleted ones too, and dismiss the disk errors
+    /// that a power cut has caused
     #[arg(long, conflicts_with = "paths")]
     pub all: bool,
     /// A permanently failed node or disk: node5, node5:/mnt/mfs2 (may be repeated)
     #[arg(long, value_name = "NODE[:DISK]")]
     pub without: Vec<String>,
-    /// Replace damaged chunks with zeros instead of recovering them, even if their replicas cannot be saved
+    /// Replace damaged chunks with zeros instead of recovering them, even if their replicas cannot
+    /// be saved
     #[arg(long)]
     pub zeros: bool,
     /// Print what would be lost, and stop
@@ -93,27 +100,45 @@ pub struct FileRepairArgs {
     pub yes: bool,
 }
 
-/// Runs `mfsctl file repair`: after confirmation, recovers each unreadable chunk of the given files, or replaces it with an older version
-/// or with zeros.
+/// Runs `mfsctl file repair`: after confirmation, recovers each unreadable chunk of the given
+/// files, or replaces it with an older version or with zeros.
 ///
 /// Refuses while a chunkserver or disk that may still hold the chunks is unavailable.
 pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Result<()> {
     let paths = files::parse_paths(&args.paths)?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (unknown_servers, named) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
-        let unknown_servers = check_chunkservers_available(&cluster, files, &args.without, RepairProgress::NotStarted)?;
-        Ok((unknown_servers, find_named_files(files, &paths)?))
-    })?;
+    let (unknown_servers, named) =
+        files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+            let unknown_servers = check_chunkservers_available(
+                &cluster,
+                files,
+                &args.without,
+                RepairProgress::NotStarted,
+            )?;
+            Ok((unknown_servers, find_named_files(files, &paths)?))
+        })?;
     let targets = if args.all { find_all_damaged_files(&mut operation)? } else { named };
 
-    let mut damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &targets))?;
+    let mut damaged =
+        files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+            find_unreadable_chunks(files, &targets)
+        })?;
     if !damaged.is_empty() {
-        check_disks_available(&mut operation, &unknown_servers, &args.without, RepairProgress::NotStarted)?;
+        check_disks_available(
+            &mut operation,
+            &unknown_servers,
+            &args.without,
+            RepairProgress::NotStarted,
+        )?;
     }
-    if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::has_only_outdated_copies) {
+    if !args.dry_run
+        && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::has_only_outdated_copies)
+    {
         wait_for_full_chunk_loop(&mut operation)?;
-        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &targets))?;
+        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+            find_unreadable_chunks(files, &targets)
+        })?;
     }
     if damaged.is_empty() {
         report::print_message("nothing is missing: every chunk has a readable replica");
@@ -134,17 +159,21 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     let plan = RepairPlan::new(unreadable(), &replicas, args.zeros);
     for (target, chunks) in &damaged {
         report::print_message(&format!("{}:", path::display_path(&target.path)));
-        chunks.iter().for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
+        chunks
+            .iter()
+            .for_each(|chunk| report::print_message(&format!("  {}", plan.describe(chunk))));
     }
     if unreadable().any(|chunk| plan.becomes_zeros(chunk.chunk)) {
         report::print_message(
-            "run `mfsctl snapshot create PATH` before the repair, so that you can recover the data if a lost replica returns",
+            "run `mfsctl snapshot create PATH` before the repair, so that you can recover the data \
+             if a lost replica returns",
         );
     }
     plan.ensure_no_replica_is_discarded()?;
     if args.dry_run {
         if context.is_json() {
-            let list = damaged.iter().map(|(target, chunks)| (&target.path, json!({ "missing": chunks })));
+            let list =
+                damaged.iter().map(|(target, chunks)| (&target.path, json!({ "missing": chunks })));
             files::print_path_list_json(&cluster.name, "files", list);
         }
         return Ok(());
@@ -157,13 +186,17 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
     files::confirm_file_change(&mut operation, args.yes, &describe_consequences(&plan, &damaged))?;
     let targets: Vec<RepairTarget> = damaged.iter().map(|(target, _)| target.clone()).collect();
     let result = save_and_recover(&mut operation, &plan, &targets, &unknown_servers, &args.without)
-        .and_then(|()| repair_until_readable(&mut operation, &plan, &targets, &unknown_servers, &args.without));
+        .and_then(|()| {
+            repair_until_readable(&mut operation, &plan, &targets, &unknown_servers, &args.without)
+        });
     if args.all && result.is_ok() {
         dismiss_errors_of_sound_disks(&mut operation, &args.without);
     }
     let repaired_files = files::finish_file_change(&mut operation, result)?;
 
-    let recovered = damaged.iter().map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());
+    let recovered = damaged
+        .iter()
+        .map(|(_, chunks)| chunks.iter().filter(|chunk| plan.is_recovered(chunk)).count());
     print_repair_results(context, &cluster.name, repaired_files.iter().zip(recovered));
     Ok(())
 }
@@ -172,13 +205,22 @@ pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Resul
 fn describe_consequences(plan: &RepairPlan, damaged: &[DamagedFile]) -> String {
     let mut parts = Vec::new();
     for (node, replicas) in plan.recoveries_by_node() {
-        parts.push(format!("{} chunks will be recovered on {node}, whose chunkserver will be restarted", replicas.len()));
+        parts.push(format!(
+            "{} chunks will be recovered on {node}, whose chunkserver will be restarted",
+            replicas.len()
+        ));
     }
 
-    let count_discarded = |(_, chunks): &DamagedFile| chunks.iter().filter(|chunk| !plan.is_recovered(chunk)).count();
-    let discarded: Vec<usize> = damaged.iter().map(count_discarded).filter(|count| *count > 0).collect();
+    let count_discarded =
+        |(_, chunks): &DamagedFile| chunks.iter().filter(|chunk| !plan.is_recovered(chunk)).count();
+    let discarded: Vec<usize> =
+        damaged.iter().map(count_discarded).filter(|count| *count > 0).collect();
     if !discarded.is_empty() {
-        parts.push(format!("{} chunks of {} files will be discarded permanently", discarded.iter().sum::<usize>(), discarded.len()));
+        parts.push(format!(
+            "{} chunks of {} files will be discarded permanently",
+            discarded.iter().sum::<usize>(),
+            discarded.len()
+        ));
     }
     parts.join("; ")
 }
@@ -193,7 +235,10 @@ fn save_and_recover(
 ) -> Result<()> {
     let failures = plan.replicas.save_all(operation);
     if operation.interrupt.is_requested() {
-        return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator before any file was repaired"));
+        return Err(Error::new(
+            ErrorKind::Interrupted,
+            "stopped by the operator before any file was repaired",
+        ));
     }
     plan.ensure_no_failures("no file was repaired, because a replica cannot be saved", &failures)?;
 
@@ -202,8 +247,12 @@ fn save_and_recover(
         check_disks_available(operation, unknown_servers, dead, RepairProgress::Partial)?;
         files::with_operation_session(operation, RequiredAccess::Write, |files| {
             check_chunkservers_available(cluster, files, dead, RepairProgress::Partial)?;
-            let unreadable = find_unreadable_chunks(files, targets)?.into_iter().flat_map(|(_, chunks)| chunks);
-            Ok(unreadable.filter(|chunk| !chunk.has_only_outdated_copies()).map(|chunk| chunk.chunk).collect::<BTreeSet<u64>>())
+            let unreadable =
+                find_unreadable_chunks(files, targets)?.into_iter().flat_map(|(_, chunks)| chunks);
+            Ok(unreadable
+                .filter(|chunk| !chunk.has_only_outdated_copies())
+                .map(|chunk| chunk.chunk)
+                .collect::<BTreeSet<u64>>())
         })
     };
 
@@ -215,20 +264,41 @@ fn save_and_recover(
         }
 
         recover_on_node(operation, node, &replicas)?;
-        let waited = operation.wait_until(&format!("{node} offers the recovered chunks"), REGISTRATION_TIMEOUT, |operation, _| {
-            let lost = observe(operation).map_err(|_| "its chunkserver is starting")?;
-            if replicas.iter().any(|replica| lost.contains(&replica.chunk)) { Err("some are still missing".to_owned()) } else { Ok(()) }
-        });
-        let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
-        waited.map_err(|reason| Error::new(kind, reason).hint("check `mfsctl status`, and run the same command again"))?;
+        let waited = operation.wait_until(
+            &format!("{node} offers the recovered chunks"),
+            REGISTRATION_TIMEOUT,
+            |operation, _| {
+                let lost = observe(operation).map_err(|_| "its chunkserver is starting")?;
+                if replicas.iter().any(|replica| lost.contains(&replica.chunk)) {
+                    Err("some are still missing".to_owned())
+                } else {
+                    Ok(())
+                }
+            },
+        );
+        let kind = if operation.interrupt.is_requested() {
+            ErrorKind::Interrupted
+        } else {
+            ErrorKind::Incomplete
+        };
+        waited.map_err(|reason| {
+            Error::new(kind, reason).hint("check `mfsctl status`, and run the same command again")
+        })?;
     }
     Ok(())
 }
 
 /// Has the master repair a file, unless that would zero a chunk that the operator has not given up.
-fn repair_as_planned(files: &mut FileSystemSession, plan: &RepairPlan, target: &RepairTarget) -> Result<RepairCounts> {
-    let mut unreadable = find_unreadable_chunks(files, std::slice::from_ref(target))?.into_iter().flat_map(|(_, chunks)| chunks);
-    if !unreadable.all(|chunk| chunk.has_only_outdated_copies() || plan.becomes_zeros(chunk.chunk)) {
+fn repair_as_planned(
+    files: &mut FileSystemSession,
+    plan: &RepairPlan,
+    target: &RepairTarget,
+) -> Result<RepairCounts> {
+    let mut unreadable = find_unreadable_chunks(files, std::slice::from_ref(target))?
+        .into_iter()
+        .flat_map(|(_, chunks)| chunks);
+    if !unreadable.all(|chunk| chunk.has_only_outdated_copies() || plan.becomes_zeros(chunk.chunk))
+    {
         return Err(changed_meanwhile_error());
     }
 
@@ -236,11 +306,13 @@ fn repair_as_planned(files: &mut FileSystemSession, plan: &RepairPlan, target: &
 }
 
 fn changed_meanwhile_error() -> Error {
-    Error::new(ErrorKind::Incomplete, "the state of the chunks has changed during the repair").hint("run the same command again")
+    Error::new(ErrorKind::Incomplete, "the state of the chunks has changed during the repair")
+        .hint("run the same command again")
 }
 
-/// Asks the master to repair the files, which gives up their missing chunks, and repeats that until every chunk is readable or
-/// [`LOCKED_CHUNK_TIMEOUT`] has passed. Returns the repair counts for each path.
+/// Asks the master to repair the files, which gives up their missing chunks, and repeats that until
+/// every chunk is readable or [`LOCKED_CHUNK_TIMEOUT`] has passed. Returns the repair counts for
+/// each path.
 fn repair_until_readable(
     operation: &mut Operation,
     plan: &RepairPlan,
@@ -252,39 +324,58 @@ fn repair_until_readable(
     let started_at = Instant::now();
     let mut repaired_files = vec![RepairCounts::default(); targets.len()];
     loop {
-        // A chunkserver or disk may have gone away during the confirmation prompt, or between two attempts.
+        // A chunkserver or disk may have gone away during the confirmation prompt, or between two
+        // attempts.
         let untouched = repaired_files.iter().all(|sum| *sum == RepairCounts::default());
         let progress = if untouched { RepairProgress::NotStarted } else { RepairProgress::Partial };
         check_disks_available(operation, unknown_servers, dead, progress)?;
-        let still_damaged = files::with_operation_session(operation, RequiredAccess::Write, |files| {
-            check_chunkservers_available(cluster, files, dead, progress)?;
-            for (target, sum) in targets.iter().zip(&mut repaired_files) {
-                sum.add_attempt(repair_as_planned(files, plan, target)?);
-            }
-            find_unreadable_chunks(files, targets)
-        })?;
+        let still_damaged =
+            files::with_operation_session(operation, RequiredAccess::Write, |files| {
+                check_chunkservers_available(cluster, files, dead, progress)?;
+                for (target, sum) in targets.iter().zip(&mut repaired_files) {
+                    sum.add_attempt(repair_as_planned(files, plan, target)?);
+                }
+                find_unreadable_chunks(files, targets)
+            })?;
         let chunks: usize = still_damaged.iter().map(|(_, chunks)| chunks.len()).sum();
         if chunks == 0 {
-            return Ok(targets.iter().map(|target| target.path.clone()).zip(repaired_files).collect());
+            return Ok(targets
+                .iter()
+                .map(|target| target.path.clone())
+                .zip(repaired_files)
+                .collect());
         }
         if operation.interrupt.is_requested() || started_at.elapsed() > LOCKED_CHUNK_TIMEOUT {
-            let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
-            return Err(Error::new(kind, format!("{chunks} chunks are still missing: the master has not discarded them yet"))
-                .hint("run the same command again in a few minutes"));
+            let kind = if operation.interrupt.is_requested() {
+                ErrorKind::Interrupted
+            } else {
+                ErrorKind::Incomplete
+            };
+            return Err(Error::new(
+                kind,
+                format!("{chunks} chunks are still missing: the master has not discarded them yet"),
+            )
+            .hint("run the same command again in a few minutes"));
         }
         let note = format!("{chunks} chunks, {} s", started_at.elapsed().as_secs());
-        files::show_file_progress(&operation.monitor, "waiting for chunks that the master has locked", 0.0, note);
+        files::show_file_progress(
+            &operation.monitor,
+            "waiting for chunks that the master has locked",
+            0.0,
+            note,
+        );
         thread::sleep(Duration::from_secs(2));
     }
 }
 
 /// Waits until the master has completed one full loop over all its chunks.
 ///
-/// After interrupted writes the master expects other chunk versions than the chunkservers have, and it repairs that by itself during the
-/// loop.
+/// After interrupted writes the master expects other chunk versions than the chunkservers have, and
+/// it repairs that by itself during the loop.
 fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
     report::print_message(
-        "some chunks exist only in an older version, which the master may repair itself: waiting until it has checked all chunks once",
+        "some chunks exist only in an older version, which the master may repair itself: waiting \
+         until it has checked all chunks once",
     );
     let (first, timeout) = query_last_chunk_loop(operation)?;
     let mut end_times = vec![first];
@@ -295,10 +386,13 @@ fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
             return Err(Error::interrupted_before_change());
         }
         if started_at.elapsed() > timeout {
-            let message = format!("the master did not finish its check of all chunks within {} minutes", timeout.as_secs() / 60);
-            return Err(Error::new(ErrorKind::Refused, message)
-                .nothing_changed()
-                .hint("`mfsctl status -v` shows the master's chunk operations; run this again later"));
+            let message = format!(
+                "the master did not finish its check of all chunks within {} minutes",
+                timeout.as_secs() / 60
+            );
+            return Err(Error::new(ErrorKind::Refused, message).nothing_changed().hint(
+                "`mfsctl status -v` shows the master's chunk operations; run this again later",
+            ));
         }
         thread::sleep(Duration::from_secs(2));
         let (end, _) = query_last_chunk_loop(operation)?;
@@ -316,21 +410,27 @@ fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
     Ok(())
 }
 
-/// Returns the time at which the master's last chunk loop ended, and the timeout for two more loops.
+/// Returns the time at which the master's last chunk loop ended, and the timeout for two more
+/// loops.
 fn query_last_chunk_loop(operation: &mut Operation) -> Result<(Option<u32>, Duration)> {
     files::with_operation_session(operation, RequiredAccess::Read, |files| {
         let master_report = files.query_master_report()?;
-        Ok((master_report.optional_stats.chunk_loop.and_then(|l| l.ended), chunk_loop_timeout(&master_report)))
+        Ok((
+            master_report.optional_stats.chunk_loop.and_then(|l| l.ended),
+            chunk_loop_timeout(&master_report),
+        ))
     })
 }
 
-/// Returns how long to wait for two chunk loops: three times the duration of one, and at least [`CHUNK_LOOP_TIMEOUT`].
+/// Returns how long to wait for two chunk loops: three times the duration of one, and at least
+/// [`CHUNK_LOOP_TIMEOUT`].
 fn chunk_loop_timeout(master_report: &MasterReport) -> Duration {
     CHUNK_LOOP_TIMEOUT.max(3 * master_report.chunk_loop_duration())
 }
 
-/// Refuses if a chunkserver that is not listed in `dead` is unavailable, for example offline or in maintenance. Returns the addresses of
-/// the chunkservers that the master knows but the inventory does not.
+/// Refuses if a chunkserver that is not listed in `dead` is unavailable, for example offline or in
+/// maintenance. Returns the addresses of the chunkservers that the master knows but the inventory
+/// does not.
 fn check_chunkservers_available(
     cluster: &Cluster,
     files: &mut FileSystemSession,
@@ -338,12 +438,15 @@ fn check_chunkservers_available(
     progress: RepairProgress,
 ) -> Result<Vec<(Ipv4Addr, u16)>> {
     let master_report = files.query_master_report()?;
-    refuse_if_chunks_may_return(&reasons_chunks_may_return(cluster, &master_report, dead), progress)?;
+    refuse_if_chunks_may_return(
+        &reasons_chunks_may_return(cluster, &master_report, dead),
+        progress,
+    )?;
     Ok(unlisted_chunkservers(cluster, &master_report))
 }
 
-/// Queries the disks of every chunkserver, including `unknown_servers`, and refuses if a disk that is not listed in `dead` may hold chunks
-/// that the master cannot see.
+/// Queries the disks of every chunkserver, including `unknown_servers`, and refuses if a disk that
+/// is not listed in `dead` may hold chunks that the master cannot see.
 fn check_disks_available(
     operation: &mut Operation,
     unknown_servers: &[(Ipv4Addr, u16)],
@@ -356,13 +459,22 @@ fn check_disks_available(
     for (address, port) in unknown_servers {
         disk_reports.insert(
             address.to_string(),
-            daemons::query_unlisted_chunkserver_disks(&mut operation.fleet, operation.cluster, *address, *port),
+            daemons::query_unlisted_chunkserver_disks(
+                &mut operation.fleet,
+                operation.cluster,
+                *address,
+                *port,
+            ),
         );
     }
-    refuse_if_chunks_may_return(&describe_unavailable_disks(operation.cluster, &disk_reports, dead), progress)
+    refuse_if_chunks_may_return(
+        &describe_unavailable_disks(operation.cluster, &disk_reports, dead),
+        progress,
+    )
 }
 
-/// Turns the `reasons` why chunks may be missing only temporarily into a refusal. Succeeds if there are none.
+/// Turns the `reasons` why chunks may be missing only temporarily into a refusal. Succeeds if there
+/// are none.
 fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());
@@ -370,11 +482,20 @@ fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> 
     let reason = format!("chunks may be missing only temporarily:\n  {}", reasons.join("\n  "));
     let error = match progress {
         RepairProgress::NotStarted => Error::refused(reason),
-        RepairProgress::Partial => Error::new(ErrorKind::Refused, format!("stopped before the repair was complete: {reason}")),
+        RepairProgress::Partial => Error::new(
+            ErrorKind::Refused,
+            format!("stopped before the repair was complete: {reason}"),
+        ),
     };
     Err(error
-        .hint("bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl maintenance off NODE`)")
-        .hint("if a chunkserver or disk has failed permanently, add --without NODE, or --without NODE:DISK"))
+        .hint(
+            "bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl \
+             maintenance off NODE`)",
+        )
+        .hint(
+            "if a chunkserver or disk has failed permanently, add --without NODE, or --without \
+             NODE:DISK",
+        ))
 }
 
 /// Prints, for each file, the master's counts and how many chunks were recovered before.
@@ -384,7 +505,9 @@ fn print_repair_results<'a>(
     results: impl Iterator<Item = (&'a (Vec<u8>, RepairCounts), usize)>,
 ) {
     if context.is_json() {
-        let list = results.map(|((path, repaired), recovered)| (path, json!({ "chunks": repaired, "recovered": recovered })));
+        let list = results.map(|((path, repaired), recovered)| {
+            (path, json!({ "chunks": repaired, "recovered": recovered }))
+        });
         return files::print_path_list_json(cluster_name, "files", list);
     }
 
@@ -392,10 +515,14 @@ fn print_repair_results<'a>(
         let path = path::display_path(path);
         let readable = (*unchanged as usize).saturating_sub(recovered);
         report::print_message(&format!(
-            "{path}: {erased} chunks were zeroed, {older} reverted to an older version, {readable} were readable"
+            "{path}: {erased} chunks were zeroed, {older} reverted to an older version, {readable} \
+             were readable"
         ));
         if recovered > 0 {
-            report::print_message(&format!("{path}: {recovered} chunks were recovered; their data is unverified, so check the file"));
+            report::print_message(&format!(
+                "{path}: {recovered} chunks were recovered; their data is unverified, so check the \
+                 file"
+            ));
         }
     }
 }

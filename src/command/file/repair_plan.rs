@@ -24,29 +24,44 @@ pub struct RepairPlan<'a> {
 }
 
 impl<'a> RepairPlan<'a> {
-    pub fn new<'c>(chunks: impl Iterator<Item = &'c ChunkCopies>, replicas: &'a RemainingReplicas, wants_zeros: bool) -> Self {
+    pub fn new<'c>(
+        chunks: impl Iterator<Item = &'c ChunkCopies>,
+        replicas: &'a RemainingReplicas,
+        wants_zeros: bool,
+    ) -> Self {
         let choose = |chunk: &ChunkCopies| match replicas.recovery_source(chunk.chunk) {
             _ if chunk.has_only_outdated_copies() => ChunkRemedy::OlderVersion,
             Some(source) if !wants_zeros => ChunkRemedy::Recover(source),
             _ => ChunkRemedy::Zeros,
         };
-        Self { remedies: chunks.map(|chunk| (chunk.chunk, choose(chunk))).collect(), replicas, wants_zeros }
+        Self {
+            remedies: chunks.map(|chunk| (chunk.chunk, choose(chunk))).collect(),
+            replicas,
+            wants_zeros,
+        }
     }
 
     pub fn describe(&self, chunk: &ChunkCopies) -> String {
         let effect = match self.remedies[&chunk.chunk] {
             ChunkRemedy::Recover(source) => format!(
-                "is recovered from the damaged replica on {}; its data is unverified, and {} blocks of 64 KiB have wrong checksums",
+                "is recovered from the damaged replica on {}; its data is unverified, and {} \
+                 blocks of 64 KiB have wrong checksums",
                 source.node,
                 source.wrong_checksums.unwrap_or_default()
             ),
-            ChunkRemedy::OlderVersion => "falls back to an older version; its data is unverified".to_owned(),
+            ChunkRemedy::OlderVersion => {
+                "falls back to an older version; its data is unverified".to_owned()
+            }
             ChunkRemedy::Zeros if self.replicas.has_replica_of(chunk.chunk) => {
                 "becomes zeros, although a damaged replica exists".to_owned()
             }
             ChunkRemedy::Zeros => "becomes zeros".to_owned(),
         };
-        format!("chunk {} (starting at byte {}): {effect}", chunk.index, format::format_number(u64::from(chunk.index) * CHUNK_SIZE))
+        format!(
+            "chunk {} (starting at byte {}): {effect}",
+            chunk.index,
+            format::format_number(u64::from(chunk.index) * CHUNK_SIZE)
+        )
     }
 
     pub fn is_recovered(&self, chunk: &ChunkCopies) -> bool {
@@ -68,15 +83,29 @@ impl<'a> RepairPlan<'a> {
         by_rank.into_iter().map(|((_, node), files)| (node, files)).collect()
     }
 
-    /// Refuses to write zeros in the place of a replica that exists or may exist, unless the operator has asked for that.
+    /// Refuses to write zeros in the place of a replica that exists or may exist, unless the
+    /// operator has asked for that.
     pub fn ensure_no_replica_is_discarded(&self) -> Result<()> {
-        self.ensure_no_failures("the remaining replicas cannot be examined", &self.replicas.failures).map_err(Error::nothing_changed)?;
+        self.ensure_no_failures(
+            "the remaining replicas cannot be examined",
+            &self.replicas.failures,
+        )
+        .map_err(Error::nothing_changed)?;
 
-        let count = self.remedies.keys().filter(|chunk| self.becomes_zeros(**chunk) && self.replicas.has_replica_of(**chunk)).count();
+        let count = self
+            .remedies
+            .keys()
+            .filter(|chunk| self.becomes_zeros(**chunk) && self.replicas.has_replica_of(**chunk))
+            .count();
         if count > 0 && !self.wants_zeros {
-            return Err(Error::refused(format!("{count} chunks have only replicas that are incomplete or unreadable"))
-                .hint(ZEROS_HINT)
-                .hint("name only the files with those chunks then, so that the others can still be recovered"));
+            return Err(Error::refused(format!(
+                "{count} chunks have only replicas that are incomplete or unreadable"
+            ))
+            .hint(ZEROS_HINT)
+            .hint(
+                "name only the files with those chunks then, so that the others can still be \
+                 recovered",
+            ));
         }
         Ok(())
     }

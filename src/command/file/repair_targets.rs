@@ -1,4 +1,5 @@
-//! Finds the files that `file repair` works on. The entry points are [`find_named_files`] and [`find_all_damaged_files`].
+//! Finds the files that `file repair` works on. The entry points are [`find_named_files`] and
+//! [`find_all_damaged_files`].
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::report::{self, format};
 use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
 
-/// A file to repair. It is addressed by its inode, because it may be deleted, or be renamed during the repair.
+/// A file to repair. It is addressed by its inode, because it may be deleted, or be renamed during
+/// the repair.
 #[derive(Clone)]
 pub struct RepairTarget {
     pub path: Vec<u8>,
@@ -24,22 +26,31 @@ pub struct RepairTarget {
 pub type DamagedFile = (RepairTarget, Vec<ChunkCopies>);
 
 /// Looks `paths` up, and fails if one is not a file.
-pub fn find_named_files(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<RepairTarget>> {
+pub fn find_named_files(
+    files: &mut FileSystemSession,
+    paths: &[Vec<u8>],
+) -> Result<Vec<RepairTarget>> {
     let mut targets = Vec::new();
     for (path, entry) in paths.iter().zip(files::lookup_paths(files, paths)?) {
         if !entry.attr.is_file() {
             return Err(Error::input(format!("{}: not a file", path::display_path(path)))
                 .nothing_changed()
-                .hint("`mfsctl file check PATH` lists the damaged files in a directory, and `mfsctl file repair --all` repairs all"));
+                .hint(
+                    "`mfsctl file check PATH` lists the damaged files in a directory, and `mfsctl \
+                     file repair --all` repairs all",
+                ));
         }
         targets.push(RepairTarget { path: path.clone(), inode: entry.inode });
     }
     Ok(targets)
 }
 
-/// Returns every file with a missing chunk. That includes deleted files, whose chunks the master counts as missing too.
+/// Returns every file with a missing chunk. That includes deleted files, whose chunks the master
+/// counts as missing too.
 pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTarget>> {
-    let master_report = files::with_operation_session(operation, RequiredAccess::Read, |files| Ok(files.query_master_report()?))?;
+    let master_report = files::with_operation_session(operation, RequiredAccess::Read, |files| {
+        Ok(files.query_master_report()?)
+    })?;
     if master_report.chunks.all.missing == 0 {
         return Ok(Vec::new());
     }
@@ -53,7 +64,11 @@ pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTar
 
         let mut checked = 0;
         files.walk_tree(root, &mut |files, batch| {
-            let inodes: Vec<Inode> = batch.iter().filter(|(_, entry)| entry.attr.is_file()).map(|(_, entry)| entry.inode).collect();
+            let inodes: Vec<Inode> = batch
+                .iter()
+                .filter(|(_, entry)| entry.attr.is_file())
+                .map(|(_, entry)| entry.inode)
+                .collect();
             damaged.extend(filter_damaged(files, &inodes)?);
 
             checked += inodes.len() as u64;
@@ -70,12 +85,17 @@ pub fn find_all_damaged_files(operation: &mut Operation) -> Result<Vec<RepairTar
 fn list_deleted_files(operation: &mut Operation) -> Result<Vec<Inode>> {
     let Operation { cluster, fleet, interrupt, .. } = operation;
     if find_access_routes(cluster, RequiredAccess::Trash).is_empty() {
-        report::print_message("warning: deleted files are not checked, because no export allows access to the trash");
+        report::print_message(
+            "warning: deleted files are not checked, because no export allows access to the trash",
+        );
         return Ok(Vec::new());
     }
 
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
-        let trash = files.list_trash(&mut |_, _| ensure_not_interrupted(interrupt))?.into_iter().map(|entry| entry.inode);
+        let trash = files
+            .list_trash(&mut |_, _| ensure_not_interrupted(interrupt))?
+            .into_iter()
+            .map(|entry| entry.inode);
         Ok(trash.chain(files.list_sustained()?.into_iter().map(|(inode, _)| inode)).collect())
     })
 }
@@ -95,7 +115,9 @@ fn name_targets(locations: BTreeMap<u32, Vec<InodeLocation>>) -> Vec<RepairTarge
     let name = |(inode, mut locations): (u32, Vec<InodeLocation>)| {
         let path = match locations.pop()? {
             InodeLocation::Live(path) => path,
-            InodeLocation::Trash(path) | InodeLocation::Sustained(path) => [&path[..], b" (deleted)"].concat(),
+            InodeLocation::Trash(path) | InodeLocation::Sustained(path) => {
+                [&path[..], b" (deleted)"].concat()
+            }
         };
         Some(RepairTarget { path, inode: Inode(inode) })
     };
@@ -103,7 +125,10 @@ fn name_targets(locations: BTreeMap<u32, Vec<InodeLocation>>) -> Vec<RepairTarge
 }
 
 /// Returns those of `targets` that still exist and have unreadable chunks.
-pub fn find_unreadable_chunks(files: &mut FileSystemSession, targets: &[RepairTarget]) -> Result<Vec<DamagedFile>> {
+pub fn find_unreadable_chunks(
+    files: &mut FileSystemSession,
+    targets: &[RepairTarget],
+) -> Result<Vec<DamagedFile>> {
     let inodes: Vec<Inode> = targets.iter().map(|target| target.inode).collect();
 
     let mut damaged = Vec::new();
@@ -111,7 +136,9 @@ pub fn find_unreadable_chunks(files: &mut FileSystemSession, targets: &[RepairTa
         let Some(counts) = counts else { continue };
         let length = (u64::from(counts.total_chunks()) + u64::from(counts.holes)) * CHUNK_SIZE;
 
-        let mut chunks = files.list_chunks(target.inode, length).map_err(|error| error_with_path(&target.path, error))?;
+        let mut chunks = files
+            .list_chunks(target.inode, length)
+            .map_err(|error| error_with_path(&target.path, error))?;
         chunks.retain(|chunk| !chunk.is_readable());
         if !chunks.is_empty() {
             damaged.push((target.clone(), chunks));

@@ -57,15 +57,20 @@ pub struct ClassCreateArgs {
     /// Time without changes before a file is archived: 36h, 30d
     #[arg(long, value_name = "TIME", requires = "archive")]
     archive_after: Option<String>,
-    /// A preflight check that may fail: storage-classes, if no chunkserver has the labels (may be repeated)
+    /// A preflight check that may fail: storage-classes, if no chunkserver has the labels (may be
+    /// repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
 }
 
-/// Runs `mfsctl class create`: validates the name and labels, checks that chunkservers with these labels exist, and creates the storage
-/// class on the master.
+/// Runs `mfsctl class create`: validates the name and labels, checks that chunkservers with these
+/// labels exist, and creates the storage class on the master.
 pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Result<()> {
-    if args.name.is_empty() || args.name.len() > 255 || args.name.trim() != args.name || args.name.contains(char::is_control) {
+    if args.name.is_empty()
+        || args.name.len() > 255
+        || args.name.trim() != args.name
+        || args.name.contains(char::is_control)
+    {
         return Err(Error::input(format!("{:?} cannot be the name of a storage class", args.name))
             .hint("use 1 to 255 bytes, without leading or trailing spaces"));
     }
@@ -73,18 +78,31 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
     let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let master_report = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| Ok(files.query_master_report()?))?;
-    ensure_passed_or_accepted(&classes::check_new_class_labels(&class.clone().into(), &master_report.chunkservers), &accepted)?;
+    let master_report =
+        files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
+            Ok(files.query_master_report()?)
+        })?;
+    ensure_passed_or_accepted(
+        &classes::check_new_class_labels(&class.clone().into(), &master_report.chunkservers),
+        &accepted,
+    )?;
     operation.journal_start()?;
     let created = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
         files.create_class(&class).map_err(|error| match error.status() {
-            Some(MasterStatus::CLASSEXISTS) => {
-                Error::new(ErrorKind::Refused, format!("storage class {} already exists", quote_if_needed(&args.name))).nothing_changed()
-            }
+            Some(MasterStatus::CLASSEXISTS) => Error::new(
+                ErrorKind::Refused,
+                format!("storage class {} already exists", quote_if_needed(&args.name)),
+            )
+            .nothing_changed(),
             Some(MasterStatus::EINVAL)
-                if class.archive.as_ref().and_then(|a| a.placement.erasure_code).is_some_and(|code| code.parity > 1) =>
+                if class
+                    .archive
+                    .as_ref()
+                    .and_then(|a| a.placement.erasure_code)
+                    .is_some_and(|code| code.parity > 1) =>
             {
-                Error::input("the master supports only one parity part: more require MooseFS Pro").hint("write EC4+1 or EC8+1")
+                Error::input("the master supports only one parity part: more require MooseFS Pro")
+                    .hint("write EC4+1 or EC8+1")
             }
             _ => error.into(),
         })
@@ -93,9 +111,14 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
     let connected_servers = master_report.chunkservers.iter().filter(|s| s.connected).count();
     let copies = class.keep_on.copies();
     if context.is_json() {
-        report::print_json(&json!({ "cluster": cluster.name, "created": args.name, "copies": copies }));
+        report::print_json(
+            &json!({ "cluster": cluster.name, "created": args.name, "copies": copies }),
+        );
     } else {
-        report::print_message(&format!("created {}: {copies} replicas", quote_if_needed(&args.name)));
+        report::print_message(&format!(
+            "created {}: {copies} replicas",
+            quote_if_needed(&args.name)
+        ));
     }
     for places in [Some(&class.keep_on), class.archive.as_ref().map(|a| &a.placement)]
         .into_iter()
@@ -110,29 +133,47 @@ pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Res
     Ok(())
 }
 
-/// Builds the storage class that the arguments describe. Fails for invalid labels or times, and for erasure coding outside `--archive`.
+/// Builds the storage class that the arguments describe. Fails for invalid labels or times, and for
+/// erasure coding outside `--archive`.
 fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
     let parse_labels = |text: &String| {
         ChunkPlacement::parse(text).map_err(|e| {
-            Error::input(e.to_string()).hint("write one part for each replica: `A,B`, `2`, `B[X+Y],*` (mfsctl class create --help)")
+            Error::input(e.to_string()).hint(
+                "write one part for each replica: `A,B`, `2`, `B[X+Y],*` (mfsctl class create \
+                 --help)",
+            )
         })
     };
     let copies = |text: &String| match parse_labels(text)? {
-        coded if coded.erasure_code.is_some() => Err(Error::input(format!("{text}: erasure coding is only possible with --archive"))
-            .hint("write `2 --archive EC4+1 --archive-after 30d`")),
+        coded if coded.erasure_code.is_some() => {
+            Err(Error::input(format!("{text}: erasure coding is only possible with --archive"))
+                .hint("write `2 --archive EC4+1 --archive-after 30d`"))
+        }
         copies => Ok(copies),
     };
     let parse_hours = |text: &String| {
-        let hours =
-            unit::parse_trashtime(text).filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600)).map(|seconds| seconds / 3600);
+        let hours = unit::parse_trashtime(text)
+            .filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600))
+            .map(|seconds| seconds / 3600);
         hours.ok_or_else(|| {
-            Error::input(format!("--archive-after {}: not a time in whole hours", quote_if_needed(text))).hint("write 36h, 30d or 8w")
+            Error::input(format!(
+                "--archive-after {}: not a time in whole hours",
+                quote_if_needed(text)
+            ))
+            .hint("write 36h, 30d or 8w")
         })
     };
     let archive = match (&args.archive, &args.archive_after) {
-        (Some(on), Some(time)) => Some(ArchiveRule { placement: parse_labels(on)?, after_hours: parse_hours(time)? }),
+        (Some(on), Some(time)) => {
+            Some(ArchiveRule { placement: parse_labels(on)?, after_hours: parse_hours(time)? })
+        }
         _ => None,
     };
     let create_on = args.create.as_ref().map(copies).transpose()?;
-    Ok(NewStorageClass { name: args.name.clone(), create_on, keep_on: copies(&args.labels)?, archive })
+    Ok(NewStorageClass {
+        name: args.name.clone(),
+        create_on,
+        keep_on: copies(&args.labels)?,
+        archive,
+    })
 }

@@ -1,4 +1,5 @@
-//! `mfsctl goal set --wait`: waits until the master has replicated the chunks. The entry point is [`wait_for_copies`].
+//! `mfsctl goal set --wait`: waits until the master has replicated the chunks. The entry point is
+//! [`wait_for_copies`].
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,22 +14,28 @@ use crate::workflow::operation::Operation;
 
 /// Minimum time between two counts of the copies.
 const MIN_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The pause after a count is this many times as long as the count took, so that the master has most of its time for clients.
+/// The pause after a count is this many times as long as the count took, so that the master has
+/// most of its time for clients.
 const PAUSE_FACTOR: u32 = 10;
 /// How long errors and additional missing chunks are tolerated.
 ///
-/// Replication may take days, during which a failover may happen. The new master loads its metadata, and until the chunkservers have
-/// registered their chunks, more chunks are missing than before.
+/// Replication may take days, during which a failover may happen. The new master loads its
+/// metadata, and until the chunkservers have registered their chunks, more chunks are missing than
+/// before.
 const FAILOVER_GRACE_PERIOD: Duration = Duration::from_secs(900);
 
-/// Shows a progress bar until every chunk below `paths` has at least `copies` copies. The wait survives a failover, and ends with an error
-/// if chunks are lost.
+/// Shows a progress bar until every chunk below `paths` has at least `copies` copies. The wait
+/// survives a failover, and ends with an error if chunks are lost.
 pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8) -> Result<()> {
-    let entries = files::with_operation_session(operation, RequiredAccess::Read, |files| files::lookup_paths(files, paths))?;
-    // The number of chunks with too few copies at the last plausible count, and since when the counts have not been plausible.
+    let entries = files::with_operation_session(operation, RequiredAccess::Read, |files| {
+        files::lookup_paths(files, paths)
+    })?;
+    // The number of chunks with too few copies at the last plausible count, and since when the
+    // counts have not been plausible.
     let mut last_pending: Option<u32> = None;
     let mut disturbed_since: Option<Instant> = None;
-    // The smallest number of missing chunks in any count. These chunks are lost, whichever master responds.
+    // The smallest number of missing chunks in any count. These chunks are lost, whichever master
+    // responds.
     let mut lost = u32::MAX;
     let required = usize::from(copies);
     loop {
@@ -36,15 +43,24 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
         let mut pause = MIN_POLL_INTERVAL;
         let counted = count_copies_in_trees(operation, &entries);
         let is_plausible = match &counted {
-            Ok(counts) => counts.missing() <= lost || counts.chunks_with_fewer_copies(required) > counts.missing(),
+            Ok(counts) => {
+                counts.missing() <= lost
+                    || counts.chunks_with_fewer_copies(required) > counts.missing()
+            }
             Err(error) => error.kind == ErrorKind::Interrupted,
         };
-        disturbed_since = if is_plausible { None } else { Some(disturbed_since.unwrap_or_else(Instant::now)) };
-        // In a large tree a count takes longer than a failover, so it is judged by the time at which it began.
+        disturbed_since =
+            if is_plausible { None } else { Some(disturbed_since.unwrap_or_else(Instant::now)) };
+        // In a large tree a count takes longer than a failover, so it is judged by the time at
+        // which it began.
         if last_pending.is_some()
-            && disturbed_since.is_some_and(|since| started_at.saturating_duration_since(since) < FAILOVER_GRACE_PERIOD)
+            && disturbed_since.is_some_and(|since| {
+                started_at.saturating_duration_since(since) < FAILOVER_GRACE_PERIOD
+            })
         {
-            let reason = counted.err().map_or_else(|| "chunks are missing".to_owned(), |error| error.message());
+            let reason = counted
+                .err()
+                .map_or_else(|| "chunks are missing".to_owned(), |error| error.message());
             operation.monitor.show_waiting("the master and its chunkservers are back", &reason);
         } else {
             let counts = counted?;
@@ -55,7 +71,11 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
                 return report_replication_result(total, missing, copies);
             }
             let replicated = total - pending;
-            let note = format!("{} of {} chunks", format::format_number(u64::from(replicated)), format::format_number(u64::from(total)));
+            let note = format!(
+                "{} of {} chunks",
+                format::format_number(u64::from(replicated)),
+                format::format_number(u64::from(total))
+            );
             files::show_file_progress(
                 &operation.monitor,
                 &format!("creating {copies} replicas"),
@@ -69,8 +89,11 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
         let next = Instant::now() + pause;
         while Instant::now() < next {
             if operation.interrupt.is_requested() {
-                let last_pending = format::format_number(u64::from(last_pending.unwrap_or_default()));
-                return Err(interrupted_wait_error(&format!("{last_pending} chunks have fewer than {copies} replicas")));
+                let last_pending =
+                    format::format_number(u64::from(last_pending.unwrap_or_default()));
+                return Err(interrupted_wait_error(&format!(
+                    "{last_pending} chunks have fewer than {copies} replicas"
+                )));
             }
             operation.keep_alive()?;
             thread::sleep(Duration::from_millis(200));
@@ -78,13 +101,19 @@ pub fn wait_for_copies(operation: &mut Operation, paths: &[Vec<u8>], copies: u8)
     }
 }
 
-/// Builds the error for a wait that the operator interrupted. `progress` describes how far the replication has come.
+/// Builds the error for a wait that the operator interrupted. `progress` describes how far the
+/// replication has come.
 fn interrupted_wait_error(progress: &str) -> Error {
-    Error::new(ErrorKind::Interrupted, format!("stopped waiting: {progress}")).hint("the master continues replicating in the background")
+    Error::new(ErrorKind::Interrupted, format!("stopped waiting: {progress}"))
+        .hint("the master continues replicating in the background")
 }
 
-/// Counts chunks by their number of copies, for the files in `entries` and all files below its directories.
-fn count_copies_in_trees(operation: &mut Operation, entries: &[DirectoryEntry]) -> Result<CopyHistogram> {
+/// Counts chunks by their number of copies, for the files in `entries` and all files below its
+/// directories.
+fn count_copies_in_trees(
+    operation: &mut Operation,
+    entries: &[DirectoryEntry],
+) -> Result<CopyHistogram> {
     let Operation { cluster, fleet, interrupt, .. } = operation;
     files::with_session(cluster, fleet, RequiredAccess::Read, |files| {
         let mut sum = CopyHistogram::default();
@@ -94,9 +123,14 @@ fn count_copies_in_trees(operation: &mut Operation, entries: &[DirectoryEntry]) 
                 continue;
             }
             files.walk_tree::<Error>(entry.inode, &mut |files, batch| {
-                let inodes: Vec<Inode> = batch.iter().filter(|(_, e)| e.attr.is_file()).map(|(_, e)| e.inode).collect();
+                let inodes: Vec<Inode> =
+                    batch.iter().filter(|(_, e)| e.attr.is_file()).map(|(_, e)| e.inode).collect();
                 sum = sum.merged_with(&count_copies_of_files(files, &inodes)?);
-                if interrupt.is_requested() { Err(interrupted_wait_error("not all chunks are counted yet")) } else { Ok(()) }
+                if interrupt.is_requested() {
+                    Err(interrupted_wait_error("not all chunks are counted yet"))
+                } else {
+                    Ok(())
+                }
             })?;
         }
         Ok(sum)
@@ -105,16 +139,27 @@ fn count_copies_in_trees(operation: &mut Operation, entries: &[DirectoryEntry]) 
 
 /// Counts the chunks of the given files by their number of copies.
 fn count_copies_of_files(files: &mut FileSystemSession, inodes: &[Inode]) -> Result<CopyHistogram> {
-    Ok(files.count_copies(inodes)?.iter().flatten().fold(CopyHistogram::default(), |sum, counts| sum.merged_with(counts)))
+    Ok(files
+        .count_copies(inodes)?
+        .iter()
+        .flatten()
+        .fold(CopyHistogram::default(), |sum, counts| sum.merged_with(counts)))
 }
 
 /// Prints that all chunks have their copies, or returns an error if some chunks are missing.
 fn report_replication_result(total: u32, missing: u32, copies: u8) -> Result<()> {
     if missing > 0 {
-        let message = format!("{} chunks are missing: they cannot be replicated", format::format_number(u64::from(missing)));
-        return Err(Error::new(ErrorKind::Incomplete, message).hint("`mfsctl file check PATH` lists the files"));
+        let message = format!(
+            "{} chunks are missing: they cannot be replicated",
+            format::format_number(u64::from(missing))
+        );
+        return Err(Error::new(ErrorKind::Incomplete, message)
+            .hint("`mfsctl file check PATH` lists the files"));
     }
-    report::print_message(&format!("all {} chunks have {copies} replicas", format::format_number(u64::from(total))));
+    report::print_message(&format!(
+        "all {} chunks have {copies} replicas",
+        format::format_number(u64::from(total))
+    ));
     Ok(())
 }
 
@@ -128,8 +173,8 @@ mod tests {
     use crate::step::testing::reference_cluster;
     use crate::workflow::testing::{fake_context, registration_reply, respond_to_frames};
 
-    /// Waits for two copies against a fake master. Each element of `samples` is one count: the numbers of chunks with zero, one and two
-    /// copies.
+    /// Waits for two copies against a fake master. Each element of `samples` is one count: the
+    /// numbers of chunks with zero, one and two copies.
     fn wait_with_counts(samples: &'static [[u32; 3]]) -> Result<()> {
         let mut cluster = reference_cluster();
         let fake = FakeConnector::new();
@@ -141,7 +186,9 @@ mod tests {
                 408 => [&payload[..4], &[0, 0x21, 0xED], &[0; 32]].concat(),
                 406 => [&payload[..4], &[0, 0, 0, 5], file.as_slice()].concat(),
                 440 => {
-                    let counts = samples[next_sample.fetch_add(1, Ordering::SeqCst)].into_iter().chain([0; 9]);
+                    let counts = samples[next_sample.fetch_add(1, Ordering::SeqCst)]
+                        .into_iter()
+                        .chain([0; 9]);
                     payload[..4].iter().copied().chain(counts.flat_map(u32::to_be_bytes)).collect()
                 }
                 _ => registration_reply(command, payload),

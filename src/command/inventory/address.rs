@@ -1,4 +1,5 @@
-//! Chooses which of a machine's addresses goes into a new inventory. The entry point is [`choose_address`].
+//! Chooses which of a machine's addresses goes into a new inventory. The entry point is
+//! [`choose_address`].
 
 use std::net::Ipv4Addr;
 
@@ -37,19 +38,25 @@ impl AddressReason {
 
 /// Returns whether `other` lies in the network of `interface_address`.
 pub fn is_in_same_network(interface_address: &InterfaceAddress, other: Ipv4Addr) -> bool {
-    Ipv4Net::new(interface_address.address, interface_address.prefix).is_ok_and(|network| network.contains(&other))
+    Ipv4Net::new(interface_address.address, interface_address.prefix)
+        .is_ok_and(|network| network.contains(&other))
 }
 
 /// Formats all addresses of a machine as a comma-separated list of `interface address/prefix`.
 pub fn format_addresses(machine: &DiscoveredMachine) -> String {
-    machine.addresses.iter().map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix)).collect::<Vec<_>>().join(", ")
+    machine
+        .addresses
+        .iter()
+        .map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
-/// Chooses a machine's address for the inventory and returns it with the reason: `explicit` if it is given, otherwise one that other
-/// machines can reach.
+/// Chooses a machine's address for the inventory and returns it with the reason: `explicit` if it
+/// is given, otherwise one that other machines can reach.
 ///
-/// The virtual IP is never guessed, because it belongs to whichever master is active. Fails if the machine does not have `explicit`, or has
-/// no usable address.
+/// The virtual IP is never guessed, because it belongs to whichever master is active. Fails if the
+/// machine does not have `explicit`, or has no usable address.
 pub fn choose_address(
     machine: &DiscoveredMachine,
     explicit: Option<Ipv4Addr>,
@@ -57,7 +64,11 @@ pub fn choose_address(
 ) -> Result<(&InterfaceAddress, AddressReason)> {
     let DiscoveredMachine { hostname, addresses, place, .. } = machine;
     let input_error = |message: String| {
-        let address_list = if addresses.is_empty() { "no IPv4 address".to_owned() } else { format_addresses(machine) };
+        let address_list = if addresses.is_empty() {
+            "no IPv4 address".to_owned()
+        } else {
+            format_addresses(machine)
+        };
         Error::input(message).with_node(hostname).hint(format!("it has {address_list}"))
     };
     if let Some(explicit) = explicit {
@@ -68,7 +79,10 @@ pub fn choose_address(
     }
     let mut external: Vec<&InterfaceAddress> = addresses
         .iter()
-        .filter(|candidate| !place.host_only_bridges.contains(&candidate.interface) && Some(candidate.address) != vip)
+        .filter(|candidate| {
+            !place.host_only_bridges.contains(&candidate.interface)
+                && Some(candidate.address) != vip
+        })
         .collect();
     // Of two addresses in one network, the first may be the virtual IP of another service.
     external.sort_by_key(|candidate| place.ssh_address != Some(candidate.address));
@@ -85,9 +99,13 @@ pub fn choose_address(
             .map(|candidate| (*candidate, AddressReason::SshDestination))
     };
     match external.as_slice() {
-        [] => Err(input_error(format!("{hostname} has no IPv4 address that other machines can reach"))),
+        [] => Err(input_error(format!(
+            "{hostname} has no IPv4 address that other machines can reach"
+        ))),
         [only] => Ok((*only, AddressReason::OnlyAddress)),
-        [first, ..] => Ok(in_vip_network().or_else(ssh_destination).unwrap_or((*first, AddressReason::FirstAddress))),
+        [first, ..] => Ok(in_vip_network()
+            .or_else(ssh_destination)
+            .unwrap_or((*first, AddressReason::FirstAddress))),
     }
 }
 
@@ -113,7 +131,10 @@ mod tests {
                 address("eth1", [10, 1, 0, 11], 24),
                 address("eth2", [192, 0, 2, 11], 32),
             ],
-            place: NetworkLocation { ssh_address: Some([10, 1, 0, 11].into()), host_only_bridges: ["docker0".to_owned()].into() },
+            place: NetworkLocation {
+                ssh_address: Some([10, 1, 0, 11].into()),
+                host_only_bridges: ["docker0".to_owned()].into(),
+            },
             disks: Vec::new(),
         };
         let vip = Some([10, 0, 0, 10].into());
@@ -122,14 +143,24 @@ mod tests {
                 .map(|(candidate, reason)| (candidate.address.octets(), reason))
                 .map_err(|e| e.to_string())
         };
-        assert_eq!(of(&machine, Some([192, 0, 2, 11]), vip), Ok(([192, 0, 2, 11], AddressReason::Explicit)));
+        assert_eq!(
+            of(&machine, Some([192, 0, 2, 11]), vip),
+            Ok(([192, 0, 2, 11], AddressReason::Explicit))
+        );
         assert_eq!(
             of(&machine, Some([172, 17, 0, 1]), vip),
             Ok(([172, 17, 0, 1], AddressReason::Explicit)),
             "whoever types it has a reason"
         );
-        assert_eq!(of(&machine, None, vip), Ok(([10, 0, 0, 11], AddressReason::InVipNetwork)), "not the virtual IP itself");
-        assert_eq!(of(&machine, None, Some([172, 17, 0, 9].into())), Ok(([10, 1, 0, 11], AddressReason::SshDestination)));
+        assert_eq!(
+            of(&machine, None, vip),
+            Ok(([10, 0, 0, 11], AddressReason::InVipNetwork)),
+            "not the virtual IP itself"
+        );
+        assert_eq!(
+            of(&machine, None, Some([172, 17, 0, 9].into())),
+            Ok(([10, 1, 0, 11], AddressReason::SshDestination))
+        );
         machine.place.ssh_address = Some([10, 0, 0, 11].into());
         assert_eq!(
             of(&machine, None, Some([10, 0, 0, 9].into())),
@@ -140,10 +171,15 @@ mod tests {
         assert_eq!(of(&machine, None, None), Ok(([10, 0, 0, 10], AddressReason::FirstAddress)));
         let message = of(&machine, Some([10, 0, 0, 12]), vip).unwrap_err();
         assert!(
-            message.contains("a has no address 10.0.0.12") && message.contains("it has docker0 172.17.0.1/16, eth0 10.0.0.10/24"),
+            message.contains("a has no address 10.0.0.12")
+                && message.contains("it has docker0 172.17.0.1/16, eth0 10.0.0.10/24"),
             "{message}"
         );
         machine.addresses.truncate(1);
-        assert!(of(&machine, None, vip).unwrap_err().contains("no IPv4 address that other machines can reach"));
+        assert!(
+            of(&machine, None, vip)
+                .unwrap_err()
+                .contains("no IPv4 address that other machines can reach")
+        );
     }
 }

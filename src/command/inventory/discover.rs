@@ -1,5 +1,5 @@
-//! `mfsctl inventory init MACHINE...`: derives a new inventory from the machines themselves, and prompts for what cannot be discovered. The
-//! entry point is [`discover_inventory`].
+//! `mfsctl inventory init MACHINE...`: derives a new inventory from the machines themselves, and
+//! prompts for what cannot be discovered. The entry point is [`discover_inventory`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, IsTerminal};
@@ -45,12 +45,18 @@ struct AssignedHost<'h> {
 }
 
 impl DiscoveredHost {
-    /// Returns the host name that the operator typed if it is a valid node name, otherwise the machine's own host name.
+    /// Returns the host name that the operator typed if it is a valid node name, otherwise the
+    /// machine's own host name.
     fn name(&self) -> &str {
-        self.ssh.host.as_deref().filter(|host| is_valid_node_name(host)).unwrap_or(&self.machine.hostname)
+        self.ssh
+            .host
+            .as_deref()
+            .filter(|host| is_valid_node_name(host))
+            .unwrap_or(&self.machine.hostname)
     }
 
-    /// Returns whether `name` refers to this machine, by its full or short host name or as it was given on the command line.
+    /// Returns whether `name` refers to this machine, by its full or short host name or as it was
+    /// given on the command line.
     fn matches_name(&self, name: &str) -> bool {
         let host = self.ssh.host.as_deref();
         self.machine.hostname == name
@@ -61,7 +67,8 @@ impl DiscoveredHost {
 
     /// Returns the disks that hold no data, smallest first.
     fn empty_disks(&self) -> Vec<&InspectedDisk> {
-        let mut disks: Vec<&InspectedDisk> = self.machine.disks.iter().filter(|d| d.usage.is_empty()).collect();
+        let mut disks: Vec<&InspectedDisk> =
+            self.machine.disks.iter().filter(|d| d.usage.is_empty()).collect();
         disks.sort_by_key(|d| d.disk.size);
         disks
     }
@@ -72,14 +79,22 @@ fn is_valid_node_name(text: &str) -> bool {
     text.parse::<IpAddr>().is_err() && rule::validate_node_name(text).is_ok()
 }
 
-/// Inspects the machines named in `args`, assigns their roles, addresses and disks, and returns the description from which a new inventory
-/// is rendered.
+/// Inspects the machines named in `args`, assigns their roles, addresses and disks, and returns the
+/// description from which a new inventory is rendered.
 ///
-/// On a terminal it prompts for what the flags leave open. Refuses if another host already uses the virtual IP.
-pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) -> Result<StarterInventory> {
+/// On a terminal it prompts for what the flags leave open. Refuses if another host already uses the
+/// virtual IP.
+pub fn discover_inventory(
+    context: &CommandContext,
+    args: &InventoryInitArgs,
+) -> Result<StarterInventory> {
     let accepted = parse_accepted_checks(&args.accept, &[CheckName::VirtualIp])?;
     let hosts = examine_machines(context, &args.machines, |host_arg, ssh, node, transport| {
-        Ok(DiscoveredHost { host_arg: host_arg.to_owned(), ssh: ssh.clone(), machine: discover_machine(node, transport)? })
+        Ok(DiscoveredHost {
+            host_arg: host_arg.to_owned(),
+            ssh: ssh.clone(),
+            machine: discover_machine(node, transport)?,
+        })
     })?;
     print_discovered_hosts(context, &hosts);
     check_unique_host_names(hosts.iter().map(|host| (host.name(), host)))?;
@@ -89,23 +104,36 @@ pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) ->
     let vip = match args.vip {
         Some(vip) => vip,
         None => {
-            let master_address = address::choose_address(&masters[0].host.machine, masters[0].address, None)?.0;
-            let network =
-                Ipv4Net::new(master_address.address, master_address.prefix).map(|network| network.trunc().to_string()).unwrap_or_default();
+            let master_address =
+                address::choose_address(&masters[0].host.machine, masters[0].address, None)?.0;
+            let network = Ipv4Net::new(master_address.address, master_address.prefix)
+                .map(|network| network.trunc().to_string())
+                .unwrap_or_default();
             let prompt = format!("Virtual IP, a free address of {network}");
             let text = prompt_with_default(interactive, &prompt, "")?.ok_or_else(|| {
-                Error::input(format!("the virtual IP is missing: {prompt}; it moves with the active master")).hint("add --vip ADDRESS")
+                Error::input(format!(
+                    "the virtual IP is missing: {prompt}; it moves with the active master"
+                ))
+                .hint("add --vip ADDRESS")
             })?;
             text.parse().map_err(|_| Error::input(format!("{text:?} is not an IPv4 address")))?
         }
     };
     let prefix = vip_prefix_length(&masters, vip)?;
-    ensure_passed_or_accepted(&probe_vip(context, &masters, vip)?.to_check_result(vip, "inventory init"), &accepted)?;
+    ensure_passed_or_accepted(
+        &probe_vip(context, &masters, vip)?.to_check_result(vip, "inventory init"),
+        &accepted,
+    )?;
     let (storing_masters, chunkservers): (Vec<AssignedHost>, Vec<AssignedHost>) =
-        chunkservers.into_iter().partition(|chunkserver| masters.iter().any(|master| std::ptr::eq(master.host, chunkserver.host)));
+        chunkservers.into_iter().partition(|chunkserver| {
+            masters.iter().any(|master| std::ptr::eq(master.host, chunkserver.host))
+        });
     let mut guessed = BTreeMap::new();
     let mut members = |assigned: &[AssignedHost], is_chunkserver: bool| {
-        assigned.iter().map(|assigned_host| build_member(assigned_host, vip, is_chunkserver, &mut guessed)).collect::<Result<Vec<_>>>()
+        assigned
+            .iter()
+            .map(|assigned_host| build_member(assigned_host, vip, is_chunkserver, &mut guessed))
+            .collect::<Result<Vec<_>>>()
     };
     let mut master_members = members(&masters, false)?;
     let chunkservers = members(&chunkservers, true)?;
@@ -119,7 +147,10 @@ pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) ->
             add_chunkserver_role(member, master.host, &metadata_disk);
         }
     }
-    for (reason, assigned) in guessed.iter().filter_map(|(reason, assigned)| Some((reason.guess_explanation()?, assigned))) {
+    for (reason, assigned) in guessed
+        .iter()
+        .filter_map(|(reason, assigned)| Some((reason.guess_explanation()?, assigned)))
+    {
         report::print_message(&format!("guessed: {}, {reason}", assigned.join(", ")));
     }
     Ok(StarterInventory {
@@ -135,12 +166,23 @@ pub fn discover_inventory(context: &CommandContext, args: &InventoryInitArgs) ->
 }
 
 /// Sends ARP probes for the virtual IP from both masters, to find out whether another host uses it.
-fn probe_vip(context: &CommandContext, masters: &[AssignedHost], vip: Ipv4Addr) -> Result<VipUsage> {
-    let own_address = |master: &AssignedHost| Ok(address::choose_address(&master.host.machine, master.address, Some(vip))?.0.address);
+fn probe_vip(
+    context: &CommandContext,
+    masters: &[AssignedHost],
+    vip: Ipv4Addr,
+) -> Result<VipUsage> {
+    let own_address = |master: &AssignedHost| {
+        Ok(address::choose_address(&master.host.machine, master.address, Some(vip))?.0.address)
+    };
     let addresses = masters.iter().map(own_address).collect::<Result<Vec<_>>>()?;
     let mut requests = BTreeMap::new();
-    for ((master, master_address), peer) in masters.iter().zip(&addresses).zip(addresses.iter().rev()) {
-        requests.insert(master.host.host_arg.clone(), ArpProbeRequest { interface: master_address.to_string(), vip, peer: *peer });
+    for ((master, master_address), peer) in
+        masters.iter().zip(&addresses).zip(addresses.iter().rev())
+    {
+        requests.insert(
+            master.host.host_arg.clone(),
+            ArpProbeRequest { interface: master_address.to_string(), vip, peer: *peer },
+        );
     }
     let machines: Vec<String> = requests.keys().cloned().collect();
     let probes = examine_machines(context, &machines, |host_arg, _, _, transport| {
@@ -151,35 +193,48 @@ fn probe_vip(context: &CommandContext, masters: &[AssignedHost], vip: Ipv4Addr) 
 
 /// Fails if two machines have the same name, or if one is named `localhost` or has an invalid name.
 ///
-/// Newly installed and cloned machines often share a name, but roles are assigned by name and the masters need their own.
-fn check_unique_host_names<'h>(hosts: impl Iterator<Item = (&'h str, &'h DiscoveredHost)>) -> Result<()> {
+/// Newly installed and cloned machines often share a name, but roles are assigned by name and the
+/// masters need their own.
+fn check_unique_host_names<'h>(
+    hosts: impl Iterator<Item = (&'h str, &'h DiscoveredHost)>,
+) -> Result<()> {
     let mut by_name: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, host) in hosts {
         by_name.entry(name).or_default().push(&host.host_arg);
     }
     let is_unusable = |name: &str| name.starts_with("localhost") || !is_valid_node_name(name);
-    let Some((name, machines)) = by_name.iter().find(|(name, machines)| machines.len() > 1 || is_unusable(name)) else {
+    let Some((name, machines)) =
+        by_name.iter().find(|(name, machines)| machines.len() > 1 || is_unusable(name))
+    else {
         return Ok(());
     };
-    Err(Error::input(format!("the host name of {} is {name}: each machine needs its own", machines.join(" and of "))).hint(
-        "run `hostnamectl set-hostname NAME` on these machines, then run this command again; name a machine with several \
-         addresses only once",
+    Err(Error::input(format!(
+        "the host name of {} is {name}: each machine needs its own",
+        machines.join(" and of ")
+    ))
+    .hint(
+        "run `hostnamectl set-hostname NAME` on these machines, then run this command again; name \
+         a machine with several addresses only once",
     ))
 }
 
-/// Returns the prefix length for the virtual IP, derived from the masters' addresses. Fails if the virtual IP is outside a master's
-/// network.
+/// Returns the prefix length for the virtual IP, derived from the masters' addresses. Fails if the
+/// virtual IP is outside a master's network.
 fn vip_prefix_length(masters: &[AssignedHost], vip: Ipv4Addr) -> Result<u8> {
     let mut prefix = 32;
     for AssignedHost { host, name, address } in masters {
         let master_address = address::choose_address(&host.machine, *address, Some(vip))?.0;
-        // Many hosting providers assign addresses without a network (/31 or /32), and other hosts are reached through a router.
+        // Many hosting providers assign addresses without a network (/31 or /32), and other hosts
+        // are reached through a router.
         if master_address.prefix < 31 && !is_in_same_network(master_address, vip) {
             return Err(Error::input(format!(
                 "the virtual IP {vip} is not in the network of {name}, {}/{}",
                 master_address.address, master_address.prefix
             ))
-            .hint("choose a free address of the network that both masters are in; --masters NAME=ADDRESS selects the network"));
+            .hint(
+                "choose a free address of the network that both masters are in; --masters \
+                 NAME=ADDRESS selects the network",
+            ));
         }
         prefix = prefix.min(master_address.prefix);
     }
@@ -187,23 +242,45 @@ fn vip_prefix_length(masters: &[AssignedHost], vip: Ipv4Addr) -> Result<u8> {
         return Ok(prefix);
     }
     report::print_message(&format!(
-        "guessed: {vip}/32, as the masters' addresses have no network; your provider must let it move between them"
+        "guessed: {vip}/32, as the masters' addresses have no network; your provider must let it \
+         move between them"
     ));
     Ok(32)
 }
 
-/// Prints the machines with their addresses and disks: as a table on standard error, or as JSON on standard output.
+/// Prints the machines with their addresses and disks: as a table on standard error, or as JSON on
+/// standard output.
 fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
     if context.is_json() {
-        let disk =
-            |d: &InspectedDisk| json!({ "device": d.disk.stable_path(), "bytes": d.disk.size, "model": d.disk.model, "holds": d.usage });
-        let address = |a: &InterfaceAddress| json!({ "interface": a.interface, "address": a.address, "prefix": a.prefix });
+        let disk = |d: &InspectedDisk| {
+            json!({
+                "device": d.disk.stable_path(),
+                "bytes": d.disk.size,
+                "model": d.disk.model,
+                "holds": d.usage,
+            })
+        };
+        let address = |a: &InterfaceAddress| {
+            json!({
+                "interface": a.interface,
+                "address": a.address,
+                "prefix": a.prefix,
+            })
+        };
         let host = |DiscoveredHost { host_arg, machine, .. }: &DiscoveredHost| {
             let addresses: Vec<_> = machine.addresses.iter().map(address).collect();
             let disks: Vec<_> = machine.disks.iter().map(disk).collect();
-            json!({ "machine": host_arg, "hostname": machine.hostname, "system": machine.system, "addresses": addresses, "disks": disks })
+            json!({
+                "machine": host_arg,
+                "hostname": machine.hostname,
+                "system": machine.system,
+                "addresses": addresses,
+                "disks": disks,
+            })
         };
-        return report::print_json(&json!({ "machines": hosts.iter().map(host).collect::<Vec<_>>() }));
+        return report::print_json(
+            &json!({ "machines": hosts.iter().map(host).collect::<Vec<_>>() }),
+        );
     }
     let mut rows = Vec::new();
     for DiscoveredHost { machine, .. } in hosts {
@@ -218,26 +295,46 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
             .to_vec(),
         );
         for candidate in &machine.disks {
-            let holds = if candidate.usage.is_empty() { "empty".to_owned() } else { sanitize_line(&candidate.usage.join("; ")) };
+            let holds = if candidate.usage.is_empty() {
+                "empty".to_owned()
+            } else {
+                sanitize_line(&candidate.usage.join("; "))
+            };
             rows.push(
-                [String::new(), sanitize_line(candidate.disk.stable_path()), format_bytes(candidate.disk.size), holds]
-                    .map(plain_cell)
-                    .to_vec(),
+                [
+                    String::new(),
+                    sanitize_line(candidate.disk.stable_path()),
+                    format_bytes(candidate.disk.size),
+                    holds,
+                ]
+                .map(plain_cell)
+                .to_vec(),
             );
         }
     }
     report::print_message(
-        table::render_table("Machines", &["name", "system, disks", "size", "addresses, contents"], &rows, false).trim_end(),
+        table::render_table(
+            "Machines",
+            &["name", "system, disks", "size", "addresses, contents"],
+            &rows,
+            false,
+        )
+        .trim_end(),
     );
     let internal = |host: &DiscoveredHost| -> Vec<String> {
-        let internal = host.machine.addresses.iter().filter(|a| host.machine.place.host_only_bridges.contains(&a.interface));
+        let internal = host
+            .machine
+            .addresses
+            .iter()
+            .filter(|a| host.machine.place.host_only_bridges.contains(&a.interface));
         internal.map(|a| format!("{} ({})", a.address, a.interface)).collect()
     };
     let internal: BTreeSet<String> = hosts.iter().flat_map(internal).collect();
     if !internal.is_empty() {
         let internal: Vec<&str> = internal.iter().map(String::as_str).collect();
         report::print_message(&format!(
-            "left out: {}; only containers and virtual machines of the same machine are in these networks",
+            "left out: {}; only containers and virtual machines of the same machine are in these \
+             networks",
             format_word_list(&internal)
         ));
     }
@@ -245,44 +342,69 @@ fn print_discovered_hosts(context: &CommandContext, hosts: &[DiscoveredHost]) {
 
 /// Assigns the machines to roles, and returns the masters, the chunkservers and the clients.
 ///
-/// The flags take precedence, then the operator's replies to prompts. By default the first two machines are masters and the others are
-/// chunkservers. If that leaves only one chunkserver, the masters are chunkservers too.
-fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], interactive: bool) -> Result<[Vec<AssignedHost<'h>>; 3]> {
+/// The flags take precedence, then the operator's replies to prompts. By default the first two
+/// machines are masters and the others are chunkservers. If that leaves only one chunkserver, the
+/// masters are chunkservers too.
+fn assign_roles<'h>(
+    args: &InventoryInitArgs,
+    hosts: &'h [DiscoveredHost],
+    interactive: bool,
+) -> Result<[Vec<AssignedHost<'h>>; 3]> {
     let find = |MachineArg { name, address }: &MachineArg| {
         let known: Vec<&str> = hosts.iter().map(DiscoveredHost::name).collect();
         let has_address = |host: &&DiscoveredHost| {
-            address.is_some_and(|address| host.machine.addresses.iter().any(|candidate| candidate.address == address))
+            address.is_some_and(|address| {
+                host.machine.addresses.iter().any(|candidate| candidate.address == address)
+            })
         };
-        let found = hosts.iter().find(|host| host.matches_name(name)).or_else(|| hosts.iter().find(has_address));
+        let found = hosts
+            .iter()
+            .find(|host| host.matches_name(name))
+            .or_else(|| hosts.iter().find(has_address));
         found.ok_or_else(|| {
             Error::input(format!("{name:?} is not one of the machines examined"))
                 .hint(format!("the machines are {}", format_word_list(&known)))
         })
     };
     let mut unassigned: Vec<&DiscoveredHost> = hosts.iter().collect();
-    let mut take = |flag: &[MachineArg], prompt: &str, defaults: usize, companions: &[AssignedHost<'h>]| -> Result<Vec<AssignedHost<'h>>> {
+    let mut take = |flag: &[MachineArg],
+                    prompt: &str,
+                    defaults: usize,
+                    companions: &[AssignedHost<'h>]|
+     -> Result<Vec<AssignedHost<'h>>> {
         let named: Vec<MachineArg> = match flag {
             [] if unassigned.is_empty() => Vec::new(),
             [] => {
-                let mut defaults: Vec<&str> = unassigned.iter().take(defaults).map(|host| host.name()).collect();
-                // The companions are proposed only if a single machine would have the role otherwise.
+                let mut defaults: Vec<&str> =
+                    unassigned.iter().take(defaults).map(|host| host.name()).collect();
+                // The companions are proposed only if a single machine would have the role
+                // otherwise.
                 if defaults.len() == 1 && !companions.is_empty() {
                     defaults.extend(companions.iter().map(|companion| companion.host.name()));
                     report::print_message(super::MASTERS_STORE_CHUNKS_NOTE);
                 }
-                let text = prompt_with_default(interactive, prompt, &defaults.join(","))?.unwrap_or_default();
-                let words = text.split(',').map(str::trim).filter(|w| !w.is_empty() && *w != "none");
-                words.map(|word| flags::parse_machine_arg(word).map_err(Error::input)).collect::<Result<_>>()?
+                let text = prompt_with_default(interactive, prompt, &defaults.join(","))?
+                    .unwrap_or_default();
+                let words =
+                    text.split(',').map(str::trim).filter(|w| !w.is_empty() && *w != "none");
+                words
+                    .map(|word| flags::parse_machine_arg(word).map_err(Error::input))
+                    .collect::<Result<_>>()?
             }
             flag => flag.to_vec(),
         };
         let chosen = |named_host: &MachineArg| {
             let host = find(named_host)?;
-            let name = if is_valid_node_name(&named_host.name) { named_host.name.as_str() } else { host.name() };
+            let name = if is_valid_node_name(&named_host.name) {
+                named_host.name.as_str()
+            } else {
+                host.name()
+            };
             Ok(AssignedHost { host, name: name.to_owned(), address: named_host.address })
         };
         let found = named.iter().map(chosen).collect::<Result<Vec<_>>>()?;
-        unassigned.retain(|host| !found.iter().any(|named_host| std::ptr::eq(named_host.host, *host)));
+        unassigned
+            .retain(|host| !found.iter().any(|named_host| std::ptr::eq(named_host.host, *host)));
         Ok(found)
     };
     let mut masters = take(&args.masters, "The two masters", 2, &[])?;
@@ -293,23 +415,26 @@ fn assign_roles<'h>(args: &InventoryInitArgs, hosts: &'h [DiscoveredHost], inter
         let candidate = &host.machine.hostname;
         if name != candidate {
             report::print_message(&format!(
-                "{name} is named {candidate} in the inventory: DRBD requires a master's name to match `uname -n`"
+                "{name} is named {candidate} in the inventory: DRBD requires a master's name to \
+                 match `uname -n`"
             ));
             name.clone_from(candidate);
         }
     }
     // If the flags name the clients, the remaining machines are the default chunkservers.
-    let clients = if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0, &[])? };
+    let clients =
+        if args.clients.is_empty() { Vec::new() } else { take(&args.clients, "", 0, &[])? };
     let chunkservers = take(&args.chunkservers, "Chunkservers", usize::MAX, &masters)?;
     let clients = if clients.is_empty() { take(&[], "Clients", 0, &[])? } else { clients };
     if masters.len() != 2 {
-        return Err(Error::input(format!("two masters are needed, not {}", masters.len())).hint("name two machines: --masters a,b"));
+        return Err(Error::input(format!("two masters are needed, not {}", masters.len()))
+            .hint("name two machines: --masters a,b"));
     }
     Ok([masters, chunkservers, clients])
 }
 
-/// Builds a machine's inventory entry: its address, the SSH settings that differ from the defaults and, for a chunkserver, its empty disks.
-/// The reason for the address is recorded in `guessed`.
+/// Builds a machine's inventory entry: its address, the SSH settings that differ from the defaults
+/// and, for a chunkserver, its empty disks. The reason for the address is recorded in `guessed`.
 fn build_member(
     assigned: &AssignedHost,
     vip: Ipv4Addr,
@@ -330,31 +455,42 @@ fn build_member(
     Ok(member)
 }
 
-/// Returns the `disks:` entry that uses each of these disks for chunks, or `None` if there are none.
+/// Returns the `disks:` entry that uses each of these disks for chunks, or `None` if there are
+/// none.
 fn format_chunk_disks(disks: &[&InspectedDisk]) -> Option<String> {
-    let format_disk =
-        |(index, found): (usize, &&InspectedDisk)| format!("{{path: /mnt/mfs{}, device: {}}}", index + 1, found.disk.stable_path());
+    let format_disk = |(index, found): (usize, &&InspectedDisk)| {
+        format!("{{path: /mnt/mfs{}, device: {}}}", index + 1, found.disk.stable_path())
+    };
     let entries: Vec<String> = disks.iter().enumerate().map(format_disk).collect();
     (!entries.is_empty()).then(|| format!("disks: [{}]", entries.join(", ")))
 }
 
 /// Makes a master a chunkserver too, with its empty disks other than `metadata_disk`.
 ///
-/// If `metadata_disk` is no known name of an empty disk, it may be another name of any of them, so none is used.
+/// If `metadata_disk` is no known name of an empty disk, it may be another name of any of them, so
+/// none is used.
 fn add_chunkserver_role(member: &mut StarterNode, host: &DiscoveredHost, metadata_disk: &str) {
     member.make_master_a_chunkserver();
     let (metadata, others): (Vec<&InspectedDisk>, Vec<&InspectedDisk>) =
-        host.empty_disks().into_iter().partition(|found| found.disk.path == metadata_disk || found.disk.stable_path() == metadata_disk);
+        host.empty_disks().into_iter().partition(|found| {
+            found.disk.path == metadata_disk || found.disk.stable_path() == metadata_disk
+        });
     match format_chunk_disks(&others).filter(|_| !metadata.is_empty()) {
         Some(disks) => member.extra_keys.push(disks),
-        None => {
-            report::print_message(&format!("guessed: {} has no other empty disk, so its chunks go to the directory /mnt/mfs1", member.name))
-        }
+        None => report::print_message(&format!(
+            "guessed: {} has no other empty disk, so its chunks go to the directory /mnt/mfs1",
+            member.name
+        )),
     }
 }
 
-/// Returns a master's metadata disk: the one that `--disk` names, or else the operator's choice, by default its smallest empty one.
-fn choose_metadata_disk(host: &DiscoveredHost, args: &InventoryInitArgs, interactive: bool) -> Result<String> {
+/// Returns a master's metadata disk: the one that `--disk` names, or else the operator's choice, by
+/// default its smallest empty one.
+fn choose_metadata_disk(
+    host: &DiscoveredHost,
+    args: &InventoryInitArgs,
+    interactive: bool,
+) -> Result<String> {
     if let Some(disk) = &args.disk {
         return Ok(disk.clone());
     }
@@ -364,24 +500,36 @@ fn choose_metadata_disk(host: &DiscoveredHost, args: &InventoryInitArgs, interac
     let Some(first) = names.first() else {
         return Err(Error::input(format!("{name} has no empty disk for the metadata"))
             .with_node(name)
-            .hint("add a disk, or name one with --disk; for an existing cluster, use `mfsctl adopt`"));
+            .hint(
+                "add a disk, or name one with --disk; for an existing cluster, use `mfsctl adopt`",
+            ));
     };
     let prompt = format!("Disk of {name} for the metadata ({})", names.join(", "));
-    let disk = prompt_with_default(interactive && names.len() > 1, &prompt, first)?.unwrap_or_default();
-    rule::validate_device_path(&disk).map_err(|rule| Error::input(format!("{disk:?} is not a disk")).hint(rule))?;
+    let disk =
+        prompt_with_default(interactive && names.len() > 1, &prompt, first)?.unwrap_or_default();
+    rule::validate_device_path(&disk)
+        .map_err(|rule| Error::input(format!("{disk:?} is not a disk")).hint(rule))?;
     if names.len() > 1 && !interactive {
-        report::print_message(&format!("guessed: the metadata of {name} are on {disk}, its smallest empty disk"));
+        report::print_message(&format!(
+            "guessed: the metadata of {name} are on {disk}, its smallest empty disk"
+        ));
     }
     Ok(disk)
 }
 
-/// Prompts the operator for one line. Returns `default` if the reply is empty or `interactive` is false, and `None` if `default` is empty
-/// too.
+/// Prompts the operator for one line. Returns `default` if the reply is empty or `interactive` is
+/// false, and `None` if `default` is empty too.
 fn prompt_with_default(interactive: bool, prompt: &str, default: &str) -> Result<Option<String>> {
     let mut line = String::new();
     if interactive {
-        report::print_message(&format!("{prompt} [{}]:", if default.is_empty() { "none" } else { default }));
-        std::io::stdin().lock().read_line(&mut line).map_err(|e| Error::failed(format!("cannot read the answer: {e}")))?;
+        report::print_message(&format!(
+            "{prompt} [{}]:",
+            if default.is_empty() { "none" } else { default }
+        ));
+        std::io::stdin()
+            .lock()
+            .read_line(&mut line)
+            .map_err(|e| Error::failed(format!("cannot read the answer: {e}")))?;
     }
     let reply = if line.trim().is_empty() { default } else { line.trim() };
     Ok((!reply.is_empty()).then(|| reply.to_owned()))
@@ -394,15 +542,27 @@ mod tests {
     use crate::fact::network_location::NetworkLocation;
     use crate::workflow::new_inventory::parse_ssh_destination;
 
-    /// Builds a machine with the addresses `10.0.0.<last_octet>` and `10.1.0.<last_octet>`. Each disk is a path, a size and its contents.
-    fn discovered_host(host_arg: &str, name: &str, last_octet: u8, disks: &[(&str, u64, &str)]) -> DiscoveredHost {
+    /// Builds a machine with the addresses `10.0.0.<last_octet>` and `10.1.0.<last_octet>`. Each
+    /// disk is a path, a size and its contents.
+    fn discovered_host(
+        host_arg: &str,
+        name: &str,
+        last_octet: u8,
+        disks: &[(&str, u64, &str)],
+    ) -> DiscoveredHost {
         let address = |interface: &str, net: u8| InterfaceAddress {
             interface: interface.to_owned(),
             address: Ipv4Addr::new(10, net, 0, last_octet),
             prefix: 24,
         };
         let disk = |(path, size, holds): &(&str, u64, &str)| InspectedDisk {
-            disk: DiscoveredDisk { path: (*path).to_owned(), id: None, size: *size, model: String::new(), origin: Default::default() },
+            disk: DiscoveredDisk {
+                path: (*path).to_owned(),
+                id: None,
+                size: *size,
+                model: String::new(),
+                origin: Default::default(),
+            },
             usage: if holds.is_empty() { Vec::new() } else { vec![(*holds).to_owned()] },
         };
         DiscoveredHost {
@@ -412,15 +572,23 @@ mod tests {
                 hostname: name.to_owned(),
                 system: "Debian".to_owned(),
                 addresses: vec![address("eth0", 0), address("eth1", 1)],
-                place: NetworkLocation { ssh_address: Some(Ipv4Addr::new(10, 1, 0, last_octet)), ..NetworkLocation::default() },
+                place: NetworkLocation {
+                    ssh_address: Some(Ipv4Addr::new(10, 1, 0, last_octet)),
+                    ..NetworkLocation::default()
+                },
                 disks: disks.iter().map(disk).collect(),
             },
         }
     }
 
     fn parse_init_args(command_line: &str) -> InventoryInitArgs {
-        let command = <InventoryInitArgs as clap::Args>::augment_args(clap::Command::new("init").no_binary_name(true));
-        clap::FromArgMatches::from_arg_matches(&command.get_matches_from(command_line.split_whitespace())).unwrap()
+        let command = <InventoryInitArgs as clap::Args>::augment_args(
+            clap::Command::new("init").no_binary_name(true),
+        );
+        clap::FromArgMatches::from_arg_matches(
+            &command.get_matches_from(command_line.split_whitespace()),
+        )
+        .unwrap()
     }
 
     fn joined_names(all: &[AssignedHost]) -> String {
@@ -429,32 +597,68 @@ mod tests {
 
     #[test]
     fn vip_prefix_comes_from_the_masters_network() {
-        let hosts = [discovered_host("10.1.0.11", "a", 11, &[]), discovered_host("10.1.0.12", "b", 12, &[])];
-        let masters = |words: &str| assign_roles(&parse_init_args(words), &hosts, false).unwrap().into_iter().next().unwrap();
+        let hosts = [
+            discovered_host("10.1.0.11", "a", 11, &[]),
+            discovered_host("10.1.0.12", "b", 12, &[]),
+        ];
+        let masters = |words: &str| {
+            assign_roles(&parse_init_args(words), &hosts, false)
+                .unwrap()
+                .into_iter()
+                .next()
+                .unwrap()
+        };
         for (words, vip, expected) in [
             ("x", [10, 0, 0, 9], Some(24)),
             ("x", [10, 1, 0, 9], Some(24)),
             ("x", [10, 2, 0, 9], None),
             ("x --masters a=10.0.0.11,b=10.0.0.12", [10, 1, 0, 9], None),
         ] {
-            assert_eq!(vip_prefix_length(&masters(words), vip.into()).ok(), expected, "{words} {vip:?}");
+            assert_eq!(
+                vip_prefix_length(&masters(words), vip.into()).ok(),
+                expected,
+                "{words} {vip:?}"
+            );
         }
         let mut hosts = hosts;
-        hosts.iter_mut().flat_map(|host| &mut host.machine.addresses).for_each(|address| address.prefix = 32);
-        let masters = assign_roles(&parse_init_args("x"), &hosts, false).unwrap().into_iter().next().unwrap();
-        assert_eq!(vip_prefix_length(&masters, [10, 2, 0, 9].into()).ok(), Some(32), "addresses without a network");
+        hosts
+            .iter_mut()
+            .flat_map(|host| &mut host.machine.addresses)
+            .for_each(|address| address.prefix = 32);
+        let masters =
+            assign_roles(&parse_init_args("x"), &hosts, false).unwrap().into_iter().next().unwrap();
+        assert_eq!(
+            vip_prefix_length(&masters, [10, 2, 0, 9].into()).ok(),
+            Some(32),
+            "addresses without a network"
+        );
     }
 
     #[test]
     fn duplicate_and_invalid_host_names_are_rejected() {
         let check = |names: [&str; 2]| {
-            let hosts = [discovered_host("10.1.0.11", names[0], 11, &[]), discovered_host("10.1.0.12", names[1], 12, &[])];
-            check_unique_host_names(hosts.iter().map(|host| (host.name(), host))).map_err(|error| error.to_string())
+            let hosts = [
+                discovered_host("10.1.0.11", names[0], 11, &[]),
+                discovered_host("10.1.0.12", names[1], 12, &[]),
+            ];
+            check_unique_host_names(hosts.iter().map(|host| (host.name(), host)))
+                .map_err(|error| error.to_string())
         };
         assert!(check(["a", "b"]).is_ok());
-        assert!(check(["debian", "debian"]).unwrap_err().contains("the host name of 10.1.0.11 and of 10.1.0.12 is debian"));
-        assert!(check(["a", "localhost.localdomain"]).unwrap_err().contains("of 10.1.0.12 is localhost.localdomain"));
-        assert!(check(["a", "10.1.0.12"]).unwrap_err().contains("hostnamectl"), "an address is no name");
+        assert!(
+            check(["debian", "debian"])
+                .unwrap_err()
+                .contains("the host name of 10.1.0.11 and of 10.1.0.12 is debian")
+        );
+        assert!(
+            check(["a", "localhost.localdomain"])
+                .unwrap_err()
+                .contains("of 10.1.0.12 is localhost.localdomain")
+        );
+        assert!(
+            check(["a", "10.1.0.12"]).unwrap_err().contains("hostnamectl"),
+            "an address is no name"
+        );
     }
 
     #[test]
@@ -467,19 +671,35 @@ mod tests {
         ];
         let all = assign_roles(&parse_init_args("x"), &hosts, false).unwrap();
         assert_eq!(all.each_ref().map(|all| joined_names(all)), ["a b", "server3 d", ""]);
-        let all = assign_roles(&parse_init_args("x --chunkservers store=10.0.0.14,c"), &hosts, false).unwrap();
+        let all =
+            assign_roles(&parse_init_args("x --chunkservers store=10.0.0.14,c"), &hosts, false)
+                .unwrap();
         assert_eq!(joined_names(&all[1]), "store c");
-        let member = build_member(&all[1][0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new()).unwrap();
-        assert_eq!((member.address, member.extra_keys), (Some([10, 0, 0, 14].into()), vec!["ssh: {host: 10.1.0.14}".to_owned()]));
+        let member =
+            build_member(&all[1][0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new()).unwrap();
+        assert_eq!(
+            (member.address, member.extra_keys),
+            (Some([10, 0, 0, 14].into()), vec!["ssh: {host: 10.1.0.14}".to_owned()])
+        );
     }
 
     #[test]
     fn without_a_terminal_the_first_two_are_masters_and_empty_disks_are_used() {
         let system = ("/dev/sda", 9, "in use: /");
         let hosts = [
-            discovered_host("10.1.0.11", "a", 11, &[system, ("/dev/sdc", 8, ""), ("/dev/sdb", 5, "")]),
+            discovered_host(
+                "10.1.0.11",
+                "a",
+                11,
+                &[system, ("/dev/sdc", 8, ""), ("/dev/sdb", 5, "")],
+            ),
             discovered_host("10.1.0.12", "b", 12, &[system, ("/dev/sdb", 5, "")]),
-            discovered_host("10.1.0.13", "c", 13, &[system, ("/dev/sdb", 5, ""), ("/dev/sdc", 5, "")]),
+            discovered_host(
+                "10.1.0.13",
+                "c",
+                13,
+                &[system, ("/dev/sdb", 5, ""), ("/dev/sdc", 5, "")],
+            ),
             discovered_host("10.1.0.14", "d", 14, &[system]),
         ];
         let roles = |words: &str| assign_roles(&parse_init_args(words), &hosts, false);
@@ -488,18 +708,28 @@ mod tests {
         assert_eq!(found("x --masters c,10.1.0.11 --clients d"), ["c a", "b c a", "d"]);
         assert_eq!(found("x --clients d --chunkservers c"), ["a b", "c", "d"]);
         assert!(roles("x --masters a,z").is_err());
-        assert_eq!(choose_metadata_disk(&hosts[0], &parse_init_args("x"), false).unwrap(), "/dev/sdb");
+        assert_eq!(
+            choose_metadata_disk(&hosts[0], &parse_init_args("x"), false).unwrap(),
+            "/dev/sdb"
+        );
         assert!(choose_metadata_disk(&hosts[3], &parse_init_args("x"), false).is_err());
         let [_, chunkservers, _] = roles("x").unwrap();
         assert_eq!(
-            build_member(&chunkservers[0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new()).unwrap().extra_keys,
+            build_member(&chunkservers[0], [10, 1, 0, 9].into(), true, &mut BTreeMap::new())
+                .unwrap()
+                .extra_keys,
             ["disks: [{path: /mnt/mfs1, device: /dev/sdb}, {path: /mnt/mfs2, device: /dev/sdc}]"]
         );
     }
 
     #[test]
     fn a_master_never_stores_chunks_on_its_metadata_disk() {
-        let host = discovered_host("10.1.0.11", "a", 11, &[("/dev/sda", 9, "in use: /"), ("/dev/sdc", 8, ""), ("/dev/sdb", 5, "")]);
+        let host = discovered_host(
+            "10.1.0.11",
+            "a",
+            11,
+            &[("/dev/sda", 9, "in use: /"), ("/dev/sdc", 8, ""), ("/dev/sdb", 5, "")],
+        );
         let keys = |metadata_disk: &str| {
             let mut member = StarterNode::new("a", [10, 1, 0, 11].into());
             add_chunkserver_role(&mut member, &host, metadata_disk);

@@ -10,7 +10,8 @@ pub struct InventoryInitArgs {
     /// Machines to log in to and examine: [user@]host[:port], as for ssh
     #[arg(value_name = "MACHINE")]
     pub machines: Vec<String>,
-    /// Read the machines from a file: an Ansible inventory, a hosts file, a table with a header, or a list of addresses
+    /// Read the machines from a file: an Ansible inventory, a hosts file, a table with a header, or
+    /// a list of addresses
     #[arg(long, value_name = "FILE", conflicts_with = "machines")]
     pub from: Option<PathBuf>,
     /// Print the inventory that would be written, secrets masked, and stop
@@ -49,8 +50,11 @@ pub struct MachineArg {
 
 /// Parses `NAME` or `NAME=ADDRESS`, ignoring whitespace around both parts.
 pub fn parse_machine_arg(text: &str) -> std::result::Result<MachineArg, String> {
-    let (name, address) = text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address.trim())));
-    let address = address.map(|a| a.parse().map_err(|_| format!("{a:?} is not an IPv4 address"))).transpose()?;
+    let (name, address) =
+        text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address.trim())));
+    let address = address
+        .map(|a| a.parse().map_err(|_| format!("{a:?} is not an IPv4 address")))
+        .transpose()?;
     match name.trim() {
         "" => Err("write NAME=ADDRESS".to_owned()),
         name => Ok(MachineArg { name: name.to_owned(), address }),
@@ -66,6 +70,10 @@ mod tests {
         let a = MachineArg { name: "a".to_owned(), address: Some(Ipv4Addr::new(10, 0, 0, 11)) };
         assert_eq!(parse_machine_arg(" a = 10.0.0.11 ").unwrap(), a);
         assert_eq!(parse_machine_arg("a").unwrap().address, None);
-        assert!(parse_machine_arg("=10.0.0.11").is_err() && parse_machine_arg("a=b").is_err() && parse_machine_arg("").is_err());
+        assert!(
+            parse_machine_arg("=10.0.0.11").is_err()
+                && parse_machine_arg("a=b").is_err()
+                && parse_machine_arg("").is_err()
+        );
     }
 }

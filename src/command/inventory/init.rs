@@ -1,5 +1,5 @@
-//! `mfsctl inventory init`: writes a new inventory, based on flags, on another file or on the machines themselves. The entry point is
-//! [`run_inventory_init`].
+//! `mfsctl inventory init`: writes a new inventory, based on flags, on another file or on the
+//! machines themselves. The entry point is [`run_inventory_init`].
 
 use std::path::Path;
 
@@ -18,8 +18,9 @@ use crate::report;
 use crate::report::mask::SecretMasker;
 use crate::workflow::new_inventory::{file_exists_error, write_new_inventory};
 
-/// Runs `mfsctl inventory init`: builds an inventory from flags, an imported file or the named machines, adds fresh secrets, and writes or
-/// prints it. Only an inventory discovered from machines must be complete. Never overwrites an existing file.
+/// Runs `mfsctl inventory init`: builds an inventory from flags, an imported file or the named
+/// machines, adds fresh secrets, and writes or prints it. Only an inventory discovered from
+/// machines must be complete. Never overwrites an existing file.
 pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) -> Result<()> {
     let path = &context.global.inventory;
     if path != Path::new(STDIN) && path.exists() {
@@ -31,15 +32,14 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
         None => discover::discover_inventory(context, args)?,
     };
     if let Some(fault) = starter.find_problem() {
-        return Err(Error::input(format!("{fault}; nothing was written")).hint(if args.from.is_some() {
-            "correct the file or the flags"
-        } else {
-            "correct the flags"
-        }));
+        return Err(Error::input(format!("{fault}; nothing was written")).hint(
+            if args.from.is_some() { "correct the file or the flags" } else { "correct the flags" },
+        ));
     }
     if starter.vip_name() != DEFAULT_VIP_NAME {
         report::print_message(&format!(
-            "generated: the name {} for the virtual IP, because a node is called {DEFAULT_VIP_NAME}",
+            "generated: the name {} for the virtual IP, because a node is called \
+             {DEFAULT_VIP_NAME}",
             starter.vip_name()
         ));
     }
@@ -47,14 +47,17 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
     let text = starter.render(&secrets);
     let name = path.display().to_string();
     let parsed = parse_inventory_text(&name, &text);
-    // An inventory discovered from machines must be complete. One from flags may be partial, for the operator to edit.
+    // An inventory discovered from machines must be complete. One from flags may be partial, for
+    // the operator to edit.
     if let Err(errors) = &parsed
         && (!args.machines.is_empty() || errors.iter().any(|e| e.is_syntax_error))
     {
         return Err(inventory_error(errors).hint("nothing was written: correct the flags"));
     }
     if args.dry_run {
-        report::print_planned_steps(&SecretMasker::from_secrets(secrets.map(Secret::new).into()).mask(&text));
+        report::print_planned_steps(
+            &SecretMasker::from_secrets(secrets.map(Secret::new).into()).mask(&text),
+        );
     } else if path == Path::new(STDIN) {
         report::print_data(&text);
         return Ok(());
@@ -66,9 +69,19 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
         Ok(_) if args.dry_run => {}
         Ok(loaded) => {
             let is_default_path = path == Path::new(DEFAULT_INVENTORY);
-            let mfsctl = if is_default_path { "mfsctl".to_owned() } else { format!("mfsctl -i {}", shell_quote(&name)) };
-            report::print_message(&format!("the inventory has {}", format_node_summary(&loaded.cluster)));
-            report::print_message(&format!("next: read and edit it, then `{mfsctl} provision --dry-run` shows what would be done"));
+            let mfsctl = if is_default_path {
+                "mfsctl".to_owned()
+            } else {
+                format!("mfsctl -i {}", shell_quote(&name))
+            };
+            report::print_message(&format!(
+                "the inventory has {}",
+                format_node_summary(&loaded.cluster)
+            ));
+            report::print_message(&format!(
+                "next: read and edit it, then `{mfsctl} provision --dry-run` shows what would be \
+                 done"
+            ));
         }
         Err(errors) => report::print_message(&format!(
             "still missing in the inventory:\n{}",
@@ -78,25 +91,33 @@ pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) ->
     Ok(())
 }
 
-/// Builds the description of a new inventory from the flags alone. Without `--masters` and `--vip`, it describes the example cluster.
+/// Builds the description of a new inventory from the flags alone. Without `--masters` and `--vip`,
+/// it describes the example cluster.
 fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
     let mut starter = StarterInventory::default();
     let example = "e.g. --vip 10.0.0.10 --masters a=10.0.0.11,b=10.0.0.12";
     let members = |machines: &[MachineArg]| -> Result<Vec<StarterNode>> {
         let member = |n: &MachineArg| {
-            let address = n.address.ok_or_else(|| Error::input(format!("{}: write NAME=ADDRESS", n.name)).hint(example))?;
+            let address = n.address.ok_or_else(|| {
+                Error::input(format!("{}: write NAME=ADDRESS", n.name)).hint(example)
+            })?;
             Ok(StarterNode::new(&n.name, address))
         };
         machines.iter().map(member).collect()
     };
     if !args.masters.is_empty() || args.vip.is_some() {
         if args.masters.len() != 2 || args.vip.is_none() {
-            return Err(Error::input("--masters and --vip must be given together: two masters and their virtual IP").hint(example));
+            return Err(Error::input(
+                "--masters and --vip must be given together: two masters and their virtual IP",
+            )
+            .hint(example));
         }
         starter.masters = members(&args.masters)?;
         starter.chunkservers = members(&args.chunkservers)?;
         for master in &mut starter.masters {
-            if let Some(index) = starter.chunkservers.iter().position(|chunkserver| chunkserver == master) {
+            if let Some(index) =
+                starter.chunkservers.iter().position(|chunkserver| chunkserver == master)
+            {
                 starter.chunkservers.remove(index);
                 master.make_master_a_chunkserver();
             }

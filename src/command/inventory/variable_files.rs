@@ -1,4 +1,5 @@
-//! Reads Ansible's `group_vars` and `host_vars` beside an inventory. The main type is [`VariableFiles`].
+//! Reads Ansible's `group_vars` and `host_vars` beside an inventory. The main type is
+//! [`VariableFiles`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,14 +29,22 @@ pub fn has_variable_files(inventory_file: &Path) -> bool {
 
 /// Names the places outside the inventory from which a playbook may take its logins.
 pub fn print_unread_ansible_settings(inventory_file: &Path) {
-    let is_elsewhere =
-        |name: &&str| fs::canonicalize(name).is_ok_and(|here| fs::canonicalize(inventory_file.with_file_name(name)).ok() != Some(here));
+    let is_elsewhere = |name: &&str| {
+        fs::canonicalize(name).is_ok_and(|here| {
+            fs::canonicalize(inventory_file.with_file_name(name)).ok() != Some(here)
+        })
+    };
     for name in DIRECTORIES.into_iter().filter(is_elsewhere) {
         print_message(&format!("left out: ./{name}, which is not beside the inventory"));
     }
-    if let Some(path) = [PathBuf::from("ansible.cfg"), inventory_file.with_file_name("ansible.cfg")].into_iter().find(|path| path.exists())
+    if let Some(path) = [PathBuf::from("ansible.cfg"), inventory_file.with_file_name("ansible.cfg")]
+        .into_iter()
+        .find(|path| path.exists())
     {
-        print_message(&format!("left out: login settings in {}, such as remote_user", path.display()));
+        print_message(&format!(
+            "left out: login settings in {}, such as remote_user",
+            path.display()
+        ));
     }
 }
 
@@ -72,19 +81,28 @@ impl VariableFiles {
     }
 
     pub fn print_skipped(&self) {
-        self.encrypted.iter().for_each(|path| print_message(&format!("left out: {}, which is encrypted", path.display())));
+        self.encrypted.iter().for_each(|path| {
+            print_message(&format!("left out: {}, which is encrypted", path.display()))
+        });
     }
 
     /// Adds the variables of a file, or of all files below a directory in the order of their names.
     fn add_variables(&mut self, path: &Path, variables: &mut AnsibleVariables) -> Result<()> {
         if path.is_dir() {
-            let names = list_variable_files(path).map_err(|error| Error::input(format!("{}: {error}", path.display())))?;
-            return names.iter().try_for_each(|name| self.add_variables(&path.join(name), variables));
+            let names = list_variable_files(path)
+                .map_err(|error| Error::input(format!("{}: {error}", path.display())))?;
+            return names
+                .iter()
+                .try_for_each(|name| self.add_variables(&path.join(name), variables));
         }
-        let text = read_inventory_file(path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
+        let text =
+            read_inventory_file(path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
         self.total_bytes += text.len();
         let parsed = if self.total_bytes > MAX_TOTAL_MIB << 20 {
-            Err(ImportError::past_limit(0, &format!("{MAX_TOTAL_MIB} MiB for all files with variables")))
+            Err(ImportError::past_limit(
+                0,
+                &format!("{MAX_TOTAL_MIB} MiB for all files with variables"),
+            ))
         } else if text.starts_with("$ANSIBLE_VAULT") {
             self.encrypted.push(path.to_owned());
             return Ok(());
@@ -99,10 +117,13 @@ impl VariableFiles {
 
 /// Returns the sorted names in a directory that Ansible reads.
 fn list_variable_files(directory: &Path) -> std::io::Result<Vec<String>> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let names =
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
     let mut names = names.collect::<std::io::Result<Vec<String>>>()?;
     names.retain(|name| {
-        !name.starts_with('.') && !name.ends_with('~') && EXTENSIONS.contains(&name.rfind('.').map_or("", |dot| &name[dot..]))
+        !name.starts_with('.')
+            && !name.ends_with('~')
+            && EXTENSIONS.contains(&name.rfind('.').map_or("", |dot| &name[dot..]))
     });
     names.sort();
     Ok(names)

@@ -61,8 +61,13 @@ fn parse_reason(text: &str) -> std::result::Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Pauses expiry on all nodes with jobs. A repeated pause keeps its beginning, and its reason unless a new one is given.
-pub fn pause_expiry(operation: &mut Operation, state: &ClusterJobs, args: &JobsPauseArgs) -> Result<()> {
+/// Pauses expiry on all nodes with jobs. A repeated pause keeps its beginning, and its reason
+/// unless a new one is given.
+pub fn pause_expiry(
+    operation: &mut Operation,
+    state: &ClusterJobs,
+    args: &JobsPauseArgs,
+) -> Result<()> {
     let current = &state.merged.pause;
     let pause = ExpiryPause {
         revision: next_revision(current),
@@ -70,27 +75,52 @@ pub fn pause_expiry(operation: &mut Operation, state: &ClusterJobs, args: &JobsP
         reason: args.reason.clone().unwrap_or_else(|| current.reason.clone()),
     };
 
-    let advice = "a node with an older mfsctl release ignores the pause: run `systemctl stop mfs-jobs.timer` there";
-    ensure_no_failures("some nodes have not confirmed the pause", &store_on_nodes(operation, state, &pause)?)
-        .map_err(|error| error.hint("a node that is down learns of the pause from the nodes that have confirmed it").hint(advice))
+    let advice = "a node with an older mfsctl release ignores the pause: run `systemctl stop \
+                  mfs-jobs.timer` there";
+    ensure_no_failures(
+        "some nodes have not confirmed the pause",
+        &store_on_nodes(operation, state, &pause)?,
+    )
+    .map_err(|error| {
+        error
+            .hint("a node that is down learns of the pause from the nodes that have confirmed it")
+            .hint(advice)
+    })
 }
 
 /// Ends the pause on all nodes with jobs, after confirmation.
-pub fn resume_expiry(operation: &mut Operation, state: &ClusterJobs, args: &JobsResumeArgs) -> Result<()> {
+pub fn resume_expiry(
+    operation: &mut Operation,
+    state: &ClusterJobs,
+    args: &JobsResumeArgs,
+) -> Result<()> {
     if state.merged.pause.is_paused() || !state.failures.is_empty() {
-        operation.confirm(args.yes, "the next runs remove all backups and snapshots beyond the retention, also from before the pause")?;
+        operation.confirm(
+            args.yes,
+            "the next runs remove all backups and snapshots beyond the retention, also from before \
+             the pause",
+        )?;
     }
 
-    let resumed = ExpiryPause { revision: next_revision(&state.merged.pause), ..ExpiryPause::default() };
-    ensure_no_failures("expiry may still be paused on some nodes", &store_on_nodes(operation, state, &resumed)?)
+    let resumed =
+        ExpiryPause { revision: next_revision(&state.merged.pause), ..ExpiryPause::default() };
+    ensure_no_failures(
+        "expiry may still be paused on some nodes",
+        &store_on_nodes(operation, state, &resumed)?,
+    )
 }
 
 fn next_revision(current: &ExpiryPause) -> i64 {
     jiff::Timestamp::now().as_second().max(current.revision.saturating_add(1))
 }
 
-/// Sends `pause` to all nodes with jobs, and prints the result. Returns the reason of each node that has not stored it.
-fn store_on_nodes(operation: &mut Operation, state: &ClusterJobs, pause: &ExpiryPause) -> Result<BTreeMap<String, String>> {
+/// Sends `pause` to all nodes with jobs, and prints the result. Returns the reason of each node
+/// that has not stored it.
+fn store_on_nodes(
+    operation: &mut Operation,
+    state: &ClusterJobs,
+    pause: &ExpiryPause,
+) -> Result<BTreeMap<String, String>> {
     operation.journal_start_best_effort()?;
     let nodes = state.answered.iter().chain(state.failures.keys()).cloned().collect();
     let request = CommandRequest::new([SCRIPT, "set-pause", &json!(pause).to_string()]);
@@ -99,17 +129,26 @@ fn store_on_nodes(operation: &mut Operation, state: &ClusterJobs, pause: &Expiry
         if output.success() { Ok(()) } else { Err(describe_failure(&output)) }
     });
 
-    let failures: BTreeMap<String, String> = results.into_iter().filter_map(|(node, result)| Some((node, result.err()?))).collect();
-    let confirmed: Vec<&str> = nodes.iter().filter(|node| !failures.contains_key(*node)).map(String::as_str).collect();
+    let failures: BTreeMap<String, String> =
+        results.into_iter().filter_map(|(node, result)| Some((node, result.err()?))).collect();
+    let confirmed: Vec<&str> =
+        nodes.iter().filter(|node| !failures.contains_key(*node)).map(String::as_str).collect();
     operation.journal_end_as(operation.run_result(failures.is_empty()), &BTreeMap::new());
 
     if operation.context.is_json() {
         let is_paused = (!confirmed.is_empty()).then(|| pause.is_paused());
-        report::print_json(
-            &json!({ "cluster": operation.cluster.name, "expiry_paused": is_paused, "nodes": confirmed, "failed": failures }),
-        );
+        report::print_json(&json!({
+            "cluster": operation.cluster.name,
+            "expiry_paused": is_paused,
+            "nodes": confirmed,
+            "failed": failures,
+        }));
     } else if !confirmed.is_empty() {
-        let effect = if pause.is_paused() { "no backup or snapshot expires" } else { "backups and snapshots expire as scheduled" };
+        let effect = if pause.is_paused() {
+            "no backup or snapshot expires"
+        } else {
+            "backups and snapshots expire as scheduled"
+        };
         report::print_data(&format!("{}: {effect}", confirmed.join(", ")));
     }
     Ok(failures)

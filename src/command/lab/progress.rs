@@ -7,7 +7,8 @@ use lab::LabEvent;
 
 use crate::report;
 
-/// Displays a lab's progress events: as a spinner on a terminal, otherwise as one line at the start and one at the end of each step.
+/// Displays a lab's progress events: as a spinner on a terminal, otherwise as one line at the start
+/// and one at the end of each step.
 pub struct LabProgressDisplay {
     interactive: bool,
     /// The spinner, which is visible only while a step runs.
@@ -32,9 +33,13 @@ impl LabProgressDisplay {
                 self.spinner.reset();
                 return self.spinner.enable_steady_tick(Duration::from_millis(120));
             }
-            LabEvent::StepProgress { step, done, total: of } => return self.spinner.set_message(format!("{step}: {done} of {of}")),
+            LabEvent::StepProgress { step, done, total: of } => {
+                return self.spinner.set_message(format!("{step}: {done} of {of}"));
+            }
             LabEvent::StepStarted(step_name) => format!("{step_name} …"),
-            LabEvent::StepFinished(step_name, elapsed) => format!("{step_name}: done ({:.1} s)", elapsed.as_secs_f64()),
+            LabEvent::StepFinished(step_name, elapsed) => {
+                format!("{step_name}: done ({:.1} s)", elapsed.as_secs_f64())
+            }
             LabEvent::StepFailed(step_name) => format!("{step_name}: failed"),
             LabEvent::Note(text) => (*text).to_owned(),
         };

@@ -1,5 +1,5 @@
-//! `mfsctl logs --follow`: streams new lines from each node, merges them in a short reordering window, and reconnects to nodes that go
-//! away. The entry point is [`follow_logs`].
+//! `mfsctl logs --follow`: streams new lines from each node, merges them in a short reordering
+//! window, and reconnects to nodes that go away. The entry point is [`follow_logs`].
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::ControlFlow;
@@ -22,21 +22,24 @@ use crate::report::logs::LogFormatter;
 
 /// How long a line is held back, so that older lines from other nodes can be printed before it.
 const REORDER_DELAY: Duration = Duration::from_millis(1200);
-/// Maximum lifetime of the streaming command on a node, after which a new one is started. It ends commands left behind when the operator's
-/// machine disappears.
+/// Maximum lifetime of the streaming command on a node, after which a new one is started. It ends
+/// commands left behind when the operator's machine disappears.
 const MAX_STREAM_DURATION: Duration = Duration::from_secs(3600);
 /// Time between two attempts to reach a node.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of lines buffered for a reader that has paused, such as a pager. Later lines wait on the nodes.
+/// Number of lines buffered for a reader that has paused, such as a pager. Later lines wait on the
+/// nodes.
 const MAX_QUEUED_LINES: usize = 4096;
 
-/// A message from a node's thread to the printing thread: a log line with the node's name, or a note for the operator.
+/// A message from a node's thread to the printing thread: a log line with the node's name, or a
+/// note for the operator.
 enum StreamMessage {
     Line(String, NodeLogLine),
     Note(String),
 }
 
-/// Prints new log lines of the selected nodes until the operator interrupts or the reader closes the pipe.
+/// Prints new log lines of the selected nodes until the operator interrupts or the reader closes
+/// the pipe.
 pub fn follow_logs(
     cluster: &Cluster,
     selection: &LogSelection,
@@ -45,12 +48,14 @@ pub fn follow_logs(
     style: &LogFormatter,
 ) -> Result<()> {
     let interrupt = InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
-    stream_logs(cluster, selection, node_logs, fleet, &interrupt, &mut |entry| report::stream_text(&style.format_line(&entry.0, &entry.1)));
+    stream_logs(cluster, selection, node_logs, fleet, &interrupt, &mut |entry| {
+        report::stream_text(&style.format_line(&entry.0, &entry.1))
+    });
     Ok(())
 }
 
-/// Streams new log lines from all selected nodes and passes them to `on_line` in chronological order, until `interrupt` is requested or
-/// `on_line` returns false.
+/// Streams new log lines from all selected nodes and passes them to `on_line` in chronological
+/// order, until `interrupt` is requested or `on_line` returns false.
 ///
 /// `node_logs` are the lines fetched earlier, which are not delivered again.
 pub(super) fn stream_logs(
@@ -65,13 +70,25 @@ pub(super) fn stream_logs(
     let names: BTreeSet<String> = selection.nodes.iter().cloned().collect();
     let connector = fleet.connector();
     thread::scope(|scope| {
-        let printer = scope.spawn(move || deliver_in_order(&receiver, &selection.nodes, interrupt, on_line));
+        let printer =
+            scope.spawn(move || deliver_in_order(&receiver, &selection.nodes, interrupt, on_line));
         fleet.for_each_host(&names, |node, slot, connect_limit| {
-            let log = node_logs.iter().find(|a| a.node == node.name).and_then(|a| a.log.as_ref().ok());
-            let printed_cursors = log.map(|l| l.lines.iter().filter_map(|l| l.cursor.clone()).collect()).unwrap_or_default();
-            let start_time = log.map_or_else(|| jiff::Timestamp::now().as_second(), |l| l.clock.0 as i64);
-            let node_stream =
-                NodeLogStream { cluster, choice: selection, node, connector, connect_limit, interrupt, sender: sender.clone() };
+            let log =
+                node_logs.iter().find(|a| a.node == node.name).and_then(|a| a.log.as_ref().ok());
+            let printed_cursors = log
+                .map(|l| l.lines.iter().filter_map(|l| l.cursor.clone()).collect())
+                .unwrap_or_default();
+            let start_time =
+                log.map_or_else(|| jiff::Timestamp::now().as_second(), |l| l.clock.0 as i64);
+            let node_stream = NodeLogStream {
+                cluster,
+                choice: selection,
+                node,
+                connector,
+                connect_limit,
+                interrupt,
+                sender: sender.clone(),
+            };
             node_stream.stream_with_reconnect(slot, start_time, printed_cursors);
         });
         drop(sender);
@@ -81,8 +98,8 @@ pub(super) fn stream_logs(
     });
 }
 
-/// Receives lines from the nodes' threads, reorders them by time, and passes them to `on_line` until the channel is closed. Requests
-/// `interrupt` once `on_line` returns false.
+/// Receives lines from the nodes' threads, reorders them by time, and passes them to `on_line`
+/// until the channel is closed. Requests `interrupt` once `on_line` returns false.
 fn deliver_in_order(
     receiver: &Receiver<StreamMessage>,
     nodes: &[String],
@@ -103,7 +120,9 @@ fn deliver_in_order(
             Err(_) => {}
         }
         // When all streams have ended, flush the remaining lines without delay.
-        let ready = window.take_due_lines(Instant::now() + if is_closed { REORDER_DELAY } else { Duration::ZERO });
+        let ready = window.take_due_lines(
+            Instant::now() + if is_closed { REORDER_DELAY } else { Duration::ZERO },
+        );
         is_output_open = is_output_open && ready.into_iter().all(&mut *on_line);
         if !is_output_open {
             interrupt.request();
@@ -131,10 +150,17 @@ impl NodeLogStream<'_> {
         let _ = self.sender.send(StreamMessage::Note(format!("{}: {message}", self.node.name)));
     }
 
-    /// Streams the node's log from `start_time` until interrupted. After a failure it reconnects and resumes behind the last line.
+    /// Streams the node's log from `start_time` until interrupted. After a failure it reconnects
+    /// and resumes behind the last line.
     ///
-    /// `printed_cursors` are the journal cursors of lines that were already printed, which are skipped.
-    fn stream_with_reconnect(&self, slot: &mut ConnectionSlot, start_time: i64, mut printed_cursors: HashSet<String>) {
+    /// `printed_cursors` are the journal cursors of lines that were already printed, which are
+    /// skipped.
+    fn stream_with_reconnect(
+        &self,
+        slot: &mut ConnectionSlot,
+        start_time: i64,
+        mut printed_cursors: HashSet<String>,
+    ) {
         let sources = self.choice.sources_for_node(self.cluster, self.node);
         if sources.is_empty() {
             return;
@@ -143,10 +169,15 @@ impl NodeLogStream<'_> {
         let mut is_disconnected = slot.transport().is_none();
         while !self.interrupt.is_requested() {
             // Only connecting takes a permit, because a stream would hold it forever.
-            let connected = self.connect_limit.with_permit(|| slot.connect(self.connector, self.node).map(|_| ()));
+            let connected = self
+                .connect_limit
+                .with_permit(|| slot.connect(self.connector, self.node).map(|_| ()));
             let Some(transport) = slot.transport().filter(|_| connected.is_ok()) else {
                 if let (false, Err(error)) = (is_disconnected, &connected) {
-                    self.send_note(&format!("not reached: {}; trying again", strip_node_prefix(self.node, &error.to_string())));
+                    self.send_note(&format!(
+                        "not reached: {}; trying again",
+                        strip_node_prefix(self.node, &error.to_string())
+                    ));
                 }
                 is_disconnected = true;
                 self.wait_before_retry();
@@ -157,7 +188,8 @@ impl NodeLogStream<'_> {
                 is_disconnected = false;
             }
             let mut follower = LogStreamParser::new(&sources);
-            let request = CommandRequest::new(log::follow_command(&sources, &from)).with_timeout(MAX_STREAM_DURATION);
+            let request = CommandRequest::new(log::follow_command(&sources, &from))
+                .with_timeout(MAX_STREAM_DURATION);
             let stream_result = transport.stream(&request, &mut |bytes| {
                 for line in follower.feed(bytes) {
                     if let Some(cursor) = &line.cursor {
@@ -170,11 +202,16 @@ impl NodeLogStream<'_> {
                         let _ = self.sender.send(StreamMessage::Line(self.node.name.clone(), line));
                     }
                 }
-                if self.interrupt.is_requested() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if self.interrupt.is_requested() {
+                    ControlFlow::Break(())
+                } else {
+                    ControlFlow::Continue(())
+                }
             });
             match stream_result {
                 Ok(StreamOutcome::Stopped) => return,
-                // The command has reached its maximum lifetime. The next one resumes behind the last line.
+                // The command has reached its maximum lifetime. The next one resumes behind the
+                // last line.
                 Err(RemoteError::Timeout { timeout, .. }) if timeout == MAX_STREAM_DURATION => {}
                 Ok(StreamOutcome::Ended(output)) => {
                     let stderr = output.stderr_text();
@@ -186,7 +223,10 @@ impl NodeLogStream<'_> {
                     self.wait_before_retry();
                 }
                 Err(error) => {
-                    self.send_note(&format!("{}; trying again", strip_node_prefix(self.node, &error.to_string())));
+                    self.send_note(&format!(
+                        "{}; trying again",
+                        strip_node_prefix(self.node, &error.to_string())
+                    ));
                     slot.close();
                     is_disconnected = true;
                     self.wait_before_retry();

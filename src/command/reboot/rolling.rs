@@ -1,4 +1,5 @@
-//! Takes the nodes through the phases of their reboots, one node at a time. The entry point is [`RollingReboot::run`].
+//! Takes the nodes through the phases of their reboots, one node at a time. The entry point is
+//! [`RollingReboot::run`].
 
 use std::time::{Duration, Instant};
 
@@ -10,11 +11,15 @@ use super::{COMMAND_NAME, RebootArgs};
 use crate::engine::run::{HostResults, HostStop, StopKind};
 use crate::error::{Error, Result};
 use crate::health::preflight::{CheckContext, CheckName, CheckResult};
-use crate::health::reboot::{check_before_reboot, check_cluster_recovered, check_next_kernel, check_node_returned};
+use crate::health::reboot::{
+    check_before_reboot, check_cluster_recovered, check_next_kernel, check_node_returned,
+};
 use crate::inventory::model::{Node, NodeRole};
 use crate::step;
 use crate::step::lifecycle::reboot::{request_reboot, run_hook};
-use crate::workflow::maintenance::{end_maintenance, install_maintenance_expiry, start_maintenance};
+use crate::workflow::maintenance::{
+    end_maintenance, install_maintenance_expiry, start_maintenance,
+};
 use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot, take_snapshot_quietly};
 use crate::workflow::open_files::mark_idle_clients;
 use crate::workflow::operation::Operation;
@@ -25,7 +30,8 @@ use crate::workflow::switchover::{SwitchoverDirection, perform_nested_switchover
 
 /// The note that distinguishes this command's maintenance mode from an operator's.
 const MAINTENANCE_NOTE: &str = "rolling reboot";
-/// When the maintenance mode ends by itself, unless `--wait` is longer. It has to cover the scan of the disks too.
+/// When the maintenance mode ends by itself, unless `--wait` is longer. It has to cover the scan of
+/// the disks too.
 const MAINTENANCE_DURATION: Duration = Duration::from_secs(3600);
 
 /// A confirmed rolling reboot.
@@ -43,23 +49,34 @@ pub struct RollingReboot<'a> {
 impl RollingReboot<'_> {
     /// Processes the remaining nodes, and stops at the first failure.
     pub fn run(&mut self) -> Result<()> {
-        while let Some(node) = self.progress.remaining(self.operation.cluster, &self.snapshot.state).first().copied() {
+        while let Some(node) =
+            self.progress.remaining(self.operation.cluster, &self.snapshot.state).first().copied()
+        {
             let outcome = self.advance(node);
-            let kind = if self.operation.interrupt.is_requested() { StopKind::Interrupted } else { StopKind::Failed };
-            self.results.entry(node.name.clone()).or_default().stopped =
-                outcome.as_ref().err().map(|error| HostStop::in_stage(COMMAND_NAME, kind, error.message()));
+            let kind = if self.operation.interrupt.is_requested() {
+                StopKind::Interrupted
+            } else {
+                StopKind::Failed
+            };
+            self.results.entry(node.name.clone()).or_default().stopped = outcome
+                .as_ref()
+                .err()
+                .map(|error| HostStop::in_stage(COMMAND_NAME, kind, error.message()));
             outcome?;
         }
         RebootProgress::remove(&mut self.operation)
     }
 
-    /// Performs the current phase of `node`, and records the next one. Every phase can be repeated after an interruption.
+    /// Performs the current phase of `node`, and records the next one. Every phase can be repeated
+    /// after an interruption.
     fn advance(&mut self, node: &Node) -> Result<()> {
         self.ensure_not_interrupted()?;
         let next = match self.progress.phase_of(node) {
             None => self.begin(node)?,
             Some(RebootPhase::Prepare) => Some(self.prepare(node)?),
-            Some(RebootPhase::Reboot(boot_id)) => self.reboot(node, &boot_id).map(|()| Some(RebootPhase::Rejoin))?,
+            Some(RebootPhase::Reboot(boot_id)) => {
+                self.reboot(node, &boot_id).map(|()| Some(RebootPhase::Rejoin))?
+            }
             Some(RebootPhase::Rejoin) => self.rejoin(node).map(|()| Some(RebootPhase::Verify))?,
             Some(RebootPhase::Verify) => self.verify(node).map(|()| None)?,
         };
@@ -70,7 +87,8 @@ impl RollingReboot<'_> {
         self.progress.save(&mut self.operation)
     }
 
-    /// Returns the first phase of `node` once it may stop, or `None` if there is nothing to do there.
+    /// Returns the first phase of `node` once it may stop, or `None` if there is nothing to do
+    /// there.
     fn begin(&mut self, node: &Node) -> Result<Option<RebootPhase>> {
         if self.args.before.is_none() && self.plan_reboot(node)?.is_none() {
             return Ok(None);
@@ -78,7 +96,8 @@ impl RollingReboot<'_> {
         self.wait_until_safe_to_stop(node).map(|()| Some(RebootPhase::Prepare))
     }
 
-    /// Runs the `--before` command, and returns the next phase. An update may restart services, so it needs the same safety as a reboot.
+    /// Runs the `--before` command, and returns the next phase. An update may restart services, so
+    /// it needs the same safety as a reboot.
     fn prepare(&mut self, node: &Node) -> Result<RebootPhase> {
         if let Some(command) = &self.args.before {
             self.make_safe_to_stop(node)?;
@@ -97,14 +116,17 @@ impl RollingReboot<'_> {
         Ok(Some(RebootPhase::Reboot(boot.boot_id)))
     }
 
-    /// Reboots `node` unless an interrupted run has done so, and waits until its boot id differs from `old_boot_id`.
+    /// Reboots `node` unless an interrupted run has done so, and waits until its boot id differs
+    /// from `old_boot_id`.
     fn reboot(&mut self, node: &Node, old_boot_id: &str) -> Result<()> {
         if self.wait_for_boot_id(node, "answers", |_| true)? == old_boot_id {
             self.make_safe_to_stop(node)?;
             // The node may have been shutting down already, and have booted during that wait.
             let boot = query_boot_facts(&mut self.operation, node, false)?;
             if boot.boot_id == old_boot_id {
-                if let Some(failed) = check_next_kernel(&self.snapshot.report, node, &boot).filter(|check| !check.passed) {
+                if let Some(failed) = check_next_kernel(&self.snapshot.report, node, &boot)
+                    .filter(|check| !check.passed)
+                {
                     return Err(Error::failed(failed.to_string()).hint(failed.fix));
                 }
                 self.request_reboot(node)?;
@@ -119,9 +141,15 @@ impl RollingReboot<'_> {
     fn request_reboot(&mut self, node: &Node) -> Result<()> {
         self.ensure_not_interrupted()?;
         if let Some(server) = self.chunkserver_for_maintenance(node) {
-            install_maintenance_expiry(&mut self.operation, &self.snapshot).map_err(Error::failed)?;
-            start_maintenance(&mut self.operation, &server, MAINTENANCE_DURATION.max(self.args.wait), MAINTENANCE_NOTE)
+            install_maintenance_expiry(&mut self.operation, &self.snapshot)
                 .map_err(Error::failed)?;
+            start_maintenance(
+                &mut self.operation,
+                &server,
+                MAINTENANCE_DURATION.max(self.args.wait),
+                MAINTENANCE_NOTE,
+            )
+            .map_err(Error::failed)?;
         }
         let action = request_reboot(self.operation.cluster, node);
         capture_output(&mut self.operation, node, &action)?;
@@ -131,7 +159,9 @@ impl RollingReboot<'_> {
 
     /// Waits for the node's services, ends its maintenance mode, and runs the `--after` command.
     fn rejoin(&mut self, node: &Node) -> Result<()> {
-        self.wait_for_checks(node, &format!("the services of {} are up", node.name), |context| check_node_returned(context.report, node))?;
+        self.wait_for_checks(node, &format!("the services of {} are up", node.name), |context| {
+            check_node_returned(context.report, node)
+        })?;
         if let Some(server) = self.chunkserver_for_maintenance(node) {
             end_maintenance(&mut self.operation, &server).map_err(Error::failed)?;
         }
@@ -141,21 +171,21 @@ impl RollingReboot<'_> {
     /// Waits until the cluster is as healthy as before the first reboot.
     fn verify(&mut self, node: &Node) -> Result<()> {
         let known_problems = self.progress.known_problems.clone();
-        self.wait_for_checks(node, "the cluster has recovered", |context| check_cluster_recovered(context, node, &known_problems))?;
+        self.wait_for_checks(node, "the cluster has recovered", |context| {
+            check_cluster_recovered(context, node, &known_problems)
+        })?;
         self.print_note(node, "finished, and the cluster has recovered");
         Ok(())
     }
 
-    /// Waits until `node` may stop, and moves the service away if it is the active master. Also completes an interrupted switchover.
+    /// Waits until `node` may stop, and moves the service away if it is the active master. Also
+    /// completes an interrupted switchover.
     fn make_safe_to_stop(&mut self, node: &Node) -> Result<()> {
         let cluster = self.operation.cluster;
         let is_moving_away = node.has_role(NodeRole::Master)
-            && self
-                .snapshot
-                .report
-                .nodes
-                .iter()
-                .any(|view| view.facts.ha_agent.switchover_target.as_ref() == Some(&cluster.peer(node).name));
+            && self.snapshot.report.nodes.iter().any(|view| {
+                view.facts.ha_agent.switchover_target.as_ref() == Some(&cluster.peer(node).name)
+            });
         if !is_moving_away {
             self.wait_until_safe_to_stop(node)?;
         }
@@ -172,64 +202,127 @@ impl RollingReboot<'_> {
         let peer = self.operation.cluster.peer(master);
         self.print_note(master, &format!("switching over to {}", peer.name));
         self.operation.release_lock();
-        let moved = perform_nested_switchover(self.operation.context, COMMAND_NAME, peer, &[], self.args.warm_wait);
+        let moved = perform_nested_switchover(
+            self.operation.context,
+            COMMAND_NAME,
+            peer,
+            &[],
+            self.args.warm_wait,
+        );
         // The lock is needed after a failure too, to record the end of this run on the masters.
-        self.snapshot = moved.and(lock_and_take_snapshot(&mut self.operation, COMMAND_NAME, false))?;
+        self.snapshot =
+            moved.and(lock_and_take_snapshot(&mut self.operation, COMMAND_NAME, false))?;
         self.record_action(master, &format!("switch over to {}", peer.name));
-        if RebootProgress::load(&mut self.operation, &self.snapshot.state)?.as_ref() != Some(&self.progress) {
-            return Err(Error::failed("another operator has continued or abandoned this rolling reboot during the switchover"));
+        if RebootProgress::load(&mut self.operation, &self.snapshot.state)?.as_ref()
+            != Some(&self.progress)
+        {
+            return Err(Error::failed(
+                "another operator has continued or abandoned this rolling reboot during the \
+                 switchover",
+            ));
         }
         Ok(())
     }
 
     fn wait_until_safe_to_stop(&mut self, node: &Node) -> Result<()> {
-        self.wait_for_checks(node, &format!("{} can be stopped safely", node.name), |context| check_before_reboot(context, node))
+        self.wait_for_checks(node, &format!("{} can be stopped safely", node.name), |context| {
+            check_before_reboot(context, node)
+        })
     }
 
-    /// Observes the cluster until all checks of `evaluate` pass or are accepted. The timeout restarts while chunks are being replicated or
-    /// DRBD is resynchronising.
-    fn wait_for_checks(&mut self, node: &Node, condition: &str, evaluate: impl Fn(&CheckContext) -> Vec<CheckResult>) -> Result<()> {
+    /// Observes the cluster until all checks of `evaluate` pass or are accepted. The timeout
+    /// restarts while chunks are being replicated or DRBD is resynchronising.
+    fn wait_for_checks(
+        &mut self,
+        node: &Node,
+        condition: &str,
+        evaluate: impl Fn(&CheckContext) -> Vec<CheckResult>,
+    ) -> Result<()> {
         let mut replication = StallTimer::default();
         let mut last_resync_percent = None;
         let mut failed = Vec::new();
-        let waited = self.operation.wait_until(condition, self.args.wait, |operation, last_progress| {
-            self.snapshot = take_snapshot_quietly(operation);
-            mark_idle_clients(&mut operation.fleet, &mut self.snapshot.report, &[node.name.clone()].into());
-            let report = &self.snapshot.report;
-            replication.update_and_elapsed(report.master_report().map(|master| master.chunks.all.below_goal()).filter(|count| *count > 0));
-            *last_progress = replication.last_progress.max(*last_progress);
-            let resync_percent = report.nodes.iter().find_map(|view| Some(view.drbd.as_ref()?.sync.as_ref()?.percent));
-            if resync_percent > last_resync_percent {
-                last_resync_percent = resync_percent;
-                *last_progress = Instant::now();
-            }
-            failed = evaluate(&SwitchoverDirection::from_active(operation.cluster, &self.snapshot.state).check_context(&self.snapshot));
-            failed.retain(|check| !check.passed && !self.accepted.contains(&check.name));
-            if failed.is_empty() { Ok(()) } else { Err(failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")) }
-        });
-        let hints = failed.iter().map(|check| format!("{}: {}", check.name, check.fix));
-        waited.map_err(|reason| Error::failed(self.operation.masker.mask(&reason)).with_hints(hints))
-    }
-
-    /// Polls `node` until it answers with a boot id that `is_awaited`, and returns that id. `event` completes "waiting until NODE …".
-    fn wait_for_boot_id(&mut self, node: &Node, event: &str, is_awaited: impl Fn(&str) -> bool) -> Result<String> {
-        let mut boot_id = String::new();
-        let waited = self.operation.wait_until(&format!("{} {event}", node.name), self.args.wait, |operation, _| {
-            let answer = query_boot_facts(operation, node, false).map_err(|error| error.message()).and_then(|boot| {
-                boot_id = boot.boot_id;
-                if is_awaited(&boot_id) { Ok(()) } else { Err("it has not shut down yet".to_owned()) }
+        let waited =
+            self.operation.wait_until(condition, self.args.wait, |operation, last_progress| {
+                self.snapshot = take_snapshot_quietly(operation);
+                mark_idle_clients(
+                    &mut operation.fleet,
+                    &mut self.snapshot.report,
+                    &[node.name.clone()].into(),
+                );
+                let report = &self.snapshot.report;
+                replication.update_and_elapsed(
+                    report
+                        .master_report()
+                        .map(|master| master.chunks.all.below_goal())
+                        .filter(|count| *count > 0),
+                );
+                *last_progress = replication.last_progress.max(*last_progress);
+                let resync_percent = report
+                    .nodes
+                    .iter()
+                    .find_map(|view| Some(view.drbd.as_ref()?.sync.as_ref()?.percent));
+                if resync_percent > last_resync_percent {
+                    last_resync_percent = resync_percent;
+                    *last_progress = Instant::now();
+                }
+                failed = evaluate(
+                    &SwitchoverDirection::from_active(operation.cluster, &self.snapshot.state)
+                        .check_context(&self.snapshot),
+                );
+                failed.retain(|check| !check.passed && !self.accepted.contains(&check.name));
+                if failed.is_empty() {
+                    Ok(())
+                } else {
+                    Err(failed.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
+                }
             });
-            // A master's connection that broke later would count as a lost operator lock. The other master keeps the lock meanwhile.
-            answer.inspect_err(|_| operation.fleet.slot(&node.name).close())
-        });
-        waited.map(|()| boot_id).map_err(|reason| Error::failed(reason).hint(format!("check the console of {}", node.name)))
+        let hints = failed.iter().map(|check| format!("{}: {}", check.name, check.fix));
+        waited
+            .map_err(|reason| Error::failed(self.operation.masker.mask(&reason)).with_hints(hints))
     }
 
-    /// Returns the node's chunkserver, unless an operator has put it into maintenance mode. That maintenance is left as it is.
+    /// Polls `node` until it answers with a boot id that `is_awaited`, and returns that id. `event`
+    /// completes "waiting until NODE …".
+    fn wait_for_boot_id(
+        &mut self,
+        node: &Node,
+        event: &str,
+        is_awaited: impl Fn(&str) -> bool,
+    ) -> Result<String> {
+        let mut boot_id = String::new();
+        let waited = self.operation.wait_until(
+            &format!("{} {event}", node.name),
+            self.args.wait,
+            |operation, _| {
+                let answer = query_boot_facts(operation, node, false)
+                    .map_err(|error| error.message())
+                    .and_then(|boot| {
+                        boot_id = boot.boot_id;
+                        if is_awaited(&boot_id) {
+                            Ok(())
+                        } else {
+                            Err("it has not shut down yet".to_owned())
+                        }
+                    });
+                // A master's connection that broke later would count as a lost operator lock. The
+                // other master keeps the lock meanwhile.
+                answer.inspect_err(|_| operation.fleet.slot(&node.name).close())
+            },
+        );
+        waited.map(|()| boot_id).map_err(|reason| {
+            Error::failed(reason).hint(format!("check the console of {}", node.name))
+        })
+    }
+
+    /// Returns the node's chunkserver, unless an operator has put it into maintenance mode. That
+    /// maintenance is left as it is.
     fn chunkserver_for_maintenance(&self, node: &Node) -> Option<ChunkserverInfo> {
         let report = &self.snapshot.report;
-        let server = report.chunkserver(report.with_role(NodeRole::Chunkserver).find(|view| view.name == node.name)?)?;
-        let is_ours = report.maintenance_expiry(server).is_some_and(|expiry| expiry.note == MAINTENANCE_NOTE);
+        let server = report.chunkserver(
+            report.with_role(NodeRole::Chunkserver).find(|view| view.name == node.name)?,
+        )?;
+        let is_ours =
+            report.maintenance_expiry(server).is_some_and(|expiry| expiry.note == MAINTENANCE_NOTE);
         (server.maintenance != MaintenanceMode::On || is_ours).then(|| server.clone())
     }
 
@@ -247,7 +340,11 @@ impl RollingReboot<'_> {
     }
 
     fn record_action(&mut self, node: &Node, title: &str) {
-        self.results.entry(node.name.clone()).or_default().done.push((COMMAND_NAME.to_owned(), title.to_owned()));
+        self.results
+            .entry(node.name.clone())
+            .or_default()
+            .done
+            .push((COMMAND_NAME.to_owned(), title.to_owned()));
     }
 
     fn print_note(&self, node: &Node, text: &str) {

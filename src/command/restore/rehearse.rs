@@ -1,5 +1,5 @@
-//! `mfsctl restore-meta --rehearse`: builds the metadata in a scratch directory on a node, without installing it. The entry point is
-//! [`rehearse_restore`].
+//! `mfsctl restore-meta --rehearse`: builds the metadata in a scratch directory on a node, without
+//! installing it. The entry point is [`rehearse_restore`].
 
 use std::time::{Duration, Instant};
 
@@ -28,42 +28,74 @@ struct RehearsalResult {
     built: BuiltMetadata,
     copy_time: Duration,
     build_time: Duration,
-    /// The serving master's metadata version before and after the source was copied, if a master serves.
+    /// The serving master's metadata version before and after the source was copied, if a master
+    /// serves.
     live_versions: (Option<u64>, Option<u64>),
 }
 
-/// Rehearses a restore from the selected source on one node, removes the scratch files, and records and prints the result. The running
-/// cluster is not changed.
-pub fn rehearse_restore(operation: &mut Operation, args: &RestoreMetaArgs, snapshot: &RestoreSnapshot) -> Result<()> {
+/// Rehearses a restore from the selected source on one node, removes the scratch files, and records
+/// and prints the result. The running cluster is not changed.
+pub fn rehearse_restore(
+    operation: &mut Operation,
+    args: &RestoreMetaArgs,
+    snapshot: &RestoreSnapshot,
+) -> Result<()> {
     let assessment = snapshot.assess_sources(args.from.as_deref())?;
-    let choice = apply_before_change(args, require_restore_choice(operation, snapshot, &assessment)?)?;
+    let choice =
+        apply_before_change(args, require_restore_choice(operation, snapshot, &assessment)?)?;
     let node = select_rehearsal_node(operation, args, snapshot, &choice)?;
-    let summary = format!("test restore on {node}: {}", report::restore::describe_restore_choice(&assessment, &choice));
+    let summary = format!(
+        "test restore on {node}: {}",
+        report::restore::describe_restore_choice(&assessment, &choice)
+    );
     if args.dry_run {
         if operation.context.is_json() {
-            report::print_json(&json!({ "on": node, "choice": report::restore::restore_choice_json(&assessment, &choice) }));
+            report::print_json(&json!({
+                "on": node,
+                "choice": report::restore::restore_choice_json(&assessment, &choice),
+            }));
         } else {
             report::print_data(&summary);
         }
         return Ok(());
     }
     report::print_message(&summary);
-    let run_id = format!("rehearsal-{}-{}", history::new_run_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"), std::process::id());
-    let result = copy_and_build_metadata(operation, snapshot, &choice, args.before_change.is_some(), &run_id, &node);
+    let run_id = format!(
+        "rehearsal-{}-{}",
+        history::new_run_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"),
+        std::process::id()
+    );
+    let result = copy_and_build_metadata(
+        operation,
+        snapshot,
+        &choice,
+        args.before_change.is_some(),
+        &run_id,
+        &node,
+    );
     remove_rehearsal_files(operation, snapshot, &choice, &run_id, &node);
     let rehearsal = result.map_err(|reason| {
-        let error = Error::failed(format!("the test restore failed; the cluster was not changed\n{reason}"));
-        assessment.sources.iter().filter(|j| j.reach.is_some() && j.index != choice.base).fold(error, |error, other| {
-            error.hint(format!("--from {} reaches version {}", other.name, other.reach.as_ref().map_or(0, |r| r.next_version)))
-        })
+        let error = Error::failed(format!(
+            "the test restore failed; the cluster was not changed\n{reason}"
+        ));
+        assessment.sources.iter().filter(|j| j.reach.is_some() && j.index != choice.base).fold(
+            error,
+            |error, other| {
+                error.hint(format!(
+                    "--from {} reaches version {}",
+                    other.name,
+                    other.reach.as_ref().map_or(0, |r| r.next_version)
+                ))
+            },
+        )
     })?;
     record_rehearsal(operation, &node, &assessment, &choice, &rehearsal);
     print_rehearsal_result(operation, &node, &assessment, &choice, &rehearsal);
     Ok(())
 }
 
-/// Returns the node for the rehearsal: the one of `--on`, or else a node with mfsmaster installed, preferably not the active master.
-/// Refuses if there is none, or if it has too little free memory.
+/// Returns the node for the rehearsal: the one of `--on`, or else a node with mfsmaster installed,
+/// preferably not the active master. Refuses if there is none, or if it has too little free memory.
 fn select_rehearsal_node(
     operation: &Operation,
     args: &RestoreMetaArgs,
@@ -71,11 +103,17 @@ fn select_rehearsal_node(
     choice: &RestoreChoice,
 ) -> Result<String> {
     let cluster = operation.cluster;
-    let has_mfsmaster = |n: &&Node| snapshot.restore_facts.get(&n.name).is_some_and(|s| s.state.mfsmaster.is_some());
-    let serves = |n: &Node| step::facts_of(&snapshot.state, &n.name).is_some_and(|f| f.moosefs.is_running("mfsmaster"));
+    let has_mfsmaster = |n: &&Node| {
+        snapshot.restore_facts.get(&n.name).is_some_and(|s| s.state.mfsmaster.is_some())
+    };
+    let serves = |n: &Node| {
+        step::facts_of(&snapshot.state, &n.name).is_some_and(|f| f.moosefs.is_running("mfsmaster"))
+    };
     let bytes = metadata_file_size(snapshot, choice);
-    let needed_memory =
-        backup::estimate_master_memory(bytes, backup::memory_per_metadata_byte(&snapshot.state, snapshot.report.master_report()));
+    let needed_memory = backup::estimate_master_memory(
+        bytes,
+        backup::memory_per_metadata_byte(&snapshot.state, snapshot.report.master_report()),
+    );
     let chosen = match &args.on {
         Some(name) => {
             let node = nodes::require_node(cluster, name)?;
@@ -85,7 +123,10 @@ fn select_rehearsal_node(
             Some(node).filter(has_mfsmaster).ok_or_else(|| {
                 Error::new(
                     ErrorKind::Refused,
-                    format!("--on {name}: mfsmaster is not installed on that node, but is needed to read metadata"),
+                    format!(
+                        "--on {name}: mfsmaster is not installed on that node, but is needed to \
+                         read metadata"
+                    ),
                 )
                 .hint("choose a master")
             })?
@@ -94,8 +135,14 @@ fn select_rehearsal_node(
             let mut nodes: Vec<&Node> = cluster.nodes.iter().filter(has_mfsmaster).collect();
             nodes.sort_by_key(|n| (serves(n), !n.has_role(NodeRole::Metalogger)));
             nodes.first().copied().ok_or_else(|| {
-                Error::new(ErrorKind::Refused, "no reachable node has mfsmaster, which is needed to read metadata")
-                    .hint("bring a master back online, or install the package moosefs-master on another node and name it with --on")
+                Error::new(
+                    ErrorKind::Refused,
+                    "no reachable node has mfsmaster, which is needed to read metadata",
+                )
+                .hint(
+                    "bring a master back online, or install the package moosefs-master on another \
+                     node and name it with --on",
+                )
             })?
         }
     };
@@ -103,7 +150,11 @@ fn select_rehearsal_node(
     if memory < needed_memory {
         let left = format::format_bytes(memory);
         let needed_memory = format::format_bytes(needed_memory);
-        let message = format!("{} has {left} of memory available, but {needed_memory} may be needed to load the metadata", chosen.name);
+        let message = format!(
+            "{} has {left} of memory available, but {needed_memory} may be needed to load the \
+             metadata",
+            chosen.name
+        );
         return Err(Error::new(ErrorKind::Refused, message).hint("choose another node with --on"));
     }
     Ok(chosen.name.clone())
@@ -116,8 +167,8 @@ fn metadata_file_size(snapshot: &RestoreSnapshot, choice: &RestoreChoice) -> u64
     file.map_or(0, |f| f.size)
 }
 
-/// Copies the selected sources to `node`, builds the metadata there with mfsmaster, and times both phases. With `stops_at_version`, changes
-/// beyond the version of `choice` are not applied.
+/// Copies the selected sources to `node`, builds the metadata there with mfsmaster, and times both
+/// phases. With `stops_at_version`, changes beyond the version of `choice` are not applied.
 fn copy_and_build_metadata(
     operation: &mut Operation,
     snapshot: &RestoreSnapshot,
@@ -129,12 +180,17 @@ fn copy_and_build_metadata(
     // A node that is neither a master nor a metalogger does not have the node program yet.
     operation
         .fleet
-        .with_connection(node, |transport| program::ensure_node_program(transport).map_err(|e| e.to_string()))
+        .with_connection(node, |transport| {
+            program::ensure_node_program(transport).map_err(|e| e.to_string())
+        })
         .map_err(|reason| format!("{node}: {reason}"))?;
     let before = query_live_version(operation, snapshot);
     let started_at = Instant::now();
     let base = transfer_source(operation, &snapshot.sources[choice.base], run_id, node)?;
-    let extension = choice.extension.map(|n| transfer_source(operation, &snapshot.sources[n], run_id, node)).transpose()?;
+    let extension = choice
+        .extension
+        .map(|n| transfer_source(operation, &snapshot.sources[n], run_id, node))
+        .transpose()?;
     let after = query_live_version(operation, snapshot);
     let copying = started_at.elapsed();
     let build = MetadataBuildSpec {
@@ -148,25 +204,53 @@ fn copy_and_build_metadata(
     operation.monitor.print_note(&format!("{node}: mfsmaster is building the metadata"));
     let started_at = Instant::now();
     let output = run_slow_command(operation, node, build_command(run_id, &build))?;
-    let built = BuiltMetadata::parse(&output).ok_or_else(|| format!("{node}: unexpected output: {output}"))?;
-    Ok(RehearsalResult { built, copy_time: copying, build_time: started_at.elapsed(), live_versions: (before, after) })
+    let built = BuiltMetadata::parse(&output)
+        .ok_or_else(|| format!("{node}: unexpected output: {output}"))?;
+    Ok(RehearsalResult {
+        built,
+        copy_time: copying,
+        build_time: started_at.elapsed(),
+        live_versions: (before, after),
+    })
 }
 
-/// Queries the serving master for its current metadata version. Returns `None` if the query fails or no master was serving in `snapshot`.
+/// Queries the serving master for its current metadata version. Returns `None` if the query fails
+/// or no master was serving in `snapshot`.
 fn query_live_version(operation: &mut Operation, snapshot: &RestoreSnapshot) -> Option<u64> {
     snapshot.live_version()?;
-    master::fetch_master_report(operation.cluster, &mut operation.fleet).ok().map(|master_report| master_report.info.metadata_version)
+    master::fetch_master_report(operation.cluster, &mut operation.fleet)
+        .ok()
+        .map(|master_report| master_report.info.metadata_version)
 }
 
-/// Removes the rehearsal's files from all involved nodes and from this machine. It is also called after a failure.
-fn remove_rehearsal_files(operation: &mut Operation, snapshot: &RestoreSnapshot, choice: &RestoreChoice, run_id: &str, node: &str) {
+/// Removes the rehearsal's files from all involved nodes and from this machine. It is also called
+/// after a failure.
+fn remove_rehearsal_files(
+    operation: &mut Operation,
+    snapshot: &RestoreSnapshot,
+    choice: &RestoreChoice,
+    run_id: &str,
+    node: &str,
+) {
     let mut nodes = vec![node.to_owned()];
-    nodes.extend([Some(choice.base), choice.extension].into_iter().flatten().filter_map(|n| snapshot.sources[n].node.clone()));
+    nodes.extend(
+        [Some(choice.base), choice.extension]
+            .into_iter()
+            .flatten()
+            .filter_map(|n| snapshot.sources[n].node.clone()),
+    );
     nodes.sort();
     nodes.dedup();
     for node in nodes {
-        if let Err(reason) = run_slow_command(operation, &node, metadata_command(&["forget", moosefs_layout::RESTORE_DIR, run_id])) {
-            operation.monitor.print_note(&format!("warning: {}/{run_id} could not be removed: {reason}", moosefs_layout::RESTORE_DIR));
+        if let Err(reason) = run_slow_command(
+            operation,
+            &node,
+            metadata_command(&["forget", moosefs_layout::RESTORE_DIR, run_id]),
+        ) {
+            operation.monitor.print_note(&format!(
+                "warning: {}/{run_id} could not be removed: {reason}",
+                moosefs_layout::RESTORE_DIR
+            ));
         }
     }
     if let Ok(local_dir) = transfer::local_staging_directory(&operation.cluster.name, run_id) {
@@ -193,7 +277,8 @@ fn record_rehearsal(
     backup::save_rehearsal_record(&operation.cluster.name, &last);
 }
 
-/// Prints the version that the rehearsal reached, its timings, and whether that version matches the serving master's.
+/// Prints the version that the rehearsal reached, its timings, and whether that version matches the
+/// serving master's.
 fn print_rehearsal_result(
     operation: &Operation,
     node: &str,
@@ -203,19 +288,30 @@ fn print_rehearsal_result(
 ) {
     let built = &rehearsal.built;
     let (before, after) = rehearsal.live_versions;
-    let matches_live = before.zip(after).map(|(before, after)| before <= built.version && built.version <= after);
+    let matches_live =
+        before.zip(after).map(|(before, after)| before <= built.version && built.version <= after);
     if operation.context.is_json() {
         let value = json!({
-            "on": node, "choice": report::restore::restore_choice_json(assessment, choice), "version": built.version,
-            "id": built.id, "last_change": built.last_time, "changes": built.changes, "bytes": built.bytes,
-            "copy_seconds": rehearsal.copy_time.as_secs_f64(), "build_seconds": rehearsal.build_time.as_secs_f64(),
-            "live_before": before, "live_after": after, "as_live": matches_live,
+            "on": node,
+            "choice": report::restore::restore_choice_json(assessment, choice),
+            "version": built.version,
+            "id": built.id,
+            "last_change": built.last_time,
+            "changes": built.changes,
+            "bytes": built.bytes,
+            "copy_seconds": rehearsal.copy_time.as_secs_f64(),
+            "build_seconds": rehearsal.build_time.as_secs_f64(),
+            "live_before": before,
+            "live_after": after,
+            "as_live": matches_live,
         });
         return report::print_json(&value);
     }
-    let last = built.last_time.map_or_else(|| "not known".to_owned(), report::format::format_local_time);
+    let last =
+        built.last_time.map_or_else(|| "not known".to_owned(), report::format::format_local_time);
     let mut text = format!(
-        "can be restored to version {} (file system {}), last change {last}\n  from {} and {} changes, {}\n  in {:.1} s: {:.1} s copying, {:.1} s building\n",
+        "can be restored to version {} (file system {}), last change {last}\n  from {} and {} \
+         changes, {}\n  in {:.1} s: {:.1} s copying, {:.1} s building\n",
         format::format_number(built.version),
         built.id,
         built.metadata,
@@ -225,10 +321,16 @@ fn print_rehearsal_result(
         rehearsal.copy_time.as_secs_f64(),
         rehearsal.build_time.as_secs_f64(),
     );
-    let live = before.zip(after).map(|(before, after)| (format::format_number(before), format::format_number(after)));
+    let live = before
+        .zip(after)
+        .map(|(before, after)| (format::format_number(before), format::format_number(after)));
     match (matches_live, live) {
-        (Some(true), _) => text.push_str("  matches the active master's version at the time of the copy\n"),
-        (_, Some((before, after))) => text.push_str(&format!("  the active master was at {before} before and {after} after the copy\n")),
+        (Some(true), _) => {
+            text.push_str("  matches the active master's version at the time of the copy\n")
+        }
+        (_, Some((before, after))) => text.push_str(&format!(
+            "  the active master was at {before} before and {after} after the copy\n"
+        )),
         _ => {}
     }
     report::print_data(text.trim_end());

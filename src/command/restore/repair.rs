@@ -1,7 +1,9 @@
-//! `restore-meta --repair-volume`: repairs the file system on the metadata volume before the restore. The entry point is [`repair_volume`].
+//! `restore-meta --repair-volume`: repairs the file system on the metadata volume before the
+//! restore. The entry point is [`repair_volume`].
 //!
-//! `xfs_repair` knows nothing about the content of files. So the repair is the first part of a restore, which then has mfsmaster load the
-//! metadata, and takes from the metaloggers what the volume has lost.
+//! `xfs_repair` knows nothing about the content of files. So the repair is the first part of a
+//! restore, which then has mfsmaster load the metadata, and takes from the metaloggers what the
+//! volume has lost.
 
 use moosefs::metadata::ChangeRange;
 use serde_json::json;
@@ -23,14 +25,19 @@ use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts, ensure_p
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::RERUN_HINT;
 
-/// Returns the metadata version that was served before the restore `run_id` repaired the volume, or 0 if it is unknown. Returns `None` if
-/// that restore did not begin with a repair.
+/// Returns the metadata version that was served before the restore `run_id` repaired the volume, or
+/// 0 if it is unknown. Returns `None` if that restore did not begin with a repair.
 pub fn version_served_before_repair(snapshot: &RestoreSnapshot, run_id: &str) -> Option<u64> {
-    let states = snapshot.restore_facts.values().map(|site| &site.state).filter(|state| state.run.as_deref() == Some(run_id));
+    let states = snapshot
+        .restore_facts
+        .values()
+        .map(|site| &site.state)
+        .filter(|state| state.run.as_deref() == Some(run_id));
     states.filter_map(|state| state.served_before_repair).max()
 }
 
-/// Extends the loss recorded in `choice` by the changes that were served before the repair but are no longer in any source.
+/// Extends the loss recorded in `choice` by the changes that were served before the repair but are
+/// no longer in any source.
 pub fn add_lost_changes(choice: &mut RestoreChoice, served_version: u64) {
     if served_version > choice.next {
         let last = choice.loss.changes.map_or(0, |lost| lost.to).max(served_version - 1);
@@ -38,27 +45,44 @@ pub fn add_lost_changes(choice: &mut RestoreChoice, served_version: u64) {
     }
 }
 
-/// Returns whether a master has recorded corruption, or no master serves and the volume is unreadable on all of them.
+/// Returns whether a master has recorded corruption, or no master serves and the volume is
+/// unreadable on all of them.
 pub fn volume_needs_repair(snapshot: &RestoreSnapshot) -> bool {
-    let recorded =
-        snapshot.restore_facts.keys().filter_map(|node| facts_of(&snapshot.state, node)).any(|facts| facts.ha_agent.corruption.is_some());
-    let readable = snapshot.sources.iter().any(|source| source.kind == RestoreSourceKind::Volume && source.contents.is_ok());
+    let recorded = snapshot
+        .restore_facts
+        .keys()
+        .filter_map(|node| facts_of(&snapshot.state, node))
+        .any(|facts| facts.ha_agent.corruption.is_some());
+    let readable = snapshot
+        .sources
+        .iter()
+        .any(|source| source.kind == RestoreSourceKind::Volume && source.contents.is_ok());
     recorded || (snapshot.live_version().is_none() && !readable)
 }
 
-/// Shows the plan, asks for confirmation, stops the service and repairs the volume's file system. Automatic failover stays on hold for the
-/// restore that follows.
+/// Shows the plan, asks for confirmation, stops the service and repairs the volume's file system.
+/// Automatic failover stays on hold for the restore that follows.
 ///
 /// Returns the results of the hosts, or `None` after a dry run.
-pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot: &RestoreSnapshot) -> Result<Option<HostResults>> {
+pub fn repair_volume(
+    operation: &mut Operation,
+    args: &RestoreMetaArgs,
+    snapshot: &RestoreSnapshot,
+) -> Result<Option<HostResults>> {
     let cluster = operation.cluster;
     let playbook = playbook::load_embedded_playbook("repair-volume")?;
     // Report invalid flags before the service is stopped.
-    snapshot.assess_sources(args.from.as_deref())?.choice.map(|choice| apply_before_change(args, choice)).transpose()?;
+    snapshot
+        .assess_sources(args.from.as_deref())?
+        .choice
+        .map(|choice| apply_before_change(args, choice))
+        .transpose()?;
     let target = select_target_master(cluster, snapshot)?;
     let unfinished = sources::find_unfinished_restore(&snapshot.restore_facts);
     let continues = unfinished.is_some();
-    let continued = unfinished.filter(|run| !run.installed && !run.is_stale && !args.start_over && snapshot.live_version().is_none());
+    let continued = unfinished.filter(|run| {
+        !run.installed && !run.is_stale && !args.start_over && snapshot.live_version().is_none()
+    });
     let run = continued.map_or_else(|| operation.run_id.clone(), |unfinished| unfinished.run);
     let is_resumed = version_served_before_repair(snapshot, &run).is_some();
     let restoring = MetadataRestore {
@@ -69,18 +93,31 @@ pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot
         ..MetadataRestore::default()
     };
     let plan = plan_on_reachable_nodes(&playbook, cluster, snapshot, &restoring, &[])?;
-    let preflight = preflight::run_preflight_checks(&playbook.gates, &restore_check_context(cluster, snapshot, target));
+    let preflight = preflight::run_preflight_checks(
+        &playbook.gates,
+        &restore_check_context(cluster, snapshot, target),
+    );
     if args.dry_run {
-        change::print_preview(operation, &preflight, &plan, false, |plan| json!({ "gates": preflight, "plan": plan }));
+        change::print_preview(
+            operation,
+            &preflight,
+            &plan,
+            false,
+            |plan| json!({ "gates": preflight, "plan": plan }),
+        );
     } else {
         change::print_preflight_results(operation, &preflight);
     }
     sources::ensure_running_metaloggers_readable(&snapshot.state, &snapshot.unreachable)?;
     ensure_preflight_passed(operation, &preflight, &[])?;
     ensure_no_refused_or_unknown_hosts(operation, &[&plan])?;
-    for master in cluster.nodes_with_role(NodeRole::Master).filter(|master| !snapshot.restore_facts.contains_key(&master.name)) {
+    for master in cluster
+        .nodes_with_role(NodeRole::Master)
+        .filter(|master| !snapshot.restore_facts.contains_key(&master.name))
+    {
         report::print_message(&format!(
-            "warning: {} cannot be reached: if it has recorded the corruption, it reports it again later",
+            "warning: {} cannot be reached: if it has recorded the corruption, it reports it again \
+             later",
             master.name
         ));
     }
@@ -90,7 +127,8 @@ pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot
         report::record_planned_steps(steps);
         return Ok(None);
     }
-    let question = "repair the file system on the metadata volume, then restore the metadata from the best copy; clients wait meanwhile";
+    let question = "repair the file system on the metadata volume, then restore the metadata from \
+                    the best copy; clients wait meanwhile";
     change::confirm_and_begin(operation, &plan, false, args.yes, question)?;
     let results = operation.run_plan(&plan);
     if run::all_succeeded(&results) {
@@ -101,41 +139,70 @@ pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot
 
 /// Ends the operation after a failed repair, and returns the error to report.
 ///
-/// The service is brought back only if `xfs_repair` was never started, which is not certain if an earlier run began the repair
-/// (`is_resumed`). Otherwise automatic failover stays on hold.
-fn abort_failed_repair(operation: &mut Operation, plan: &ClusterPlan, results: &HostResults, is_resumed: bool) -> Error {
+/// The service is brought back only if `xfs_repair` was never started, which is not certain if an
+/// earlier run began the repair (`is_resumed`). Otherwise automatic failover stays on hold.
+fn abort_failed_repair(
+    operation: &mut Operation,
+    plan: &ClusterPlan,
+    results: &HostResults,
+    is_resumed: bool,
+) -> Error {
     let stopped = operation.masker.mask(&run::format_stop_reasons(results).join("\n"));
     let began_repair = |result: &run::HostResult| {
-        result.committed || result.stopped.as_ref().is_some_and(|stopped| stopped.stage == "repair" && stopped.action.is_some())
+        result.committed
+            || result
+                .stopped
+                .as_ref()
+                .is_some_and(|stopped| stopped.stage == "repair" && stopped.action.is_some())
     };
-    let undone = !is_resumed && !results.values().any(began_repair) && run::all_succeeded(&operation.undo_plan(plan, results));
-    operation.journal_end_as(if undone { RunResult::RolledBack } else { RunResult::Incomplete }, results);
+    let undone = !is_resumed
+        && !results.values().any(began_repair)
+        && run::all_succeeded(&operation.undo_plan(plan, results));
+    operation.journal_end_as(
+        if undone { RunResult::RolledBack } else { RunResult::Incomplete },
+        results,
+    );
     let kind = match (operation.interrupt.is_requested(), undone) {
         (true, _) => ErrorKind::Interrupted,
         (false, true) => ErrorKind::RolledBack,
         (false, false) => ErrorKind::Incomplete,
     };
     if undone {
-        return Error::new(kind, format!("{stopped}\nthe file system was not repaired, and everything is as before")).hint(RERUN_HINT);
+        return Error::new(
+            kind,
+            format!("{stopped}\nthe file system was not repaired, and everything is as before"),
+        )
+        .hint(RERUN_HINT);
     }
     Error::new(
         kind,
-        format!("{stopped}\nthe repair is not finished: no master is active, and automatic failover is paused for up to an hour"),
+        format!(
+            "{stopped}\n\
+             the repair is not finished: no master is active, and automatic failover is paused for \
+             up to an hour"
+        ),
     )
     .hint(RERUN_HINT)
     .hint("if xfs_repair cannot repair it, create a new file system: see `mfsctl docs disasters`")
 }
 
-/// Rewords an error that ended the restore before its first action. After a repair the service is down, so such an error is not a refusal
-/// without consequences.
+/// Rewords an error that ended the restore before its first action. After a repair the service is
+/// down, so such an error is not a refusal without consequences.
 pub fn reword_error_after_repair(error: Error) -> Error {
-    let kind = if error.kind == ErrorKind::Interrupted { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
-    let message =
-        format!("the file system is repaired, but no master is active yet, because the restore did not begin:\n{}", error.message());
-    error
-        .with_kind(kind)
-        .with_message(message)
-        .hint("`mfsctl restore-meta` resumes the restore; automatic failover is paused for up to an hour")
+    let kind = if error.kind == ErrorKind::Interrupted {
+        ErrorKind::Interrupted
+    } else {
+        ErrorKind::Incomplete
+    };
+    let message = format!(
+        "the file system is repaired, but no master is active yet, because the restore did not \
+         begin:\n\
+         {}",
+        error.message()
+    );
+    error.with_kind(kind).with_message(message).hint(
+        "`mfsctl restore-meta` resumes the restore; automatic failover is paused for up to an hour",
+    )
 }
 
 #[cfg(test)]
@@ -166,6 +233,9 @@ mod tests {
     #[test]
     fn metaloggers_receive_every_change_before_they_are_stopped() {
         let playbook = playbook::load_embedded_playbook("repair-volume").unwrap();
-        assert_eq!(playbook.stages.iter().find(|stage| stage.id == "keep").unwrap().after, ["let-go"]);
+        assert_eq!(
+            playbook.stages.iter().find(|stage| stage.id == "keep").unwrap().after,
+            ["let-go"]
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Finds the sources that metadata can be restored from. The entry point is [`observe_restore_sources`], which probes all servers and
-//! queries the master in parallel; [`read_backup_sources`] reads local backups.
+//! Finds the sources that metadata can be restored from. The entry point is
+//! [`observe_restore_sources`], which probes all servers and queries the master in parallel;
+//! [`read_backup_sources`] reads local backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,19 +18,21 @@ use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::drbd_status::DrbdDataState;
 use crate::fact::restore::{self, RestoreFacts};
 use crate::health::ClusterReport;
-use crate::health::restore::{RestoreAssessment, RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources};
+use crate::health::restore::{
+    RestoreAssessment, RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources,
+};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::lifecycle::restore::takes_part_in_restore;
 use crate::step::{ClusterState, facts_of, survey_failure_reason};
 use crate::survey;
 use crate::workflow::observe;
 
-/// Maximum duration of the probe on one node. The node reads its changelogs completely, which means gigabytes per hour and copy, and a
-/// source that is not read is not used.
+/// Maximum duration of the probe on one node. The node reads its changelogs completely, which means
+/// gigabytes per hour and copy, and a source that is not read is not used.
 const SOURCE_PROBE_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Age up to which an interrupted restore is resumed by the next one. After that, the metadata has changed, and the earlier intention may
-/// no longer apply.
+/// Age up to which an interrupted restore is resumed by the next one. After that, the metadata has
+/// changed, and the earlier intention may no longer apply.
 const MAX_RESUME_AGE_SECONDS: u64 = 24 * 3600;
 
 /// A metadata restore that was started but not finished.
@@ -39,11 +42,13 @@ pub struct UnfinishedRestore {
     pub run: String,
     /// Whether its metadata was installed.
     pub installed: bool,
-    /// Whether it was started long ago, or has finished everywhere except on nodes that were unreachable at the time.
+    /// Whether it was started long ago, or has finished everywhere except on nodes that were
+    /// unreachable at the time.
     pub is_stale: bool,
 }
 
-/// The observed state of the cluster together with all sources that its metadata could be restored from.
+/// The observed state of the cluster together with all sources that its metadata could be restored
+/// from.
 pub struct RestoreSnapshot {
     pub report: ClusterReport,
     pub state: ClusterState,
@@ -53,15 +58,16 @@ pub struct RestoreSnapshot {
     pub sources: Vec<RestoreSource>,
     /// The nodes that could not be probed, each with the reason.
     pub unreachable: Vec<(String, String)>,
-    /// The file system ids found on the chunkservers, each with the number of chunkservers that have it.
+    /// The file system ids found on the chunkservers, each with the number of chunkservers that
+    /// have it.
     file_system_id_counts: BTreeMap<u64, usize>,
     /// See [`RestoreEvidence::unread_side`].
     unread_side: Option<String>,
 }
 
 impl RestoreSnapshot {
-    /// Assesses all sources and selects the best one. `from` is the value of `--from`, which restricts the selection to one source; an
-    /// unknown name is an input error.
+    /// Assesses all sources and selects the best one. `from` is the value of `--from`, which
+    /// restricts the selection to one source; an unknown name is an input error.
     pub fn assess_sources(&self, from: Option<&str>) -> Result<RestoreAssessment> {
         let index = from.map(|from| self.find_source_index(from)).transpose()?;
         Ok(assess_restore_sources(
@@ -80,52 +86,81 @@ impl RestoreSnapshot {
         self.report.master_report().map(|master_report| master_report.info.metadata_version)
     }
 
-    /// Returns the index of the source that `--from` names, or an input error that lists the valid names.
+    /// Returns the index of the source that `--from` names, or an input error that lists the valid
+    /// names.
     fn find_source_index(&self, from: &str) -> Result<usize> {
-        self.sources.iter().position(|s| s.matches_name(from) || is_local_backup_at(s, from)).ok_or_else(|| {
-            let names: BTreeSet<String> = self.sources.iter().map(RestoreSource::name).collect();
-            Error::input(format!("--from {}: there is no such source", quote_if_needed(from)))
-                .hint(format!("available sources: {}", names.into_iter().collect::<Vec<_>>().join(", ")))
-                .hint("a backup on the control node is named by its directory")
-        })
+        self.sources
+            .iter()
+            .position(|s| s.matches_name(from) || is_local_backup_at(s, from))
+            .ok_or_else(|| {
+                let names: BTreeSet<String> =
+                    self.sources.iter().map(RestoreSource::name).collect();
+                Error::input(format!("--from {}: there is no such source", quote_if_needed(from)))
+                    .hint(format!(
+                        "available sources: {}",
+                        names.into_iter().collect::<Vec<_>>().join(", ")
+                    ))
+                    .hint("a backup on the control node is named by its directory")
+            })
     }
 }
 
-/// Returns whether `source` is a local backup and `path` resolves to its directory. Backups are stored under their canonical path, while
-/// `path` may be relative (`./prod-1`) or contain symbolic links.
+/// Returns whether `source` is a local backup and `path` resolves to its directory. Backups are
+/// stored under their canonical path, while `path` may be relative (`./prod-1`) or contain symbolic
+/// links.
 fn is_local_backup_at(source: &RestoreSource, path: &str) -> bool {
-    let is_same_directory = || std::fs::canonicalize(path).is_ok_and(|is_same_directory| is_same_directory == Path::new(&source.path));
+    let is_same_directory = || {
+        std::fs::canonicalize(path)
+            .is_ok_and(|is_same_directory| is_same_directory == Path::new(&source.path))
+    };
     source.node.is_none() && path.contains('/') && is_same_directory()
 }
 
 /// Returns the most recently started restore that some node still records as unfinished.
 ///
-/// A node that was unreachable when an earlier restore finished still has its marker. Only the newest counts: resuming an earlier one would
-/// find its metadata already installed, and install no other.
-pub fn find_unfinished_restore(restore_facts: &BTreeMap<String, RestoreFacts>) -> Option<UnfinishedRestore> {
-    let (age, run) =
-        restore_facts.values().filter_map(|node_facts| Some((node_facts.state.age, node_facts.state.run.as_deref()?))).min()?;
-    let mut states = restore_facts.values().map(|node_facts| &node_facts.state).filter(|states| states.run.as_deref() == Some(run));
+/// A node that was unreachable when an earlier restore finished still has its marker. Only the
+/// newest counts: resuming an earlier one would find its metadata already installed, and install no
+/// other.
+pub fn find_unfinished_restore(
+    restore_facts: &BTreeMap<String, RestoreFacts>,
+) -> Option<UnfinishedRestore> {
+    let (age, run) = restore_facts
+        .values()
+        .filter_map(|node_facts| Some((node_facts.state.age, node_facts.state.run.as_deref()?)))
+        .min()?;
+    let mut states = restore_facts
+        .values()
+        .map(|node_facts| &node_facts.state)
+        .filter(|states| states.run.as_deref() == Some(run));
     let is_old = age >= MAX_RESUME_AGE_SECONDS || has_restore_finished(restore_facts, run);
-    Some(UnfinishedRestore { run: run.to_owned(), installed: states.any(|t| t.installed), is_stale: is_old })
+    Some(UnfinishedRestore {
+        run: run.to_owned(),
+        installed: states.any(|t| t.installed),
+        is_stale: is_old,
+    })
 }
 
-/// Returns whether any node records that the metadata of the restore `run_id` was installed and served.
+/// Returns whether any node records that the metadata of the restore `run_id` was installed and
+/// served.
 fn has_restore_finished(restore_facts: &BTreeMap<String, RestoreFacts>, run_id: &str) -> bool {
     restore_facts.values().any(|node_facts| node_facts.state.restored.contains(run_id))
 }
 
-/// Returns whether a metalogger's node was unreachable when a restore finished. Its copy then holds discarded changes, possibly followed by
-/// newer ones under the same numbers.
-fn has_missed_finished_restore(restore_facts: &BTreeMap<String, RestoreFacts>, node_facts: &RestoreFacts) -> bool {
+/// Returns whether a metalogger's node was unreachable when a restore finished. Its copy then holds
+/// discarded changes, possibly followed by newer ones under the same numbers.
+fn has_missed_finished_restore(
+    restore_facts: &BTreeMap<String, RestoreFacts>,
+    node_facts: &RestoreFacts,
+) -> bool {
     let in_progress = node_facts.state.run.iter().filter(|_| !node_facts.state.metalogger_reset);
     in_progress.chain(&node_facts.state.missed).any(|run| has_restore_finished(restore_facts, run))
 }
 
-/// Observes the cluster and probes every node except pure clients for metadata sources. Takes the operator lock if `locks` is given.
+/// Observes the cluster and probes every node except pure clients for metadata sources. Takes the
+/// operator lock if `locks` is given.
 ///
-/// `backups` are the local backups from [`read_backup_sources`], and are added to the sources. Fails if there is no source at all and some
-/// node is unreachable.
+/// `backups` are the local backups from [`read_backup_sources`], and are added to the sources.
+/// Fails if there is no source at all and some node is unreachable.
 pub fn observe_restore_sources(
     cluster: &Cluster,
     fleet: &mut Fleet,
@@ -133,12 +168,22 @@ pub fn observe_restore_sources(
     locks: Option<&OperatorLocks>,
     sink: EventSink,
 ) -> Result<RestoreSnapshot> {
-    let (report, state) = observe::observe_cluster(cluster, fleet, &observe::survey_node, locks, sink);
-    let servers = cluster.nodes.iter().filter(|n| n.roles.iter().any(|role| *role != NodeRole::Client));
-    let probe_results = fleet.for_each_host(&servers.map(|n| n.name.clone()).collect(), |node, slot, semaphore| {
-        facts_of(&state, &node.name).ok_or_else(|| survey_failure_reason(&state, &node.name))?;
-        semaphore.with_permit(|| probe_restore_facts(cluster, node, slot.transport().ok_or("the connection is lost")?))
-    });
+    let (report, state) =
+        observe::observe_cluster(cluster, fleet, &observe::survey_node, locks, sink);
+    let servers =
+        cluster.nodes.iter().filter(|n| n.roles.iter().any(|role| *role != NodeRole::Client));
+    let probe_results =
+        fleet.for_each_host(&servers.map(|n| n.name.clone()).collect(), |node, slot, semaphore| {
+            facts_of(&state, &node.name)
+                .ok_or_else(|| survey_failure_reason(&state, &node.name))?;
+            semaphore.with_permit(|| {
+                probe_restore_facts(
+                    cluster,
+                    node,
+                    slot.transport().ok_or("the connection is lost")?,
+                )
+            })
+        });
     let mut restore_facts = BTreeMap::new();
     let mut unreachable = Vec::new();
     for (node, result) in probe_results {
@@ -151,10 +196,14 @@ pub fn observe_restore_sources(
     }
     let mut sources = collect_node_sources(cluster, &state, &restore_facts);
     sources.extend(backups);
-    let is_unread_backup =
-        |source: &RestoreSource| source.kind == RestoreSourceKind::Backup && source.node.is_some() && source.contents.is_err();
+    let is_unread_backup = |source: &RestoreSource| {
+        source.kind == RestoreSourceKind::Backup
+            && source.node.is_some()
+            && source.contents.is_err()
+    };
     if sources.iter().all(is_unread_backup) && !unreachable.is_empty() {
-        let lines: Vec<String> = unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
+        let lines: Vec<String> =
+            unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
         return Err(Error::failed(format!("no node could be reached\n{}", lines.join("\n"))));
     }
     let mut file_system_id_counts: BTreeMap<u64, usize> = BTreeMap::new();
@@ -162,46 +211,88 @@ pub fn observe_restore_sources(
         *file_system_id_counts.entry(*id).or_default() += 1;
     }
     let unread_side = find_unread_side(cluster, &state, &sources);
-    Ok(RestoreSnapshot { report, state, restore_facts, sources, unreachable, file_system_id_counts, unread_side })
+    Ok(RestoreSnapshot {
+        report,
+        state,
+        restore_facts,
+        sources,
+        unreachable,
+        file_system_id_counts,
+        unread_side,
+    })
 }
 
-/// Returns the name of a master whose volume could not be read although DRBD does not consider it older than the peer's.
-fn find_unread_side(cluster: &Cluster, state: &ClusterState, sources: &[RestoreSource]) -> Option<String> {
+/// Returns the name of a master whose volume could not be read although DRBD does not consider it
+/// older than the peer's.
+fn find_unread_side(
+    cluster: &Cluster,
+    state: &ClusterState,
+    sources: &[RestoreSource],
+) -> Option<String> {
     let may_be_newest = |node: &String| {
         let resource = facts_of(state, node).and_then(|facts| facts.drbd.resource(cluster));
-        resource.is_some_and(|resource| matches!(resource.disk, DrbdDataState::UpToDate | DrbdDataState::Consistent))
+        resource.is_some_and(|resource| {
+            matches!(resource.disk, DrbdDataState::UpToDate | DrbdDataState::Consistent)
+        })
     };
-    let unread = sources.iter().filter(|source| source.kind == RestoreSourceKind::Volume && source.contents.is_err());
+    let unread = sources
+        .iter()
+        .filter(|source| source.kind == RestoreSourceKind::Volume && source.contents.is_err());
     unread.filter_map(|source| source.node.clone()).find(may_be_newest)
 }
 
-/// Probes one node for its metadata copies and the state of earlier restores. On masters and metaloggers, it first uploads the node program
-/// if necessary.
-fn probe_restore_facts(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::result::Result<RestoreFacts, String> {
+/// Probes one node for its metadata copies and the state of earlier restores. On masters and
+/// metaloggers, it first uploads the node program if necessary.
+fn probe_restore_facts(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+) -> std::result::Result<RestoreFacts, String> {
     if takes_part_in_restore(node) {
         program::ensure_node_program(transport).map_err(|e| e.to_string())?;
     }
-    let outputs = survey::run_probes(node, transport, &restore::restore_probes(node), SOURCE_PROBE_TIMEOUT)?;
+    let outputs =
+        survey::run_probes(node, transport, &restore::restore_probes(node), SOURCE_PROBE_TIMEOUT)?;
     restore::parse_restore_facts(cluster, node, &outputs).map_err(|e| e.to_string())
 }
 
 /// Refuses if a metalogger is running on a node whose restore probe failed.
 ///
-/// The restore would not stop that metalogger, and a metalogger deletes its copy when it connects to a master with older metadata.
-pub fn ensure_running_metaloggers_readable(state: &ClusterState, unreachable: &[(String, String)]) -> Result<()> {
-    let runs_metalogger = |name: &str| facts_of(state, name).is_some_and(|facts| facts.moosefs.is_running("mfsmetalogger"));
-    let Some((name, reason)) = unreachable.iter().find(|(name, _)| runs_metalogger(name)) else { return Ok(()) };
-    Err(Error::refused(format!("{name}: its metalogger is running, but its copy cannot be read: {reason}"))
-        .hint(format!("to restore without that copy, run `systemctl stop moosefs-metalogger` on {name}, and save its directory")))
+/// The restore would not stop that metalogger, and a metalogger deletes its copy when it connects
+/// to a master with older metadata.
+pub fn ensure_running_metaloggers_readable(
+    state: &ClusterState,
+    unreachable: &[(String, String)],
+) -> Result<()> {
+    let runs_metalogger = |name: &str| {
+        facts_of(state, name).is_some_and(|facts| facts.moosefs.is_running("mfsmetalogger"))
+    };
+    let Some((name, reason)) = unreachable.iter().find(|(name, _)| runs_metalogger(name)) else {
+        return Ok(());
+    };
+    Err(Error::refused(format!(
+        "{name}: its metalogger is running, but its copy cannot be read: {reason}"
+    ))
+    .hint(format!(
+        "to restore without that copy, run `systemctl stop moosefs-metalogger` on {name}, and save \
+         its directory"
+    )))
 }
 
-/// Returns the restore sources on the nodes: the volume, the metaloggers' directories and the saved copies. If DRBD is connected and one
-/// side of the volume is readable, only that side is listed.
-fn collect_node_sources(cluster: &Cluster, state: &ClusterState, restore_facts: &BTreeMap<String, RestoreFacts>) -> Vec<RestoreSource> {
+/// Returns the restore sources on the nodes: the volume, the metaloggers' directories and the saved
+/// copies. If DRBD is connected and one side of the volume is readable, only that side is listed.
+fn collect_node_sources(
+    cluster: &Cluster,
+    state: &ClusterState,
+    restore_facts: &BTreeMap<String, RestoreFacts>,
+) -> Vec<RestoreSource> {
     let mut sources = Vec::new();
     let resource = |name: &str| facts_of(state, name).and_then(|f| f.drbd.resource(cluster));
     let connected = |name: &str| resource(name).is_some_and(|r| r.connection.is_connected());
-    let sides = cluster.masters().into_iter().filter_map(|n| Some((n, restore_facts.get(&n.name)?.volume.as_ref()?)));
+    let sides = cluster
+        .masters()
+        .into_iter()
+        .filter_map(|n| Some((n, restore_facts.get(&n.name)?.volume.as_ref()?)));
     let mut sides: Vec<(&Node, &std::result::Result<_, String>)> = sides.collect();
     sides.sort_by_key(|(_, side)| side.is_err());
     for (index, (node, side)) in sides.iter().enumerate() {
@@ -211,14 +302,27 @@ fn collect_node_sources(cluster: &Cluster, state: &ClusterState, restore_facts: 
         let path = cluster.data_path();
         let node = Some(node.name.clone());
         let contents = (*side).clone();
-        sources.push(RestoreSource { kind: RestoreSourceKind::Volume, node, path, current: true, backup_time: None, contents });
+        sources.push(RestoreSource {
+            kind: RestoreSourceKind::Volume,
+            node,
+            path,
+            current: true,
+            backup_time: None,
+            contents,
+        });
     }
-    let resumable = find_unfinished_restore(restore_facts).filter(|unfinished| !unfinished.is_stale);
+    let resumable =
+        find_unfinished_restore(restore_facts).filter(|unfinished| !unfinished.is_stale);
     for node in &cluster.nodes {
         let Some(node_facts) = restore_facts.get(&node.name) else { continue };
-        let run = node_facts.state.run.as_ref().filter(|run| resumable.as_ref().is_some_and(|c| c.run == **run));
+        let run = node_facts
+            .state
+            .run
+            .as_ref()
+            .filter(|run| resumable.as_ref().is_some_and(|c| c.run == **run));
         let is_discarded = has_missed_finished_restore(restore_facts, node_facts);
-        let is_metalogger_copy = |path: &str| path.rsplit('/').next().is_some_and(|name| name.starts_with("metalogger"));
+        let is_metalogger_copy =
+            |path: &str| path.rsplit('/').next().is_some_and(|name| name.starts_with("metalogger"));
         let source = |place, contents: &MetadataDirectory| RestoreSource {
             kind: place,
             node: Some(node.name.clone()),
@@ -233,23 +337,37 @@ fn collect_node_sources(cluster: &Cluster, state: &ClusterState, restore_facts: 
             backup_time: None,
             contents: Ok(contents.clone()),
         };
-        sources.extend(node_facts.metalogger.iter().map(|contents| source(RestoreSourceKind::Metalogger, contents)));
-        sources.extend(node_facts.saved_copies.iter().map(|contents| source(RestoreSourceKind::SavedCopy, contents)));
+        sources.extend(
+            node_facts
+                .metalogger
+                .iter()
+                .map(|contents| source(RestoreSourceKind::Metalogger, contents)),
+        );
+        sources.extend(
+            node_facts
+                .saved_copies
+                .iter()
+                .map(|contents| source(RestoreSourceKind::SavedCopy, contents)),
+        );
     }
     sources
 }
 
-/// Marks the saved copies in `now` as current if they were current in `before`, when the operator confirmed the selection.
+/// Marks the saved copies in `now` as current if they were current in `before`, when the operator
+/// confirmed the selection.
 ///
-/// They would otherwise lose that status because a new restore has started since. With `--start-over`, they may be the only remaining copy
-/// of the last changes.
+/// They would otherwise lose that status because a new restore has started since. With
+/// `--start-over`, they may be the only remaining copy of the last changes.
 pub fn carry_over_current_flags(now: &mut [RestoreSource], before: &[RestoreSource]) {
     for source in now.iter_mut().filter(|source| source.kind == RestoreSourceKind::SavedCopy) {
-        source.current |= before.iter().any(|old| old.current && old.node == source.node && old.path == source.path);
+        source.current |= before
+            .iter()
+            .any(|old| old.current && old.node == source.node && old.path == source.path);
     }
 }
 
-/// Reads the backups in the given local directories and returns them as restore sources. All of their changelogs are read completely.
+/// Reads the backups in the given local directories and returns them as restore sources. All of
+/// their changelogs are read completely.
 pub fn read_backup_sources(dirs: &[PathBuf]) -> Result<Vec<RestoreSource>> {
     let mut sources = Vec::new();
     for dir in dirs {
@@ -258,40 +376,51 @@ pub fn read_backup_sources(dirs: &[PathBuf]) -> Result<Vec<RestoreSource>> {
     Ok(sources)
 }
 
-/// Returns a restore source for each of `dir` and its immediate non-hidden subdirectories that holds metadata. Returns an input error if
-/// there is none.
+/// Returns a restore source for each of `dir` and its immediate non-hidden subdirectories that
+/// holds metadata. Returns an input error if there is none.
 fn find_backups_in(dir: &Path) -> Result<Vec<RestoreSource>> {
     let input_error = |e: std::io::Error| Error::input(format!("{}: {e}", dir.display()));
     let mut candidates = vec![dir.to_path_buf()];
     for entry in std::fs::read_dir(dir).map_err(input_error)? {
         let path = entry.map_err(input_error)?.path();
-        if path.is_dir() && !path.file_name().is_some_and(|n| n.to_string_lossy().starts_with('.')) {
+        if path.is_dir() && !path.file_name().is_some_and(|n| n.to_string_lossy().starts_with('.'))
+        {
             candidates.push(path);
         }
     }
     candidates.sort();
-    let sources: Vec<RestoreSource> = candidates.iter().filter(|p| may_hold_metadata(p)).map(|p| read_backup_source(p)).collect();
+    let sources: Vec<RestoreSource> =
+        candidates.iter().filter(|p| may_hold_metadata(p)).map(|p| read_backup_source(p)).collect();
     if sources.is_empty() {
-        return Err(Error::input(format!("{}: no metadata in this directory or its subdirectories", dir.display())).hint(
-            "only MooseFS's own file names are recognized, such as metadata.mfs.back and changelog.0.mfs; decrypt and unpack \
-             backups first",
+        return Err(Error::input(format!(
+            "{}: no metadata in this directory or its subdirectories",
+            dir.display()
+        ))
+        .hint(
+            "only MooseFS's own file names are recognized, such as metadata.mfs.back and \
+             changelog.0.mfs; decrypt and unpack backups first",
         ));
     }
     Ok(sources)
 }
 
-/// Returns whether `dir` contains a metadata file or cannot be listed. Backups are readable only by their creator, so an unreadable
-/// directory is included and later shown with the reason.
+/// Returns whether `dir` contains a metadata file or cannot be listed. Backups are readable only by
+/// their creator, so an unreadable directory is included and later shown with the reason.
 fn may_hold_metadata(dir: &Path) -> bool {
     let holds = |mut entries: std::fs::ReadDir| {
-        entries.any(|e| e.is_ok_and(|e| MetadataFileKind::from_name(&e.file_name().to_string_lossy()).is_restore_base()))
+        entries.any(|e| {
+            e.is_ok_and(|e| {
+                MetadataFileKind::from_name(&e.file_name().to_string_lossy()).is_restore_base()
+            })
+        })
     };
     std::fs::read_dir(dir).map_or(true, holds)
 }
 
 /// Reads one local backup directory as a restore source. A read error is recorded in the source.
 fn read_backup_source(dir: &Path) -> RestoreSource {
-    let path = std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf()).display().to_string();
+    let path =
+        std::fs::canonicalize(dir).unwrap_or_else(|_| dir.to_path_buf()).display().to_string();
     let found = archive::read_metadata_directory(dir).map_err(|e| e.to_string());
     RestoreSource {
         kind: RestoreSourceKind::Backup,
@@ -303,8 +432,8 @@ fn read_backup_source(dir: &Path) -> RestoreSource {
     }
 }
 
-/// Returns the creation time of a backup in Unix seconds, if its manifest shows that it had all of the master's changes at that time. A
-/// backup of a metalogger may lag behind.
+/// Returns the creation time of a backup in Unix seconds, if its manifest shows that it had all of
+/// the master's changes at that time. A backup of a metalogger may lag behind.
 fn up_to_date_backup_time(dir: &Path) -> Option<u64> {
     archive::BackupManifest::read(dir).ok()?.up_to_date_time()
 }
@@ -314,10 +443,16 @@ mod tests {
     use super::*;
     use crate::fact::restore::RestoreState;
 
-    /// Returns the facts of a node that records the unfinished restore `run`, started `age` seconds ago.
+    /// Returns the facts of a node that records the unfinished restore `run`, started `age` seconds
+    /// ago.
     fn facts_with_restore(run: &str, age: u64, installed: bool) -> RestoreFacts {
         RestoreFacts {
-            state: RestoreState { run: Some(run.to_owned()), age, installed, ..RestoreState::default() },
+            state: RestoreState {
+                run: Some(run.to_owned()),
+                age,
+                installed,
+                ..RestoreState::default()
+            },
             ..RestoreFacts::default()
         }
     }
@@ -329,7 +464,12 @@ mod tests {
         assert!(ensure_running_metaloggers_readable(&world.state, &unreachable).is_ok());
         world.add_process("node2", "mfsmetalogger");
         assert!(ensure_running_metaloggers_readable(&world.state, &[]).is_ok());
-        assert_eq!(ensure_running_metaloggers_readable(&world.state, &unreachable).unwrap_err().exit_code(), 3);
+        assert_eq!(
+            ensure_running_metaloggers_readable(&world.state, &unreachable)
+                .unwrap_err()
+                .exit_code(),
+            3
+        );
     }
 
     #[test]
@@ -346,9 +486,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let time_for = |master_version: Option<u64>| {
             let manifest = serde_json::json!({
-                "format": 1, "cluster": "prod", "node": "node1", "role": "metalogger", "path": "/d", "version": 203,
-                "base": "metadata_ml.mfs.back", "base_version": 203, "master_version": master_version, "degraded": [],
-                "time": "2026-01-01T00:00:00Z", "mfsctl": "0",
+                "format": 1,
+                "cluster": "prod",
+                "node": "node1",
+                "role": "metalogger",
+                "path": "/d",
+                "version": 203,
+                "base": "metadata_ml.mfs.back",
+                "base_version": 203,
+                "master_version": master_version,
+                "degraded": [],
+                "time": "2026-01-01T00:00:00Z",
+                "mfsctl": "0",
             });
             std::fs::write(dir.path().join(archive::MANIFEST_FILE), manifest.to_string()).unwrap();
             read_backup_source(dir.path()).backup_time
@@ -364,30 +513,53 @@ mod tests {
         std::fs::create_dir_all(there.join("prod-1")).unwrap();
         std::os::unix::fs::symlink(&there, &link).unwrap();
         let source = read_backup_source(&link.join("prod-1"));
-        for (path, same) in [("link/prod-1", true), ("there/../link/prod-1/", true), ("there", false), ("none", false)] {
-            assert_eq!(is_local_backup_at(&source, dir.path().join(path).to_str().unwrap()), same, "{path}");
+        for (path, same) in [
+            ("link/prod-1", true),
+            ("there/../link/prod-1/", true),
+            ("there", false),
+            ("none", false),
+        ] {
+            assert_eq!(
+                is_local_backup_at(&source, dir.path().join(path).to_str().unwrap()),
+                same,
+                "{path}"
+            );
         }
     }
 
     #[test]
     fn only_the_newest_restore_marker_counts() {
-        let mut restore_facts = BTreeMap::from([("node1".to_owned(), facts_with_restore("before", 600_000, true))]);
+        let mut restore_facts =
+            BTreeMap::from([("node1".to_owned(), facts_with_restore("before", 600_000, true))]);
         let found = find_unfinished_restore(&restore_facts).unwrap();
         assert!(found.run == "before" && found.installed && found.is_stale);
         restore_facts.insert("node2".to_owned(), facts_with_restore("now", 60, false));
         let found = find_unfinished_restore(&restore_facts).unwrap();
         assert!(found.run == "now" && !found.installed && !found.is_stale);
-        assert_eq!(find_unfinished_restore(&BTreeMap::from([("node1".to_owned(), RestoreFacts::default())])), None);
+        assert_eq!(
+            find_unfinished_restore(&BTreeMap::from([(
+                "node1".to_owned(),
+                RestoreFacts::default()
+            )])),
+            None
+        );
     }
 
     #[test]
     fn copies_of_an_interrupted_restore_stay_current_after_start_over() {
         let cluster = crate::step::testing::reference_cluster();
         let mut node = facts_with_restore("first", 60, true);
-        node.saved_copies =
-            vec![MetadataDirectory { path: "/var/lib/mfsctl-restore/first/volume".into(), present: true, files: Vec::new() }];
+        node.saved_copies = vec![MetadataDirectory {
+            path: "/var/lib/mfsctl-restore/first/volume".into(),
+            present: true,
+            files: Vec::new(),
+        }];
         let sources_of = |node: &RestoreFacts| {
-            collect_node_sources(&cluster, &ClusterState::new(), &BTreeMap::from([("node1".to_owned(), node.clone())]))
+            collect_node_sources(
+                &cluster,
+                &ClusterState::new(),
+                &BTreeMap::from([("node1".to_owned(), node.clone())]),
+            )
         };
         let before = sources_of(&node);
         // The new restore has started.
@@ -401,13 +573,23 @@ mod tests {
     #[test]
     fn finished_restore_is_not_resumed_for_a_node_that_missed_it() {
         let cluster = crate::step::testing::reference_cluster();
-        let directory = |path: &str| MetadataDirectory { path: path.to_owned(), present: true, files: Vec::new() };
+        let directory = |path: &str| MetadataDirectory {
+            path: path.to_owned(),
+            present: true,
+            files: Vec::new(),
+        };
         let mut away = facts_with_restore("now", 60, false);
         away.metalogger = Some(directory("/var/lib/mfs"));
         away.saved_copies = vec![directory("/var/lib/mfsctl-restore/now/metalogger")];
-        let mut restore_facts = BTreeMap::from([("node1".to_owned(), RestoreFacts::default()), ("node2".to_owned(), away)]);
+        let mut restore_facts = BTreeMap::from([
+            ("node1".to_owned(), RestoreFacts::default()),
+            ("node2".to_owned(), away),
+        ]);
         let current = |restore_facts: &BTreeMap<String, RestoreFacts>| -> Vec<bool> {
-            collect_node_sources(&cluster, &ClusterState::new(), restore_facts).iter().map(|source| source.current).collect()
+            collect_node_sources(&cluster, &ClusterState::new(), restore_facts)
+                .iter()
+                .map(|source| source.current)
+                .collect()
         };
         assert!(!find_unfinished_restore(&restore_facts).unwrap().is_stale);
         assert_eq!(current(&restore_facts), [true, true]);
@@ -418,8 +600,14 @@ mod tests {
         assert_eq!(current(&restore_facts), [true, false]);
         // The next restore has started, saved its copies, and observes the nodes again.
         let away = restore_facts.get_mut("node2").unwrap();
-        away.state = RestoreState { run: Some("next".to_owned()), missed: BTreeSet::from(["now".to_owned()]), ..RestoreState::default() };
-        away.saved_copies = ["metalogger", "volume"].map(|name| directory(&format!("/var/lib/mfsctl-restore/next/{name}"))).into();
+        away.state = RestoreState {
+            run: Some("next".to_owned()),
+            missed: BTreeSet::from(["now".to_owned()]),
+            ..RestoreState::default()
+        };
+        away.saved_copies = ["metalogger", "volume"]
+            .map(|name| directory(&format!("/var/lib/mfsctl-restore/next/{name}")))
+            .into();
         assert_eq!(current(&restore_facts), [false, false, true]);
     }
 }

@@ -1,5 +1,5 @@
-//! Selects the master that performs a restore, and plans for it and for the other participating nodes. The entry point is
-//! [`select_target_master`].
+//! Selects the master that performs a restore, and plans for it and for the other participating
+//! nodes. The entry point is [`select_target_master`].
 
 use std::cmp::Reverse;
 
@@ -16,11 +16,17 @@ use crate::step::storage::drbd::volume::is_disk_attached;
 use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::operation;
 
-/// Returns the reachable master that is best suited to perform the restore; see [`preferred_master`]. Refuses if no master is reachable.
-pub fn select_target_master<'a>(cluster: &'a Cluster, snapshot: &RestoreSnapshot) -> Result<&'a Node> {
-    let reachable = cluster.masters().into_iter().filter(|n| snapshot.restore_facts.contains_key(&n.name));
+/// Returns the reachable master that is best suited to perform the restore; see
+/// [`preferred_master`]. Refuses if no master is reachable.
+pub fn select_target_master<'a>(
+    cluster: &'a Cluster,
+    snapshot: &RestoreSnapshot,
+) -> Result<&'a Node> {
+    let reachable =
+        cluster.masters().into_iter().filter(|n| snapshot.restore_facts.contains_key(&n.name));
     preferred_master(cluster, &snapshot.state, reachable).ok_or_else(|| {
-        let lines: Vec<String> = snapshot.unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
+        let lines: Vec<String> =
+            snapshot.unreachable.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
         Error::new(ErrorKind::Refused, "no master can be reached")
             .nothing_changed()
             .with_details(&format!("\n{}", lines.join("\n")))
@@ -28,13 +34,20 @@ pub fn select_target_master<'a>(cluster: &'a Cluster, snapshot: &RestoreSnapshot
     })
 }
 
-/// Returns the DRBD Primary among `masters`, else one whose disk is UpToDate, else one with an attached disk, else one whose backing device
-/// has DRBD metadata, else the first. A master whose disk was rolled back cannot perform a restore, so it comes last unless it is Primary
-/// or UpToDate.
-fn preferred_master<'a>(cluster: &Cluster, state: &ClusterState, masters: impl Iterator<Item = &'a Node>) -> Option<&'a Node> {
+/// Returns the DRBD Primary among `masters`, else one whose disk is UpToDate, else one with an
+/// attached disk, else one whose backing device has DRBD metadata, else the first. A master whose
+/// disk was rolled back cannot perform a restore, so it comes last unless it is Primary or
+/// UpToDate.
+fn preferred_master<'a>(
+    cluster: &Cluster,
+    state: &ClusterState,
+    masters: impl Iterator<Item = &'a Node>,
+) -> Option<&'a Node> {
     masters.min_by_key(|master| {
         let facts = step::facts_of(state, &master.name);
-        let is_up_to_date = facts.and_then(|f| f.drbd.resource(cluster)).is_some_and(|r| r.disk == DrbdDataState::UpToDate);
+        let is_up_to_date = facts
+            .and_then(|f| f.drbd.resource(cluster))
+            .is_some_and(|r| r.disk == DrbdDataState::UpToDate);
         Reverse((
             step::is_primary(cluster, state, &master.name),
             is_up_to_date,
@@ -45,13 +58,19 @@ fn preferred_master<'a>(cluster: &Cluster, state: &ClusterState, masters: impl I
     })
 }
 
-/// Returns the context for the checks of a restore, with `target` as the destination and its peer as the origin.
-pub fn restore_check_context<'a>(cluster: &'a Cluster, snapshot: &'a RestoreSnapshot, target: &'a Node) -> CheckContext<'a> {
+/// Returns the context for the checks of a restore, with `target` as the destination and its peer
+/// as the origin.
+pub fn restore_check_context<'a>(
+    cluster: &'a Cluster,
+    snapshot: &'a RestoreSnapshot,
+    target: &'a Node,
+) -> CheckContext<'a> {
     let from = cluster.peer(target);
     CheckContext { cluster, report: &snapshot.report, state: &snapshot.state, from, to: target }
 }
 
-/// Plans the given stages, or all if `stages` is empty, for the masters and metaloggers that responded to the restore probe.
+/// Plans the given stages, or all if `stages` is empty, for the masters and metaloggers that
+/// responded to the restore probe.
 pub fn plan_on_reachable_nodes(
     playbook: &Playbook,
     cluster: &Cluster,
@@ -59,9 +78,17 @@ pub fn plan_on_reachable_nodes(
     restoring: &MetadataRestore,
     stages: &[&str],
 ) -> Result<ClusterPlan> {
-    let is_participant = |n: &&Node| takes_part_in_restore(n) && snapshot.restore_facts.contains_key(&n.name);
-    let scope = PlanScope::for_hosts(cluster.nodes.iter().filter(is_participant).map(|n| n.name.clone()), stages);
-    let options = RunOptions { restore: Some(restoring.clone()), operator: operation::operator_identity(), ..RunOptions::default() };
+    let is_participant =
+        |n: &&Node| takes_part_in_restore(n) && snapshot.restore_facts.contains_key(&n.name);
+    let scope = PlanScope::for_hosts(
+        cluster.nodes.iter().filter(is_participant).map(|n| n.name.clone()),
+        stages,
+    );
+    let options = RunOptions {
+        restore: Some(restoring.clone()),
+        operator: operation::operator_identity(),
+        ..RunOptions::default()
+    };
     plan::build_plan(playbook, cluster, &snapshot.state, &scope, &options)
 }
 
@@ -70,7 +97,8 @@ mod tests {
     use super::*;
     use crate::step::testing::StepFixture;
 
-    /// A master's line in `/proc/drbd`, the content of its backing device, and whether its disk was rolled back.
+    /// A master's line in `/proc/drbd`, the content of its backing device, and whether its disk was
+    /// rolled back.
     type MasterDisk = (&'static str, BackingContent, bool);
 
     const DOWN: &str = "cs:Unconfigured";
@@ -83,12 +111,18 @@ mod tests {
         let mut world = StepFixture::new();
         for (node, (status, backing, is_rolled_back)) in [("node1", node1), ("node2", node2)] {
             let minor = world.cluster.drbd.minor();
-            world.set_proc_drbd(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n {minor}: {status}\n"));
+            world.set_proc_drbd(
+                node,
+                &format!("version: 8.4.11 (api:1/proto:86-101)\n {minor}: {status}\n"),
+            );
             let facts = world.facts_mut(node);
             facts.drbd.backing = backing.clone();
             facts.ha_agent.is_disk_rolled_back = *is_rolled_back;
         }
-        preferred_master(&world.cluster, &world.state, world.cluster.masters().into_iter()).unwrap().name.clone()
+        preferred_master(&world.cluster, &world.state, world.cluster.masters().into_iter())
+            .unwrap()
+            .name
+            .clone()
     }
 
     #[test]
@@ -104,7 +138,11 @@ mod tests {
         for (rank, better) in best_first.iter().enumerate() {
             assert_eq!(chosen_master(better, better), "node1", "{better:?} on both");
             for worse in &best_first[rank + 1..] {
-                assert_eq!([chosen_master(better, worse), chosen_master(worse, better)], ["node1", "node2"], "{better:?}, {worse:?}");
+                assert_eq!(
+                    [chosen_master(better, worse), chosen_master(worse, better)],
+                    ["node1", "node2"],
+                    "{better:?}, {worse:?}"
+                );
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Prepares the inventory's files with new secrets, and validates them by loading them before anything is written. The entry point is
-//! [`SecretRotationDraft::new`].
+//! Prepares the inventory's files with new secrets, and validates them by loading them before
+//! anything is written. The entry point is [`SecretRotationDraft::new`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -30,8 +30,8 @@ pub struct SecretRotationDraft {
     path: PathBuf,
     /// The inventory's text as it was read.
     original_text: String,
-    /// The path and complete new text of each file, with the inventory last. Each file is replaced atomically, and any mix of old and new
-    /// files is valid.
+    /// The path and complete new text of each file, with the inventory last. Each file is replaced
+    /// atomically, and any mix of old and new files is valid.
     files: Vec<(PathBuf, String)>,
     /// One description of each changed location, without the secret.
     changes: Vec<String>,
@@ -40,10 +40,11 @@ pub struct SecretRotationDraft {
 }
 
 impl SecretGroup {
-    /// Returns whether the secret at `location` belongs to this group. `tenant_passwords` holds the passwords of tenants, which
-    /// mounts may repeat.
+    /// Returns whether the secret at `location` belongs to this group. `tenant_passwords` holds the
+    /// passwords of tenants, which mounts may repeat.
     fn includes(self, location: &StoredSecret, tenant_passwords: &BTreeSet<&str>) -> bool {
-        let password = matches!(location.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
+        let password =
+            matches!(location.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
         match self {
             Self::Auth => location.kind == Some(SecretKind::AuthCode),
             Self::Drbd => location.kind == Some(SecretKind::Drbd),
@@ -56,11 +57,13 @@ impl SecretGroup {
 
     /// Returns the name of this group on the command line.
     fn cli_name(self) -> String {
-        clap::ValueEnum::to_possible_value(&self).map(|v| v.get_name().to_owned()).unwrap_or_default()
+        clap::ValueEnum::to_possible_value(&self)
+            .map(|v| v.get_name().to_owned())
+            .unwrap_or_default()
     }
 
-    /// Generates a random secret that is as long as the program that reads it allows. It consists of letters and digits, which need no
-    /// quoting anywhere.
+    /// Generates a random secret that is as long as the program that reads it allows. It consists
+    /// of letters and digits, which need no quoting anywhere.
     fn generate_secret(self) -> String {
         let mut secret = starter::generate_secret();
         if self == Self::Keepalived {
@@ -71,53 +74,91 @@ impl SecretGroup {
 }
 
 impl SecretRotationDraft {
-    /// Generates new secrets for `groups` and prepares the changed files. With `are_required`, the inventory must have a secret of each
-    /// group.
+    /// Generates new secrets for `groups` and prepares the changed files. With `are_required`, the
+    /// inventory must have a secret of each group.
     ///
     /// # Errors
-    /// Fails if a secret is missing, is stored where mfsctl cannot write, or cannot be changed without changing something else.
-    pub fn new(context: &CommandContext, groups: &BTreeSet<SecretGroup>, are_required: bool) -> Result<Self> {
+    /// Fails if a secret is missing, is stored where mfsctl cannot write, or cannot be changed
+    /// without changing something else.
+    pub fn new(
+        context: &CommandContext,
+        groups: &BTreeSet<SecretGroup>,
+        are_required: bool,
+    ) -> Result<Self> {
         let old = context.load_inventory(false)?;
         let (_, text) = inventory_file::read_inventory_for_edit(context)?;
         let (path, overlays) = context.resolve_inventory()?;
-        let tenant_passwords: BTreeSet<&str> =
-            old.secrets.iter().filter(|p| p.kind == Some(SecretKind::TenantPassword)).map(|p| p.value.expose()).collect();
+        let tenant_passwords: BTreeSet<&str> = old
+            .secrets
+            .iter()
+            .filter(|p| p.kind == Some(SecretKind::TenantPassword))
+            .map(|p| p.value.expose())
+            .collect();
         let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
         for group in groups {
-            // A password appears at an export and at the mounts that use it, and all of them get the same replacement.
+            // A password appears at an export and at the mounts that use it, and all of them get
+            // the same replacement.
             let mut replacements: BTreeMap<&str, Secret> = BTreeMap::new();
-            let places = old.secrets.iter().enumerate().filter(|(_, location)| group.includes(location, &tenant_passwords));
+            let places = old
+                .secrets
+                .iter()
+                .enumerate()
+                .filter(|(_, location)| group.includes(location, &tenant_passwords));
             new.extend(places.map(|(index, location)| {
-                (index, replacements.entry(location.value.expose()).or_insert_with(|| Secret::new(group.generate_secret())).clone())
+                (
+                    index,
+                    replacements
+                        .entry(location.value.expose())
+                        .or_insert_with(|| Secret::new(group.generate_secret()))
+                        .clone(),
+                )
             }));
             if are_required && replacements.is_empty() {
-                return Err(
-                    Error::input(format!("{}: the inventory has no such secret", group.cli_name())).hint("omit it from the command")
-                );
+                return Err(Error::input(format!(
+                    "{}: the inventory has no such secret",
+                    group.cli_name()
+                ))
+                .hint("omit it from the command"));
             }
         }
         if new.is_empty() {
             return Err(Error::input("the inventory has no such secret"));
         }
         let before = text.clone();
-        let mut editor = SecretEditor { inventory_dir: path.parent().unwrap_or(Path::new("")), text, files: BTreeMap::new(), context };
+        let mut editor = SecretEditor {
+            inventory_dir: path.parent().unwrap_or(Path::new("")),
+            text,
+            files: BTreeMap::new(),
+            context,
+        };
         // Replace from the end of the text backwards, so that earlier positions stay valid.
-        let mut order: Vec<(&StoredSecret, &Secret)> = new.iter().map(|(index, secret)| (&old.secrets[*index], secret)).collect();
+        let mut order: Vec<(&StoredSecret, &Secret)> =
+            new.iter().map(|(index, secret)| (&old.secrets[*index], secret)).collect();
         order.sort_by_key(|(location, _)| std::cmp::Reverse(location.at));
         order.dedup_by_key(|(location, _)| location.at);
-        let mut changes: Vec<String> = order.iter().map(|(location, _)| editor.describe_location(location, &path)).collect();
+        let mut changes: Vec<String> =
+            order.iter().map(|(location, _)| editor.describe_location(location, &path)).collect();
         changes.reverse();
         for (location, secret) in order {
             editor.replace_secret(location, secret)?;
         }
         let SecretEditor { text, files, .. } = editor;
         let age_identities = context.global.age_identity.clone();
-        let options = LoadOptions { overlays, age_identities, draft: true, pending_secret_files: files.clone(), ..LoadOptions::default() };
-        let loaded = inventory::load_inventory_text(&path, text.clone(), &options).map_err(|all| inventory_error(&all))?;
+        let options = LoadOptions {
+            overlays,
+            age_identities,
+            draft: true,
+            pending_secret_files: files.clone(),
+            ..LoadOptions::default()
+        };
+        let loaded = inventory::load_inventory_text(&path, text.clone(), &options)
+            .map_err(|all| inventory_error(&all))?;
         verify_only_selected_secrets_changed(&old, &loaded, &new)?;
         let count = new.values().map(Secret::expose).collect::<BTreeSet<_>>().len();
-        let mut file_texts: Vec<(PathBuf, String)> =
-            files.into_iter().map(|(file, secret)| (file, format!("{}\n", secret.expose()))).collect();
+        let mut file_texts: Vec<(PathBuf, String)> = files
+            .into_iter()
+            .map(|(file, secret)| (file, format!("{}\n", secret.expose())))
+            .collect();
         file_texts.push((path.clone(), text));
         Ok(Self {
             cluster: loaded.cluster,
@@ -140,17 +181,20 @@ impl SecretRotationDraft {
         format!("new secrets:\n  {}\n", self.changes.join("\n  "))
     }
 
-    /// Writes the secret files and then the inventory. If one cannot be written, the earlier ones are restored.
+    /// Writes the secret files and then the inventory. If one cannot be written, the earlier ones
+    /// are restored.
     ///
-    /// The inventory stays valid wherever this is interrupted, because each secret in it is either the old or the new one. Fails if the
-    /// inventory was edited since it was read.
+    /// The inventory stays valid wherever this is interrupted, because each secret in it is either
+    /// the old or the new one. Fails if the inventory was edited since it was read.
     pub fn write_files(&self) -> Result<()> {
         inventory_file::ensure_not_edited(&self.path, &self.original_text)?;
         let mut written: Vec<(PathBuf, String)> = Vec::new();
         for (path, text) in &self.files {
             // Replace the file itself, never a symbolic link to it.
             let path = &fs::canonicalize(path).unwrap_or_else(|_| path.clone());
-            let input_error = |e: std::io::Error| Error::input(format!("{}: {e}; the inventory is unchanged", path.display()));
+            let input_error = |e: std::io::Error| {
+                Error::input(format!("{}: {e}; the inventory is unchanged", path.display()))
+            };
             let result = fs::read_to_string(path).map_err(input_error).and_then(|before| {
                 if before != *text {
                     inventory_file::replace_inventory_quietly(path, text)?;
@@ -167,7 +211,8 @@ impl SecretRotationDraft {
         }
         let path = self.path.display();
         report::print_message(&format!(
-            "the new secrets are in {path}: `mfsctl provision` with an older copy of that file restores the old secrets"
+            "the new secrets are in {path}: `mfsctl provision` with an older copy of that file \
+             restores the old secrets"
         ));
         Ok(())
     }
@@ -182,22 +227,34 @@ struct SecretEditor<'a> {
 }
 
 impl SecretEditor<'_> {
-    /// Describes a secret by its kind and the file that stores it, with the line if that is the inventory.
+    /// Describes a secret by its kind and the file that stores it, with the line if that is the
+    /// inventory.
     fn describe_location(&self, location: &StoredSecret, inventory_path: &Path) -> String {
         match location.source {
-            SecretSource::File => format!("{} in {}", location.label, self.inventory_dir.join(&location.text).display()),
-            _ => format!("{} in {}, line {}", location.label, inventory_path.display(), location.at.line),
+            SecretSource::File => format!(
+                "{} in {}",
+                location.label,
+                self.inventory_dir.join(&location.text).display()
+            ),
+            _ => format!(
+                "{} in {}, line {}",
+                location.label,
+                inventory_path.display(),
+                location.at.line
+            ),
         }
     }
 
-    /// Substitutes `secret` at `location`: in the inventory's text, encrypted for `!age`, or as the new content of a `!file`.
+    /// Substitutes `secret` at `location`: in the inventory's text, encrypted for `!age`, or as the
+    /// new content of a `!file`.
     ///
-    /// Fails for secrets from `!env`, `!command` or an overlay, and for YAML that cannot be edited safely.
+    /// Fails for secrets from `!env`, `!command` or an overlay, and for YAML that cannot be edited
+    /// safely.
     fn replace_secret(&mut self, location: &StoredSecret, secret: &Secret) -> Result<()> {
         let unwritable_error = |reason: &str| {
             Error::input(format!("{}: {reason}", location.label)).nothing_changed().hint(
-                "replace this secret manually, then run `mfsctl provision`; or name only the other secrets: `mfsctl rotate-secrets \
-                 --help`",
+                "replace this secret manually, then run `mfsctl provision`; or name only the other \
+                 secrets: `mfsctl rotate-secrets --help`",
             )
         };
         if location.at.file > 0 && location.source != SecretSource::File {
@@ -208,33 +265,63 @@ impl SecretEditor<'_> {
                 self.files.insert(self.inventory_dir.join(&location.text), secret.clone());
                 return Ok(());
             }
-            SecretSource::Env => return Err(unwritable_error("it comes from the environment (!env)")),
-            SecretSource::Command => return Err(unwritable_error("it comes from a program (!command)")),
-            SecretSource::Plain => stored_secret::replace_inline_secret(&self.text, location, secret.expose()),
+            SecretSource::Env => {
+                return Err(unwritable_error("it comes from the environment (!env)"));
+            }
+            SecretSource::Command => {
+                return Err(unwritable_error("it comes from a program (!command)"));
+            }
+            SecretSource::Plain => {
+                stored_secret::replace_inline_secret(&self.text, location, secret.expose())
+            }
             SecretSource::Age => {
-                let workstation = SecretResolver { age_identities: self.context.global.age_identity.clone(), ..SecretResolver::default() };
+                let workstation = SecretResolver {
+                    age_identities: self.context.global.age_identity.clone(),
+                    ..SecretResolver::default()
+                };
                 let armoured = workstation
                     .encrypt_for_same_recipients(&location.text, secret.expose())
-                    .map_err(|fault| Error::input(format!("{}: {}", location.label, fault.message)).nothing_changed().hint(fault.fix))?;
+                    .map_err(|fault| {
+                        Error::input(format!("{}: {}", location.label, fault.message))
+                            .nothing_changed()
+                            .hint(fault.fix)
+                    })?;
                 stored_secret::replace_age_secret(&self.text, location, &armoured)
             }
         };
-        self.text = replaced.ok_or_else(|| unwritable_error(&format!("line {} uses syntax that mfsctl cannot edit", location.at.line)))?;
+        self.text = replaced.ok_or_else(|| {
+            unwritable_error(&format!(
+                "line {} uses syntax that mfsctl cannot edit",
+                location.at.line
+            ))
+        })?;
         Ok(())
     }
 }
 
-/// Verifies that `new` differs from `old` in exactly the `expected` secrets, which are keyed by their index. Two secrets may share a file
-/// or a YAML alias, in which case one would change the other.
-fn verify_only_selected_secrets_changed(old: &LoadedInventory, new: &LoadedInventory, expected: &BTreeMap<usize, Secret>) -> Result<()> {
+/// Verifies that `new` differs from `old` in exactly the `expected` secrets, which are keyed by
+/// their index. Two secrets may share a file or a YAML alias, in which case one would change the
+/// other.
+fn verify_only_selected_secrets_changed(
+    old: &LoadedInventory,
+    new: &LoadedInventory,
+    expected: &BTreeMap<usize, Secret>,
+) -> Result<()> {
     let pairs = || old.secrets.iter().zip(&new.secrets).enumerate();
-    let mismatch = pairs().find(|(index, (before, after))| *expected.get(index).unwrap_or(&before.value) != after.value);
+    let mismatch = pairs().find(|(index, (before, after))| {
+        *expected.get(index).unwrap_or(&before.value) != after.value
+    });
     if let Some((_, (location, _))) = mismatch {
-        return Err(Error::input(format!("{} is kept in the same place as another secret", location.label))
-            .nothing_changed()
-            .hint("store each secret separately"));
+        return Err(Error::input(format!(
+            "{} is kept in the same place as another secret",
+            location.label
+        ))
+        .nothing_changed()
+        .hint("store each secret separately"));
     }
-    if old.secrets.len() == new.secrets.len() && inventory_file::clusters_are_equal(&old.cluster, &new.cluster) {
+    if old.secrets.len() == new.secrets.len()
+        && inventory_file::clusters_are_equal(&old.cluster, &new.cluster)
+    {
         return Ok(());
     }
     Err(Error::input("the edit would change more than the secrets in the inventory")
@@ -283,11 +370,16 @@ nodes:
             fs::create_dir(files.0.path().join("secrets")).unwrap();
             fs::write(files.0.path().join("secrets/drbd"), "old-drbd\n").unwrap();
             let identity = age::x25519::Identity::generate();
-            fs::write(files.0.path().join("identity"), identity.to_string().expose_secret()).unwrap();
+            fs::write(files.0.path().join("identity"), identity.to_string().expose_secret())
+                .unwrap();
             let armoured = age::encrypt_and_armor(&identity.to_public(), b"old-shop").unwrap();
             let block: String = armoured.lines().map(|line| format!("      {line}\n")).collect();
-            let tenant = format!("  - name: shop\n    clients: [cl]\n    password: !age |\n{block}");
-            files.write(&INVENTORY_TEXT.replace("  - {name: shop, password: !age \"\", clients: [cl]}\n", &tenant));
+            let tenant =
+                format!("  - name: shop\n    clients: [cl]\n    password: !age |\n{block}");
+            files.write(
+                &INVENTORY_TEXT
+                    .replace("  - {name: shop, password: !age \"\", clients: [cl]}\n", &tenant),
+            );
             files
         }
 
@@ -301,7 +393,15 @@ nodes:
 
         fn context(&self) -> CommandContext {
             let path = |name: &str| self.0.path().join(name).display().to_string();
-            let argv = ["mfsctl", "-i", &path("i.yaml"), "--age-identity", &path("identity"), "rotate-secrets"].map(str::to_owned);
+            let argv = [
+                "mfsctl",
+                "-i",
+                &path("i.yaml"),
+                "--age-identity",
+                &path("identity"),
+                "rotate-secrets",
+            ]
+            .map(str::to_owned);
             CommandContext::new(Cli::parse_from(argv).global)
         }
 
@@ -315,9 +415,18 @@ nodes:
         let files = InventoryFixture::new();
         let before = files.read("i.yaml");
         let draft = files.draft(&SecretGroup::SERVER_ONLY).unwrap();
-        assert_eq!((draft.secret_count, files.read("i.yaml") == before), (4, true), "nothing is written yet");
+        assert_eq!(
+            (draft.secret_count, files.read("i.yaml") == before),
+            (4, true),
+            "nothing is written yet"
+        );
         let summary = draft.format_changes();
-        assert!(summary.contains("drbd secret in ") && summary.contains("secrets/drbd") && summary.contains("i.yaml, line 8"), "{summary}");
+        assert!(
+            summary.contains("drbd secret in ")
+                && summary.contains("secrets/drbd")
+                && summary.contains("i.yaml, line 8"),
+            "{summary}"
+        );
         draft.write_files().unwrap();
         let cluster = &draft.cluster;
         let after = files.read("i.yaml");
@@ -337,7 +446,8 @@ nodes:
         let files = InventoryFixture::new();
         let context = files.context();
         let draft = files.draft(&SecretGroup::SERVER_ONLY).unwrap();
-        let quoted = format!("--shared-secret=old-drbd, then {}", draft.cluster.drbd.secret.expose());
+        let quoted =
+            format!("--shared-secret=old-drbd, then {}", draft.cluster.drbd.secret.expose());
         let operation = draft.new_operation(&context).unwrap();
         assert_eq!(operation.masker.mask(&quoted), "--shared-secret=********, then ********");
     }
@@ -350,7 +460,10 @@ nodes:
         files.write(&edited);
         let refused = draft.write_files().unwrap_err().to_string();
         assert!(refused.contains("was edited in the meantime"), "{refused}");
-        assert_eq!((files.read("i.yaml"), files.read("secrets/drbd").as_str()), (edited, "old-drbd\n"));
+        assert_eq!(
+            (files.read("i.yaml"), files.read("secrets/drbd").as_str()),
+            (edited, "old-drbd\n")
+        );
     }
 
     #[test]
@@ -358,12 +471,22 @@ nodes:
         let files = InventoryFixture::new();
         let draft = files.draft(&[SecretGroup::Exports, SecretGroup::Tenants]).unwrap();
         draft.write_files().unwrap();
-        let exports: Vec<&str> = draft.cluster.exports.iter().filter_map(|e| Some(e.password.as_ref()?.expose())).collect();
+        let exports: Vec<&str> = draft
+            .cluster
+            .exports
+            .iter()
+            .filter_map(|e| Some(e.password.as_ref()?.expose()))
+            .collect();
         assert_eq!((exports.len(), draft.secret_count), (2, 2));
         let mounts = &draft.cluster.node("cl").unwrap().mounts;
-        assert!(mounts.iter().all(|mount| exports.contains(&mount.password.as_ref().unwrap().expose())));
+        assert!(
+            mounts.iter().all(|mount| exports.contains(&mount.password.as_ref().unwrap().expose()))
+        );
         let text = files.read("i.yaml");
-        assert!(text.matches(exports[0]).count() == 2 || text.matches(exports[1]).count() == 2, "{text}");
+        assert!(
+            text.matches(exports[0]).count() == 2 || text.matches(exports[1]).count() == 2,
+            "{text}"
+        );
         assert!(!text.contains("old-export") && text.contains("      -----BEGIN AGE"), "{text}");
         // The written inventory equals the validated one.
         let again = files.draft(&[SecretGroup::Tenants]).unwrap();
@@ -378,14 +501,27 @@ nodes:
             files.write(&text.replace(from, to));
             files.draft(&[group]).err().unwrap().to_string()
         };
-        assert!(refused("\"old-auth-code\"", "!command \"echo x\"", SecretGroup::Auth).contains("it comes from a program"));
+        assert!(
+            refused("\"old-auth-code\"", "!command \"echo x\"", SecretGroup::Auth)
+                .contains("it comes from a program")
+        );
         assert!(
             refused("\"old-auth-code\"", "!file secrets/drbd", SecretGroup::Auth)
                 .contains("drbd secret is kept in the same place as another")
         );
-        assert!(refused("\"old-auth-code\"", "\"old\\x2dcode\"", SecretGroup::Auth).contains("uses syntax that mfsctl cannot edit"));
-        assert!(refused("password: oldvrrp, ", "", SecretGroup::Keepalived).contains("has no such secret"));
-        fs::write(files.0.path().join("other"), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+        assert!(
+            refused("\"old-auth-code\"", "\"old\\x2dcode\"", SecretGroup::Auth)
+                .contains("uses syntax that mfsctl cannot edit")
+        );
+        assert!(
+            refused("password: oldvrrp, ", "", SecretGroup::Keepalived)
+                .contains("has no such secret")
+        );
+        fs::write(
+            files.0.path().join("other"),
+            age::x25519::Identity::generate().to_string().expose_secret(),
+        )
+        .unwrap();
         let both = format!("{}\n{}\n", files.read("identity"), files.read("other"));
         fs::write(files.0.path().join("identity"), both).unwrap();
         files.write(&text);

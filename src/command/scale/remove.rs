@@ -1,7 +1,9 @@
-//! `mfsctl node remove` and `mfsctl disk remove`: run the preflight checks, mark the disks for removal, drain them, stop the daemons, and
-//! unregister the chunkserver. The entry point is [`remove_node_or_disk`].
+//! `mfsctl node remove` and `mfsctl disk remove`: run the preflight checks, mark the disks for
+//! removal, drain them, stop the daemons, and unregister the chunkserver. The entry point is
+//! [`remove_node_or_disk`].
 //!
-//! Draining may take days and must not block other work, least of all a switchover. So the operator lock is held only before and after it.
+//! Draining may take days and must not block other work, least of all a switchover. So the operator
+//! lock is held only before and after it.
 
 mod drain;
 mod finish;
@@ -23,8 +25,13 @@ use crate::step::ha_agent::installation::witness;
 use crate::step::lifecycle::scheduler;
 use crate::step::moosefs::departure::{self, DepartureRequest, DepartureStage};
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{ensure_no_downgrade, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed, print_preflight_results};
-use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot_quietly};
+use crate::workflow::change::{
+    ensure_no_downgrade, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed,
+    print_preflight_results,
+};
+use crate::workflow::observe::{
+    ClusterSnapshot, start_operation_with_snapshot, take_snapshot_quietly,
+};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished_error;
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
@@ -38,14 +45,14 @@ struct NodeRemoval<'a> {
     node: &'a Node,
     request: &'a ScaleRequest<'a>,
     playbook: Playbook,
-    /// Whether the node's chunkserver is not connected to the master. It may be unable to start because of a dead disk, so nothing is
-    /// marked or drained.
+    /// Whether the node's chunkserver is not connected to the master. It may be unable to start
+    /// because of a dead disk, so nothing is marked or drained.
     is_disconnected: bool,
     results: HostResults,
 }
 
-/// Removes the requested node or data directory from the cluster. Alternates between changes under the operator lock and waiting for the
-/// drain without it, until the removal is complete.
+/// Removes the requested node or data directory from the cluster. Alternates between changes under
+/// the operator lock and waiting for the drain without it, until the removal is complete.
 pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> Result<()> {
     let mut cluster = context.load_cluster()?;
     let mut is_drained = false;
@@ -62,9 +69,14 @@ pub fn remove_node_or_disk(context: &CommandContext, request: &ScaleRequest) -> 
         };
         removal.wait_until_drained(context, lock_holder.as_deref())?;
         is_drained = true;
-        // Reload the inventory, which others may have changed. Keep the old one if that fails, as for a pipe that can be read only once, or
-        // if the node was deleted from it, which does not end the removal.
-        if let Some(reloaded) = context.load_cluster().ok().filter(|reloaded| find_requested_node(reloaded, request).is_ok()) {
+        // Reload the inventory, which others may have changed. Keep the old one if that fails, as
+        // for a pipe that can be read only once, or if the node was deleted from it, which does not
+        // end the removal.
+        if let Some(reloaded) = context
+            .load_cluster()
+            .ok()
+            .filter(|reloaded| find_requested_node(reloaded, request).is_ok())
+        {
             cluster = reloaded;
         }
     }
@@ -74,39 +86,63 @@ impl<'a> NodeRemoval<'a> {
     fn new(cluster: &'a Cluster, request: &'a ScaleRequest<'a>) -> Result<Self> {
         let node = find_requested_node(cluster, request)?;
         let playbook = playbook::load_embedded_playbook("leave")?;
-        Ok(Self { cluster, node, request, playbook, is_disconnected: false, results: HostResults::new() })
+        Ok(Self {
+            cluster,
+            node,
+            request,
+            playbook,
+            is_disconnected: false,
+            results: HostResults::new(),
+        })
     }
 
-    /// Takes the operator lock and performs as much of the removal as is possible now. `is_drained` means that the caller has seen the
-    /// drain complete.
+    /// Takes the operator lock and performs as much of the removal as is possible now. `is_drained`
+    /// means that the caller has seen the drain complete.
     ///
     /// Returns `true` if the command is finished, and `false` if the data must be drained first.
     fn run_locked_phase(&mut self, context: &CommandContext, is_drained: bool) -> Result<bool> {
         let node = self.node;
         let request = self.request;
-        let (mut operation, snapshot) = start_operation_with_snapshot(context, self.cluster, request.command_name, request.change.dry_run)?;
+        let (mut operation, snapshot) = start_operation_with_snapshot(
+            context,
+            self.cluster,
+            request.command_name,
+            request.change.dry_run,
+        )?;
         if is_drained && self.drain_progress(&snapshot)? != DrainProgress::Done {
             return Ok(false);
         }
-        self.is_disconnected = node.has_role(NodeRole::Chunkserver) && self.check_context(&snapshot).is_disconnected();
+        self.is_disconnected =
+            node.has_role(NodeRole::Chunkserver) && self.check_context(&snapshot).is_disconnected();
         let recorded_stage = match step::facts_of(&snapshot.state, &node.name) {
             Some(facts) => departure::recorded_departures(facts).stage(request.disk),
-            None => return self.remove_unreachable_chunkserver(&mut operation, &snapshot).map(|()| true),
+            None => {
+                return self
+                    .remove_unreachable_chunkserver(&mut operation, &snapshot)
+                    .map(|()| true);
+            }
         };
-        // Disregard a completed removal if the chunks are still served: an earlier run was interrupted at that point, or the chunkserver
-        // was started again. Other copies of its chunks may have been deleted since.
-        let recorded_stage =
-            recorded_stage.filter(|stage| *stage != DepartureStage::Left || !self.check_context(&snapshot).may_serve_chunks());
+        // Disregard a completed removal if the chunks are still served: an earlier run was
+        // interrupted at that point, or the chunkserver was started again. Other copies of its
+        // chunks may have been deleted since.
+        let recorded_stage = recorded_stage.filter(|stage| {
+            *stage != DepartureStage::Left || !self.check_context(&snapshot).may_serve_chunks()
+        });
         let preflight = if is_drained || recorded_stage == Some(DepartureStage::Left) {
             Vec::new()
         } else {
             removal::run_removal_checks(&self.check_context(&snapshot))
         };
-        let mark_plan = self.plan_stages(&snapshot.state, self.marking_stages(), DepartureStage::Leaving)?;
-        let final_plan = self.plan_stages(&snapshot.state, self.final_stages(), DepartureStage::Left)?;
+        let mark_plan =
+            self.plan_stages(&snapshot.state, self.marking_stages(), DepartureStage::Leaving)?;
+        let final_plan =
+            self.plan_stages(&snapshot.state, self.final_stages(), DepartureStage::Left)?;
         let witness_job = self.plan_witness_removal(&snapshot.state)?;
         let has_all_chunks = !node.has_role(NodeRole::Chunkserver)
-            || snapshot.report.master_report().is_some_and(|master_report| master_report.chunks.all.missing == 0);
+            || snapshot
+                .report
+                .master_report()
+                .is_some_and(|master_report| master_report.chunks.all.missing == 0);
         if recorded_stage == Some(DepartureStage::Left)
             && final_plan.is_empty()
             && has_all_chunks
@@ -119,12 +155,20 @@ impl<'a> NodeRemoval<'a> {
         if is_drained && recorded_stage == Some(DepartureStage::Leaving) {
             self.ensure_no_unconfirmed_writes(&operation, &mark_plan)?;
         }
-        witness_job.iter().try_for_each(|job| ensure_no_downgrade(&operation, &snapshot.state, &[&job.plan]))?;
-        witness_job.iter().try_for_each(|job| ensure_changed_vip_is_free(&mut operation, &snapshot.state, &[&job.plan]))?;
-        let next_plan = if recorded_stage == Some(DepartureStage::Left) { &final_plan } else { &mark_plan };
+        witness_job
+            .iter()
+            .try_for_each(|job| ensure_no_downgrade(&operation, &snapshot.state, &[&job.plan]))?;
+        witness_job.iter().try_for_each(|job| {
+            ensure_changed_vip_is_free(&mut operation, &snapshot.state, &[&job.plan])
+        })?;
+        let next_plan =
+            if recorded_stage == Some(DepartureStage::Left) { &final_plan } else { &mark_plan };
         print_preflight_results(&operation, &preflight);
         if request.change.dry_run {
-            let plans: Vec<&ClusterPlan> = [&mark_plan, &final_plan].into_iter().chain(witness_job.iter().map(|job| &job.plan)).collect();
+            let plans: Vec<&ClusterPlan> = [&mark_plan, &final_plan]
+                .into_iter()
+                .chain(witness_job.iter().map(|job| &job.plan))
+                .collect();
             self.print_dry_run(&operation, &snapshot, &preflight, &plans);
         }
         ensure_preflight_passed(&operation, &preflight, request.accepted_checks)?;
@@ -136,11 +180,17 @@ impl<'a> NodeRemoval<'a> {
             report::print_message(operation.render_plan(next_plan, false).trim_end());
         }
         if !is_drained {
-            self.describe_later_steps(&snapshot).iter().for_each(|line| report::print_message(line));
-            operation.confirm(request.change.yes, &format!("remove {} from the cluster", self.display_name()))?;
+            self.describe_later_steps(&snapshot)
+                .iter()
+                .for_each(|line| report::print_message(line));
+            operation.confirm(
+                request.change.yes,
+                &format!("remove {} from the cluster", self.display_name()),
+            )?;
         }
         operation.journal_start()?;
-        let outcome = self.apply_removal(&mut operation, snapshot.state, recorded_stage, is_drained);
+        let outcome =
+            self.apply_removal(&mut operation, snapshot.state, recorded_stage, is_drained);
         operation.journal_end_as(operation.run_result(matches!(outcome, Ok(true))), &self.results);
         let lines = run::format_stop_reasons(&self.results);
         if !lines.is_empty() || operation.interrupt.is_requested() {
@@ -154,21 +204,36 @@ impl<'a> NodeRemoval<'a> {
 
     /// Returns an error if `mark_plan` would still write files after the drain.
     ///
-    /// The marking stage has already written them, so the node or the inventory must have changed since. The operator has not confirmed
-    /// such changes, and an outdated inventory would remove what was added in the meantime.
-    fn ensure_no_unconfirmed_writes(&self, operation: &Operation, mark_plan: &ClusterPlan) -> Result<()> {
+    /// The marking stage has already written them, so the node or the inventory must have changed
+    /// since. The operator has not confirmed such changes, and an outdated inventory would remove
+    /// what was added in the meantime.
+    fn ensure_no_unconfirmed_writes(
+        &self,
+        operation: &Operation,
+        mark_plan: &ClusterPlan,
+    ) -> Result<()> {
         if mark_plan.hosts.iter().all(|host| host.files_to_write().next().is_none()) {
             return Ok(());
         }
         report::print_message(operation.render_plan(mark_plan, false).trim_end());
-        let reason = format!("its data has been moved, but the configuration of {} differs from this inventory", self.node.name);
+        let reason = format!(
+            "its data has been moved, but the configuration of {} differs from this inventory",
+            self.node.name
+        );
         Err(unfinished_error(operation, &format!("{}: {reason}", self.display_name()))
             .hint("if somebody else has changed the node, get the latest inventory first"))
     }
 
-    /// Returns the context in which the preflight checks and the drain progress of this removal are evaluated.
+    /// Returns the context in which the preflight checks and the drain progress of this removal are
+    /// evaluated.
     fn check_context<'b>(&'b self, snapshot: &'b ClusterSnapshot) -> RemovalContext<'b> {
-        RemovalContext { cluster: self.cluster, report: &snapshot.report, state: &snapshot.state, node: self.node, disk: self.request.disk }
+        RemovalContext {
+            cluster: self.cluster,
+            report: &snapshot.report,
+            state: &snapshot.state,
+            node: self.node,
+            disk: self.request.disk,
+        }
     }
 
     /// Returns the node's name, or `NODE:PATH` for a data directory.
@@ -179,7 +244,8 @@ impl<'a> NodeRemoval<'a> {
         }
     }
 
-    /// Returns the stages that run before the drain: they unmount the node's mounts and mark its disks for removal, as far as applicable.
+    /// Returns the stages that run before the drain: they unmount the node's mounts and mark its
+    /// disks for removal, as far as applicable.
     fn marking_stages(&self) -> &'static [&'static str] {
         match (self.request.disk, self.is_disconnected) {
             (Some(_), _) => &["mark"],
@@ -188,7 +254,8 @@ impl<'a> NodeRemoval<'a> {
         }
     }
 
-    /// Returns the stages that run after the drain: they detach the data directory, or stop the node's daemons.
+    /// Returns the stages that run after the drain: they detach the data directory, or stop the
+    /// node's daemons.
     fn final_stages(&self) -> &'static [&'static str] {
         if self.request.disk.is_some() { &["detach"] } else { &["stop"] }
     }
@@ -196,13 +263,21 @@ impl<'a> NodeRemoval<'a> {
     /// Returns a hint with the command that cancels this removal.
     fn cancel_hint(&self) -> String {
         match self.request.disk {
-            Some(path) => format!("to cancel the removal: mfsctl disk add {} {path}", self.node.name),
+            Some(path) => {
+                format!("to cancel the removal: mfsctl disk add {} {path}", self.node.name)
+            }
             None => format!("to cancel the removal: mfsctl node add {}", self.node.name),
         }
     }
 
-    /// Plans the given stages of the `leave` playbook for the node. The plan writes `stage_to_record` to the node's removal marker.
-    fn plan_stages(&self, state: &ClusterState, stages: &[&str], stage_to_record: DepartureStage) -> Result<ClusterPlan> {
+    /// Plans the given stages of the `leave` playbook for the node. The plan writes
+    /// `stage_to_record` to the node's removal marker.
+    fn plan_stages(
+        &self,
+        state: &ClusterState,
+        stages: &[&str],
+        stage_to_record: DepartureStage,
+    ) -> Result<ClusterPlan> {
         let scope = PlanScope::for_hosts([self.node.name.clone()], stages);
         let leave = DepartureRequest {
             node: self.node.name.clone(),
@@ -213,36 +288,66 @@ impl<'a> NodeRemoval<'a> {
         plan::build_plan(&self.playbook, self.cluster, state, &scope, &options)
     }
 
-    /// Returns descriptions of the steps that follow the marking: the drain and the removal of the witness, where they apply.
+    /// Returns descriptions of the steps that follow the marking: the drain and the removal of the
+    /// witness, where they apply.
     fn describe_later_steps(&self, snapshot: &ClusterSnapshot) -> Vec<String> {
         let data = self.node.has_role(NodeRole::Chunkserver).then(|| self.describe_drain(snapshot));
         let witness_step = || {
-            "finally the masters stop using this witness, and its witness service and its copy of the masters' secret are deleted"
+            "finally the masters stop using this witness, and its witness service and its copy of \
+             the masters' secret are deleted"
                 .to_owned()
         };
-        data.into_iter().chain(self.has_witness_to_remove(&snapshot.state).then(witness_step)).collect()
+        data.into_iter()
+            .chain(self.has_witness_to_remove(&snapshot.state).then(witness_step))
+            .collect()
     }
 
-    /// Describes how much data is moved off the chunkserver or data directory, and what happens afterwards.
+    /// Describes how much data is moved off the chunkserver or data directory, and what happens
+    /// afterwards.
     fn describe_drain(&self, snapshot: &ClusterSnapshot) -> String {
         if self.is_disconnected {
-            return "its chunkserver is not running, and every chunk is replicated elsewhere: it is removed from the master's list"
+            return "its chunkserver is not running, and every chunk is replicated elsewhere: it is \
+                    removed from the master's list"
                 .to_owned();
         }
-        let bytes = self.check_context(snapshot).bytes_to_move().map_or_else(|| "its data".to_owned(), format::format_bytes);
+        let bytes = self
+            .check_context(snapshot)
+            .bytes_to_move()
+            .map_or_else(|| "its data".to_owned(), format::format_bytes);
         match self.request.disk {
             None => {
-                format!("first {bytes} will move to other chunkservers, then the chunkserver is stopped and removed from the master's list")
+                format!(
+                    "first {bytes} will move to other chunkservers, then the chunkserver is \
+                     stopped and removed from the master's list"
+                )
             }
-            Some(_) => format!("first {bytes} will move to other disks or chunkservers, then the chunkserver stops using the disk"),
+            Some(_) => format!(
+                "first {bytes} will move to other disks or chunkservers, then the chunkserver \
+                 stops using the disk"
+            ),
         }
     }
 
-    /// Prints the removal for `--dry-run`: all `plans` as JSON, or the first plan and a description of the later steps as text.
-    fn print_dry_run(&self, operation: &Operation, snapshot: &ClusterSnapshot, preflight: &[CheckResult], plans: &[&ClusterPlan]) {
+    /// Prints the removal for `--dry-run`: all `plans` as JSON, or the first plan and a description
+    /// of the later steps as text.
+    fn print_dry_run(
+        &self,
+        operation: &Operation,
+        snapshot: &ClusterSnapshot,
+        preflight: &[CheckResult],
+        plans: &[&ClusterPlan],
+    ) {
         if operation.context.is_json() {
-            let plans: Vec<_> = plans.iter().map(|p| report::plan::plan_json(p, false, &operation.masker)).collect();
-            let value = json!({ "node": self.node.name, "disk": self.request.disk, "gates": preflight, "plans": plans });
+            let plans: Vec<_> = plans
+                .iter()
+                .map(|p| report::plan::plan_json(p, false, &operation.masker))
+                .collect();
+            let value = json!({
+                "node": self.node.name,
+                "disk": self.request.disk,
+                "gates": preflight,
+                "plans": plans,
+            });
             return report::print_json(&value);
         }
         report::print_data(&operation.render_plan(plans[0], false));
@@ -262,8 +367,9 @@ impl<'a> NodeRemoval<'a> {
         Ok(run::all_succeeded(&self.results))
     }
 
-    /// Runs the remaining stages of the removal, starting from the stage recorded on the node. Returns `true` when it is complete, and
-    /// `false` if the data must be drained first or a host has stopped.
+    /// Runs the remaining stages of the removal, starting from the stage recorded on the node.
+    /// Returns `true` when it is complete, and `false` if the data must be drained first or a host
+    /// has stopped.
     fn apply_removal(
         &mut self,
         operation: &mut Operation,
@@ -272,13 +378,27 @@ impl<'a> NodeRemoval<'a> {
         is_drained: bool,
     ) -> Result<bool> {
         if recorded_stage != Some(DepartureStage::Left) {
-            if !self.apply_stages(operation, &state, self.marking_stages(), DepartureStage::Leaving)? {
+            if !self.apply_stages(
+                operation,
+                &state,
+                self.marking_stages(),
+                DepartureStage::Leaving,
+            )? {
                 return Ok(false);
             }
             if self.is_disconnected {
-                // If the chunkserver has reconnected, the master may have deleted other copies of its chunks.
-                if self.check_context(&take_snapshot_quietly(operation)).chunkserver().is_some_and(|server| server.connected) {
-                    let reason = format!("the chunkserver of {} is connected again: its data must move elsewhere first", self.node.name);
+                // If the chunkserver has reconnected, the master may have deleted other copies of
+                // its chunks.
+                if self
+                    .check_context(&take_snapshot_quietly(operation))
+                    .chunkserver()
+                    .is_some_and(|server| server.connected)
+                {
+                    let reason = format!(
+                        "the chunkserver of {} is connected again: its data must move elsewhere \
+                         first",
+                        self.node.name
+                    );
                     return Err(unfinished_error(operation, &reason));
                 }
             } else if self.node.has_role(NodeRole::Chunkserver) && !is_drained {
@@ -293,31 +413,43 @@ impl<'a> NodeRemoval<'a> {
         Ok(self.remove_witness(operation)? && self.remove_jobs(operation)?)
     }
 
-    /// Returns the nodes whose scheduled jobs must change if the whole node is removed: the node itself, and the masters that monitor it.
+    /// Returns the nodes whose scheduled jobs must change if the whole node is removed: the node
+    /// itself, and the masters that monitor it.
     fn nodes_with_affected_jobs(&self, state: &ClusterState) -> Vec<String> {
-        let is_affected =
-            |name: &&String| step::facts_of(state, name).is_some_and(|facts| scheduler::involves_node(facts, &self.node.name));
+        let is_affected = |name: &&String| {
+            step::facts_of(state, name)
+                .is_some_and(|facts| scheduler::involves_node(facts, &self.node.name))
+        };
         state.keys().filter(|_| self.request.disk.is_none()).filter(is_affected).cloned().collect()
     }
 
-    /// Ends the node's scheduled jobs, and the masters' alerts about it. Returns `false` if a host stopped.
+    /// Ends the node's scheduled jobs, and the masters' alerts about it. Returns `false` if a host
+    /// stopped.
     fn remove_jobs(&mut self, operation: &mut Operation) -> Result<bool> {
         let state = take_snapshot_quietly(operation).state;
         let nodes = self.nodes_with_affected_jobs(&state);
         if !nodes.is_empty() {
-            let job = PlaybookJob::new("provision", self.cluster, PlanScope::for_hosts(nodes, &["jobs"]), RunOptions::default(), state)?;
+            let job = PlaybookJob::new(
+                "provision",
+                self.cluster,
+                PlanScope::for_hosts(nodes, &["jobs"]),
+                RunOptions::default(),
+                state,
+            )?;
             run::merge_results(&mut self.results, operation.converge(job)?);
         }
         Ok(run::all_succeeded(&self.results))
     }
 
-    /// Returns whether the whole node is being removed and still has the witness service, which holds the masters' secret.
+    /// Returns whether the whole node is being removed and still has the witness service, which
+    /// holds the masters' secret.
     fn has_witness_to_remove(&self, state: &ClusterState) -> bool {
-        self.request.disk.is_none() && step::facts_of(state, &self.node.name).is_some_and(witness::is_installed)
+        self.request.disk.is_none()
+            && step::facts_of(state, &self.node.name).is_some_and(witness::is_installed)
     }
 
-    /// Plans the job that removes the node from the masters' witnesses and then deletes its witness service. Returns `None` if there is no
-    /// witness to remove.
+    /// Plans the job that removes the node from the masters' witnesses and then deletes its witness
+    /// service. Returns `None` if there is no witness to remove.
     fn plan_witness_removal(&self, state: &ClusterState) -> Result<Option<PlaybookJob<'a>>> {
         if !self.has_witness_to_remove(state) {
             return Ok(None);
@@ -326,25 +458,47 @@ impl<'a> NodeRemoval<'a> {
         if let Some(Ok(facts)) = state.get_mut(&self.node.name) {
             departure::apply_request_to_facts(
                 facts,
-                &DepartureRequest { node: self.node.name.clone(), disk: None, target_stage: Some(DepartureStage::Left) },
+                &DepartureRequest {
+                    node: self.node.name.clone(),
+                    disk: None,
+                    target_stage: Some(DepartureStage::Left),
+                },
             );
         }
-        let nodes = self.cluster.names_with_role(NodeRole::Master).into_iter().chain([self.node.name.clone()]);
-        PlaybookJob::new("provision", self.cluster, PlanScope::for_hosts(nodes, WITNESS_STAGES), RunOptions::default(), state).map(Some)
+        let nodes = self
+            .cluster
+            .names_with_role(NodeRole::Master)
+            .into_iter()
+            .chain([self.node.name.clone()]);
+        PlaybookJob::new(
+            "provision",
+            self.cluster,
+            PlanScope::for_hosts(nodes, WITNESS_STAGES),
+            RunOptions::default(),
+            state,
+        )
+        .map(Some)
     }
 
-    /// Removes the node from the masters' witnesses and deletes its witness service, if it has one. Returns `false` if a host stopped, and
-    /// an error if the service is still installed afterwards.
+    /// Removes the node from the masters' witnesses and deletes its witness service, if it has one.
+    /// Returns `false` if a host stopped, and an error if the service is still installed
+    /// afterwards.
     fn remove_witness(&mut self, operation: &mut Operation) -> Result<bool> {
-        let Some(job) = self.plan_witness_removal(&take_snapshot_quietly(operation).state)? else { return Ok(true) };
+        let Some(job) = self.plan_witness_removal(&take_snapshot_quietly(operation).state)? else {
+            return Ok(true);
+        };
         report::print_message(operation.render_plan(&job.plan, false).trim_end());
         run::merge_results(&mut self.results, operation.converge(job)?);
-        if run::all_succeeded(&self.results) && self.has_witness_to_remove(&take_snapshot_quietly(operation).state) {
+        if run::all_succeeded(&self.results)
+            && self.has_witness_to_remove(&take_snapshot_quietly(operation).state)
+        {
             let reason = format!(
-                "{} was removed, but keeps its witness service and the masters' secret, because the masters may still need its vote",
+                "{} was removed, but keeps its witness service and the masters' secret, because \
+                 the masters may still need its vote",
                 self.node.name
             );
-            return Err(unfinished_error(operation, &reason).hint("`mfsctl ha status` shows whether both masters are up to date"));
+            return Err(unfinished_error(operation, &reason)
+                .hint("`mfsctl ha status` shows whether both masters are up to date"));
         }
         Ok(run::all_succeeded(&self.results))
     }
@@ -353,10 +507,22 @@ impl<'a> NodeRemoval<'a> {
     fn print_result(&self, operation: &Operation, result: &str) -> Result<()> {
         let name = &self.node.name;
         let inventory_hint = match self.request.disk {
-            Some(path) => format!("delete {path} from the disks of {name} in the inventory: until then `mfsctl provision` refuses {name}"),
-            None => format!("delete {name} from the inventory, then run `mfsctl provision` to remove its name from the other nodes"),
+            Some(path) => format!(
+                "delete {path} from the disks of {name} in the inventory: until then `mfsctl \
+                 provision` refuses {name}"
+            ),
+            None => format!(
+                "delete {name} from the inventory, then run `mfsctl provision` to remove its name \
+                 from the other nodes"
+            ),
         };
-        print_scale_result(operation, self.request, result, &format!("{} has left the cluster", self.display_name()), Some(&inventory_hint))
+        print_scale_result(
+            operation,
+            self.request,
+            result,
+            &format!("{} has left the cluster", self.display_name()),
+            Some(&inventory_hint),
+        )
     }
 }
 
@@ -382,7 +548,8 @@ mod tests {
             change: ChangeOptions::default(),
             started_at: Instant::now(),
         };
-        NodeRemoval::new(Box::leak(Box::new(reference_cluster())), Box::leak(Box::new(request))).unwrap()
+        NodeRemoval::new(Box::leak(Box::new(reference_cluster())), Box::leak(Box::new(request)))
+            .unwrap()
     }
 
     /// The first phase ends after the disks are marked, which releases the operator lock.
@@ -390,22 +557,27 @@ mod tests {
     fn locked_phase_ends_before_the_drain() {
         let fake = FakeConnector::new();
         let mut removal = removal_of("node3");
-        let is_complete = removal.apply_removal(&mut fake_operation(&fake), StepFixture::new().state, None, false).unwrap();
+        let is_complete = removal
+            .apply_removal(&mut fake_operation(&fake), StepFixture::new().state, None, false)
+            .unwrap();
         assert!(!is_complete && run::all_succeeded(&removal.results), "{:?}", removal.results);
         let stops = |command: &String| command.contains("systemctl disable");
         assert!(!fake.host("node3").commands().iter().any(stops), "its chunks are still needed");
     }
 
-    /// The removal may be abandoned at the unmount. With a marker, the next `provision` would unmount anyway and drain the disks of a
-    /// chunkserver.
+    /// The removal may be abandoned at the unmount. With a marker, the next `provision` would
+    /// unmount anyway and drain the disks of a chunkserver.
     #[test]
     fn removal_marker_is_written_after_unmounting() {
         let mut world = StepFixture::new();
         world.set_file("node6", FSTAB, "UUID=1f4c / ext4 errors=remount-ro 0 1\n", 0o644);
         world.add_mount("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         let removal = removal_of("node6");
-        let plan = removal.plan_stages(&world.state, removal.marking_stages(), DepartureStage::Leaving).unwrap();
-        let titles: Vec<&str> = plan.hosts[0].actions().map(|action| action.title.as_str()).collect();
+        let plan = removal
+            .plan_stages(&world.state, removal.marking_stages(), DepartureStage::Leaving)
+            .unwrap();
+        let titles: Vec<&str> =
+            plan.hosts[0].actions().map(|action| action.title.as_str()).collect();
         assert_in_order(&titles, &["unmount /mnt/mfs", LEAVING_FILE]);
     }
 
@@ -415,13 +587,18 @@ mod tests {
         let mut world = StepFixture::new();
         let operation = fake_operation(&FakeConnector::new());
         let removal = removal_of("node3");
-        world.options.departure =
-            Some(DepartureRequest { node: "node3".to_owned(), disk: None, target_stage: Some(DepartureStage::Leaving) });
+        world.options.departure = Some(DepartureRequest {
+            node: "node3".to_owned(),
+            disk: None,
+            target_stage: Some(DepartureStage::Leaving),
+        });
         for name in ["leaving-noted", "chunkserver-config"] {
             world.plan_and_apply("node3", step_planner(name));
         }
         let may_end = |world: &StepFixture| {
-            let mark_plan = removal.plan_stages(&world.state, removal.marking_stages(), DepartureStage::Leaving).unwrap();
+            let mark_plan = removal
+                .plan_stages(&world.state, removal.marking_stages(), DepartureStage::Leaving)
+                .unwrap();
             removal.ensure_no_unconfirmed_writes(&operation, &mark_plan).is_ok()
         };
         assert!(may_end(&world), "it is as the marks have left it");

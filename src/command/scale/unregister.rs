@@ -1,10 +1,13 @@
-//! `mfsctl node remove ADDRESS`: removes a disconnected chunkserver that is not in the inventory, such as an earlier address, from the
-//! master's list. The entry point is [`unregister_chunkserver_at`].
+//! `mfsctl node remove ADDRESS`: removes a disconnected chunkserver that is not in the inventory,
+//! such as an earlier address, from the master's list. The entry point is
+//! [`unregister_chunkserver_at`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use moosefs::protocol::{ChunkMatrix, ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo};
+use moosefs::protocol::{
+    ChunkMatrix, ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo,
+};
 
 use super::{ScaleRequest, print_scale_result};
 use crate::context::CommandContext;
@@ -12,70 +15,130 @@ use crate::error::{Error, Result};
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::report;
 use crate::workflow::master;
-use crate::workflow::observe::{ClusterSnapshot, require_master_report, start_operation_with_snapshot, take_snapshot_quietly};
+use crate::workflow::observe::{
+    ClusterSnapshot, require_master_report, start_operation_with_snapshot, take_snapshot_quietly,
+};
 use crate::workflow::outcome::unfinished_error;
 
-/// Returns the IP address that the request gives instead of a node name, if no chunkserver of the inventory has it. Returns `None` for a
-/// request about a data directory.
+/// Returns the IP address that the request gives instead of a node name, if no chunkserver of the
+/// inventory has it. Returns `None` for a request about a data directory.
 pub fn unknown_chunkserver_address(cluster: &Cluster, request: &ScaleRequest) -> Option<Ipv4Addr> {
     let address = request.node.parse().ok()?;
-    (request.disk.is_none() && !cluster.nodes_with_role(NodeRole::Chunkserver).any(|n| n.address == address)).then_some(address)
+    (request.disk.is_none()
+        && !cluster.nodes_with_role(NodeRole::Chunkserver).any(|n| n.address == address))
+    .then_some(address)
 }
 
-/// Removes the chunkserver entries at `address` from the master's list, after confirmation. Refuses if one of them is connected, or if
-/// chunks are missing or still being counted.
-pub fn unregister_chunkserver_at(context: &CommandContext, cluster: &Cluster, address: Ipv4Addr, request: &ScaleRequest) -> Result<()> {
-    let (mut operation, snapshot) = start_operation_with_snapshot(context, cluster, request.command_name, request.change.dry_run)?;
+/// Removes the chunkserver entries at `address` from the master's list, after confirmation. Refuses
+/// if one of them is connected, or if chunks are missing or still being counted.
+pub fn unregister_chunkserver_at(
+    context: &CommandContext,
+    cluster: &Cluster,
+    address: Ipv4Addr,
+    request: &ScaleRequest,
+) -> Result<()> {
+    let (mut operation, snapshot) = start_operation_with_snapshot(
+        context,
+        cluster,
+        request.command_name,
+        request.change.dry_run,
+    )?;
     let master_report = require_master_report(&snapshot.report)?;
     let entries = chunkservers_at(&snapshot, address);
     if entries.is_empty() {
-        return print_scale_result(&operation, request, "nothing to do", &format!("the master lists no chunkserver at {address}"), None);
+        return print_scale_result(
+            &operation,
+            request,
+            "nothing to do",
+            &format!("the master lists no chunkserver at {address}"),
+            None,
+        );
     }
     if entries.iter().any(|s| s.connected) {
-        return Err(Error::refused(format!("the chunkserver at {address} is connected and has data"))
-            .hint("add it to the inventory; then `mfsctl node remove NODE` moves its data elsewhere first"));
+        return Err(Error::refused(format!(
+            "the chunkserver at {address} is connected and has data"
+        ))
+        .hint(
+            "add it to the inventory; then `mfsctl node remove NODE` moves its data elsewhere \
+             first",
+        ));
     }
     if let Some((reason, hint)) = find_unregister_obstacle(&master_report.chunks) {
         return Err(Error::refused(reason).hint(hint));
     }
     if request.change.dry_run {
-        report::print_planned_steps(&format!("{address} is offline, and no chunk is missing: it would be removed from the master's list"));
+        report::print_planned_steps(&format!(
+            "{address} is offline, and no chunk is missing: it would be removed from the master's \
+             list"
+        ));
         return Ok(());
     }
-    operation.confirm(request.change.yes, &format!("{address} is offline and not in the inventory: remove it from the master's list"))?;
+    operation.confirm(
+        request.change.yes,
+        &format!("{address} is offline and not in the inventory: remove it from the master's list"),
+    )?;
     operation.journal_start()?;
     let remove = ChunkserverCommand::Remove;
     let reason = entries.iter().find_map(|s| {
-        match master::send_chunkserver_command(cluster, &mut operation.fleet, remove, s.registered_address, s.port) {
+        match master::send_chunkserver_command(
+            cluster,
+            &mut operation.fleet,
+            remove,
+            s.registered_address,
+            s.port,
+        ) {
             Ok(ChunkserverCommandStatus::Done | ChunkserverCommandStatus::NotFound) => None,
             Ok(other) => Some(other.description().to_owned()),
             Err(reason) => Some(reason),
         }
     });
     let failure = reason.or_else(|| {
-        (!chunkservers_at(&take_snapshot_quietly(&mut operation), address).is_empty()).then(|| "it is still listed".to_owned())
+        (!chunkservers_at(&take_snapshot_quietly(&mut operation), address).is_empty())
+            .then(|| "it is still listed".to_owned())
     });
     operation.journal_end(&BTreeMap::new());
     match failure {
         Some(reason) => Err(unfinished_error(&operation, &format!("{address}: {reason}"))),
-        None => print_scale_result(&operation, request, "done", &format!("{address} was removed from the master's list"), None),
+        None => print_scale_result(
+            &operation,
+            request,
+            "done",
+            &format!("{address} was removed from the master's list"),
+            None,
+        ),
     }
 }
 
-/// Returns the reason and a hint if a disconnected chunkserver may still hold needed copies: chunks are missing, or the master is still
-/// counting. The master notices only gradually which copies disappeared with a server.
+/// Returns the reason and a hint if a disconnected chunkserver may still hold needed copies: chunks
+/// are missing, or the master is still counting. The master notices only gradually which copies
+/// disappeared with a server.
 fn find_unregister_obstacle(chunks: &ChunkMatrix) -> Option<(String, &'static str)> {
     if chunks.all.missing > 0 {
-        let reason = format!("{} chunks are missing: their replicas may be on this chunkserver", chunks.all.missing);
-        return Some((reason, "bring it back online, or see which files are lost: `mfsctl file check /`"));
+        let reason = format!(
+            "{} chunks are missing: their replicas may be on this chunkserver",
+            chunks.all.missing
+        );
+        return Some((
+            reason,
+            "bring it back online, or see which files are lost: `mfsctl file check /`",
+        ));
     }
     let is_counting = !chunks.progress.is_settled();
-    is_counting.then(|| ("the master is still counting which chunks lack replicas".to_owned(), "run this again in a minute"))
+    is_counting.then(|| {
+        (
+            "the master is still counting which chunks lack replicas".to_owned(),
+            "run this again in a minute",
+        )
+    })
 }
 
 /// Returns the entries of the master's chunkserver list that have `address`.
 fn chunkservers_at(snapshot: &ClusterSnapshot, address: Ipv4Addr) -> Vec<ChunkserverInfo> {
-    let all = snapshot.report.master_report().map(|master_report| master_report.chunkservers.clone()).unwrap_or_default();
+    let all = snapshot
+        .report
+        .master_report()
+        .map(|master_report| master_report.chunkservers.clone())
+        .unwrap_or_default();
     all.into_iter().filter(|s| s.address == address).collect()
 }
 

@@ -1,4 +1,5 @@
-//! `mfsctl start`: starts services in the safe order and waits until they are up. The entry point is [`run_start`].
+//! `mfsctl start`: starts services in the safe order and waits until they are up. The entry point
+//! is [`run_start`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -34,67 +35,117 @@ pub fn start_stages(role: NodeRole) -> &'static [&'static str] {
     }
 }
 
-/// Runs `mfsctl start`: starts the selected services after confirmation, and waits until they are up. Nodes that were removed from the
-/// cluster stay stopped.
+/// Runs `mfsctl start`: starts the selected services after confirmation, and waits until they are
+/// up. Nodes that were removed from the cluster stay stopped.
 pub fn run_start(context: &CommandContext, args: &StartArgs) -> Result<()> {
     parse_accepted_checks(&args.accept, &[SAME_VERSIONS])?;
     let cluster = context.load_cluster()?;
     let selection = ServiceSelection::parse(&cluster, &args.what)?;
-    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "start", args.change.dry_run)?;
-    let mut excluded_nodes =
-        common::find_skipped_nodes(ServiceCommand::Start, &selection, &cluster, &snapshot.state, args.skip_unreachable)?;
+    let (mut operation, snapshot) =
+        start_operation_with_snapshot(context, &cluster, "start", args.change.dry_run)?;
+    let mut excluded_nodes = common::find_skipped_nodes(
+        ServiceCommand::Start,
+        &selection,
+        &cluster,
+        &snapshot.state,
+        args.skip_unreachable,
+    )?;
     excluded_nodes.extend(find_removed_nodes(&cluster, &selection, &snapshot.state)?);
-    let options = RunOptions { allow_new_release: !args.accept.is_empty(), ..RunOptions::default() };
-    let job = PlaybookJob::new("start", &cluster, selection.scope(start_stages, &excluded_nodes), options, snapshot.state)?;
+    let options =
+        RunOptions { allow_new_release: !args.accept.is_empty(), ..RunOptions::default() };
+    let job = PlaybookJob::new(
+        "start",
+        &cluster,
+        selection.scope(start_stages, &excluded_nodes),
+        options,
+        snapshot.state,
+    )?;
     if args.change.dry_run {
         return change::report_dry_run(&operation, &job.plan, false);
     }
     let question = format!("start {}: {} actions", selection.name, job.plan.len());
-    let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
-    let checks = if all_succeeded(&results) { wait_until_started(&mut operation, &selection)? } else { Vec::new() };
-    let result = finish_service_command(&mut operation, ("start", &selection.name), &results, &checks, None);
+    let results =
+        change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
+    let checks = if all_succeeded(&results) {
+        wait_until_started(&mut operation, &selection)?
+    } else {
+        Vec::new()
+    };
+    let result =
+        finish_service_command(&mut operation, ("start", &selection.name), &results, &checks, None);
     result.map_err(|error| {
-        if selection.is_whole_cluster && is_blocked_by_chunkservers(&results) { error.hint(MOUNT_WITHOUT_CHUNKSERVERS_HINT) } else { error }
+        if selection.is_whole_cluster && is_blocked_by_chunkservers(&results) {
+            error.hint(MOUNT_WITHOUT_CHUNKSERVERS_HINT)
+        } else {
+            error
+        }
     })
 }
 
-/// Returns the nodes that were removed from the cluster but are still in the inventory; their daemons must stay stopped. Refuses if only
-/// such nodes are selected.
-fn find_removed_nodes(cluster: &Cluster, selection: &ServiceSelection, state: &ClusterState) -> Result<BTreeSet<String>> {
-    let removed_nodes: BTreeSet<String> =
-        cluster.nodes.iter().filter(|node| departure::has_left(state, node)).map(|node| node.name.clone()).collect();
+/// Returns the nodes that were removed from the cluster but are still in the inventory; their
+/// daemons must stay stopped. Refuses if only such nodes are selected.
+fn find_removed_nodes(
+    cluster: &Cluster,
+    selection: &ServiceSelection,
+    state: &ClusterState,
+) -> Result<BTreeSet<String>> {
+    let removed_nodes: BTreeSet<String> = cluster
+        .nodes
+        .iter()
+        .filter(|node| departure::has_left(state, node))
+        .map(|node| node.name.clone())
+        .collect();
     match selection.nodes.first() {
         Some(name) if selection.nodes.is_subset(&removed_nodes) => {
-            Err(Error::refused(format!("{name} was removed from the cluster")).hint(format!("`mfsctl node add {name}` adds it again")))
+            Err(Error::refused(format!("{name} was removed from the cluster"))
+                .hint(format!("`mfsctl node add {name}` adds it again")))
         }
         _ => Ok(removed_nodes),
     }
 }
 
 /// Hint on how to mount the clients when a chunkserver does not come back soon.
-const MOUNT_WITHOUT_CHUNKSERVERS_HINT: &str = "clients wait for every chunkserver and chunk; to mount them now: `mfsctl start \
-    metaloggers clients` (files whose chunks are missing cannot be read)";
+const MOUNT_WITHOUT_CHUNKSERVERS_HINT: &str = "clients wait for every chunkserver and chunk; to \
+                                               mount them now: `mfsctl start metaloggers clients` \
+                                               (files whose chunks are missing cannot be read)";
 
-/// Returns whether the start failed at the chunkserver stages, which means that the master serves and the later stages wait for
-/// chunkservers or chunks.
+/// Returns whether the start failed at the chunkserver stages, which means that the master serves
+/// and the later stages wait for chunkservers or chunks.
 fn is_blocked_by_chunkservers(results: &HostResults) -> bool {
-    let is_chunkserver_stage = |stopped: &HostStop| ["chunkservers", "connected"].contains(&stopped.stage.as_str());
-    let is_own_failure = |stopped: &HostStop| matches!(stopped.kind, StopKind::Failed | StopKind::Unclear | StopKind::Refused);
-    results.values().filter_map(|r| r.stopped.as_ref()).any(|stopped| is_chunkserver_stage(stopped) && is_own_failure(stopped))
+    let is_chunkserver_stage =
+        |stopped: &HostStop| ["chunkservers", "connected"].contains(&stopped.stage.as_str());
+    let is_own_failure = |stopped: &HostStop| {
+        matches!(stopped.kind, StopKind::Failed | StopKind::Unclear | StopKind::Refused)
+    };
+    results
+        .values()
+        .filter_map(|r| r.stopped.as_ref())
+        .any(|stopped| is_chunkserver_stage(stopped) && is_own_failure(stopped))
 }
 
-/// Observes the cluster until the selected services are up, for at most [`SERVICES_UP_TIMEOUT`]. Returns the last check results, which
-/// include failures after a timeout.
-pub fn wait_until_started(operation: &mut Operation, selection: &ServiceSelection) -> Result<Vec<CheckResult>> {
+/// Observes the cluster until the selected services are up, for at most [`SERVICES_UP_TIMEOUT`].
+/// Returns the last check results, which include failures after a timeout.
+pub fn wait_until_started(
+    operation: &mut Operation,
+    selection: &ServiceSelection,
+) -> Result<Vec<CheckResult>> {
     let cluster = operation.cluster;
     let cluster_checks = playbook::load_embedded_playbook("start")?.verify;
     Ok(observe_until(operation, SERVICES_UP_TIMEOUT, |snapshot| {
         let mut checks = if selection.is_whole_cluster {
-            SwitchoverDirection::from_active(cluster, &snapshot.state).run_verification_checks(&cluster_checks, snapshot, snapshot)
+            SwitchoverDirection::from_active(cluster, &snapshot.state).run_verification_checks(
+                &cluster_checks,
+                snapshot,
+                snapshot,
+            )
         } else {
             Vec::new()
         };
-        checks.extend(post_start::check_services_started(&snapshot.report, &selection.nodes, &selection.roles));
+        checks.extend(post_start::check_services_started(
+            &snapshot.report,
+            &selection.nodes,
+            &selection.roles,
+        ));
         (checks.iter().all(|c| c.passed), checks)
     }))
 }
@@ -112,7 +163,11 @@ mod tests {
         world.set_file("node3", LEAVING_FILE, "left node\n", 0o644);
         let left_out = |words: &str| {
             let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
-            find_removed_nodes(&world.cluster, &ServiceSelection::parse(&world.cluster, &words).unwrap(), &world.state)
+            find_removed_nodes(
+                &world.cluster,
+                &ServiceSelection::parse(&world.cluster, &words).unwrap(),
+                &world.state,
+            )
         };
         for words in ["", "chunkservers", "node3 node4"] {
             assert_eq!(left_out(words).unwrap(), BTreeSet::from(["node3".to_owned()]), "{words}");
@@ -123,8 +178,15 @@ mod tests {
     #[test]
     fn mount_hint_applies_to_chunkserver_failures_only() {
         let stops = |stage: &str, kind| {
-            let stopped = HostStop { stage: stage.to_owned(), action: None, reason: String::new(), kind };
-            is_blocked_by_chunkservers(&[("node3".to_owned(), HostResult { stopped: Some(stopped), ..HostResult::default() })].into())
+            let stopped =
+                HostStop { stage: stage.to_owned(), action: None, reason: String::new(), kind };
+            is_blocked_by_chunkservers(
+                &[(
+                    "node3".to_owned(),
+                    HostResult { stopped: Some(stopped), ..HostResult::default() },
+                )]
+                .into(),
+            )
         };
         assert!(stops("chunkservers", StopKind::Failed) && stops("connected", StopKind::Failed));
         assert!(!stops("serving", StopKind::Failed) && !stops("chunkservers", StopKind::Blocked));

@@ -1,4 +1,5 @@
-//! Finds the latest backup, restore rehearsal, switchover and drill of a cluster. The entry point is [`load_recent_records`].
+//! Finds the latest backup, restore rehearsal, switchover and drill of a cluster. The entry point
+//! is [`load_recent_records`].
 
 use crate::archive;
 use crate::engine::history::{self, RecordedRun, state_dir};
@@ -6,16 +7,19 @@ use crate::fact::journal::{LastDrill, LastSwitchover, RunEnd};
 use crate::health::{ClusterReport, OperationRecords};
 use crate::inventory::model::NodeRole;
 
-/// How much of the end of the local history is searched for the last switchover and drill. It covers most of a year of hourly jobs.
+/// How much of the end of the local history is searched for the last switchover and drill. It
+/// covers most of a year of hourly jobs.
 const MAX_HISTORY_SCAN_BYTES: u64 = 16 << 20;
 
-/// Returns the latest backup and rehearsal recorded on this machine, and the latest switchover and drill from the local history and the
-/// masters' journals. The results of scheduled jobs come from the nodes.
+/// Returns the latest backup and rehearsal recorded on this machine, and the latest switchover and
+/// drill from the local history and the masters' journals. The results of scheduled jobs come from
+/// the nodes.
 ///
-/// Unreadable records count as unknown. The result lists the places that were searched, so that the reader can judge what a missing record
-/// means.
+/// Unreadable records count as unknown. The result lists the places that were searched, so that the
+/// reader can judge what a missing record means.
 pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
-    let mut records = OperationRecords { jobs: report.job_statuses(), ..OperationRecords::default() };
+    let mut records =
+        OperationRecords { jobs: report.job_statuses(), ..OperationRecords::default() };
     let mut switchovers: Vec<LastSwitchover> = Vec::new();
     let mut drills: Vec<LastDrill> = Vec::new();
     match state_dir() {
@@ -30,10 +34,14 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         run_ends_newest_first(runs, &report.cluster).any(|end| end.timings.is_some())
             && run_ends_newest_first(runs, &report.cluster).any(|end| end.drill.is_some())
     };
-    match history::history_path().map(|journal| history::read_recent_runs(&journal, MAX_HISTORY_SCAN_BYTES, has_both)) {
+    match history::history_path()
+        .map(|journal| history::read_recent_runs(&journal, MAX_HISTORY_SCAN_BYTES, has_both))
+    {
         Ok(Ok(runs)) => {
-            switchovers.extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::switchover));
-            drills.extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::last_drill));
+            switchovers
+                .extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::switchover));
+            drills
+                .extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::last_drill));
             records.switchover_sources.push("this machine".to_owned());
         }
         Ok(Err(error)) => records.switchover_sources.push(format!("this machine ({error})")),
@@ -45,14 +53,21 @@ pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
         switchovers.extend(node.switchover.clone());
         drills.extend(node.drill.clone());
     }
-    records.switchover = switchovers.into_iter().max_by_key(|s| s.time.parse::<jiff::Timestamp>().ok());
+    records.switchover =
+        switchovers.into_iter().max_by_key(|s| s.time.parse::<jiff::Timestamp>().ok());
     records.drill = drills.into_iter().max_by_key(|d| d.time.parse::<jiff::Timestamp>().ok());
     records
 }
 
 /// Returns the end records of the runs of one cluster, newest first.
-fn run_ends_newest_first<'a>(runs: &'a [RecordedRun], cluster_name: &'a str) -> impl Iterator<Item = &'a RunEnd> {
-    runs.iter().rev().filter(move |run| run.begin.cluster == cluster_name).filter_map(|run| run.end.as_ref())
+fn run_ends_newest_first<'a>(
+    runs: &'a [RecordedRun],
+    cluster_name: &'a str,
+) -> impl Iterator<Item = &'a RunEnd> {
+    runs.iter()
+        .rev()
+        .filter(move |run| run.begin.cluster == cluster_name)
+        .filter_map(|run| run.end.as_ref())
 }
 
 #[cfg(test)]
@@ -79,20 +94,38 @@ mod tests {
     #[test]
     fn only_a_switchover_of_this_cluster_counts() {
         let text = |s: &str| s.to_owned();
-        let begin =
-            RunBegin { run: text("r"), time: text("t"), operator: text("a@b"), cluster: text("c"), command: text("x"), version: text("0") };
+        let begin = RunBegin {
+            run: text("r"),
+            time: text("t"),
+            operator: text("a@b"),
+            cluster: text("c"),
+            command: text("x"),
+            version: text("0"),
+        };
         let changed = RunEnd { timings: None, ..switchover_end_record("t", "node2") };
-        let runs = [Some(switchover_end_record("t", "node2")), Some(changed), None].map(|end| RecordedRun { begin: begin.clone(), end });
-        assert_eq!(run_ends_newest_first(&runs, "c").find_map(RunEnd::switchover).map(|s| s.to), Some(text("node2")));
-        assert_eq!((run_ends_newest_first(&runs, "c").count(), run_ends_newest_first(&runs, "other").count()), (2, 0));
+        let runs = [Some(switchover_end_record("t", "node2")), Some(changed), None]
+            .map(|end| RecordedRun { begin: begin.clone(), end });
+        assert_eq!(
+            run_ends_newest_first(&runs, "c").find_map(RunEnd::switchover).map(|s| s.to),
+            Some(text("node2"))
+        );
+        assert_eq!(
+            (
+                run_ends_newest_first(&runs, "c").count(),
+                run_ends_newest_first(&runs, "other").count()
+            ),
+            (2, 0)
+        );
     }
 
     #[test]
     fn newest_switchover_in_the_masters_journals_is_reported() {
         let mut report = crate::health::testing::healthy_report();
         report.cluster = "no-such-cluster-here".to_owned();
-        report.node_mut("node1").switchover = switchover_end_record("2026-11-22T12:00:00+02:00", "node2").switchover();
-        report.node_mut("node2").switchover = switchover_end_record("2026-11-22T11:00:00Z", "node1").switchover();
+        report.node_mut("node1").switchover =
+            switchover_end_record("2026-11-22T12:00:00+02:00", "node2").switchover();
+        report.node_mut("node2").switchover =
+            switchover_end_record("2026-11-22T11:00:00Z", "node1").switchover();
         let records = load_recent_records(&report);
         assert_eq!(records.switchover.map(|s| s.to), Some("node1".to_owned()));
         assert_eq!((records.backup, records.rehearsal), (None, None));

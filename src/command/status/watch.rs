@@ -1,6 +1,8 @@
-//! `mfsctl status --watch`: the live dashboard and its event loop. The entry point is [`run_status_watch`].
+//! `mfsctl status --watch`: the live dashboard and its event loop. The entry point is
+//! [`run_status_watch`].
 //!
-//! The nodes are polled on separate threads ([`pollers`]). The main thread only draws and reads keys, and never waits for a node.
+//! The nodes are polled on separate threads ([`pollers`]). The main thread only draws and reads
+//! keys, and never waits for a node.
 
 mod pollers;
 
@@ -19,31 +21,41 @@ use crate::report::{self, watch};
 use crate::workflow::observe::unix_time_now;
 use crate::workflow::screen::{self, ClosablePrompt, REDRAW_INTERVAL};
 
-/// How long to wait for the first responses before switching to full screen. Connections that need a passphrase prompt for it during this
-/// time.
+/// How long to wait for the first responses before switching to full screen. Connections that need
+/// a passphrase prompt for it during this time.
 const INITIAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two reloads of the backup and switchover records.
 const RECORDS_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Runs `mfsctl status --watch`: polls every node at the given interval and shows a full-screen dashboard until the operator quits.
+/// Runs `mfsctl status --watch`: polls every node at the given interval and shows a full-screen
+/// dashboard until the operator quits.
 pub fn run_status_watch(context: &CommandContext, interval_seconds: u16) -> Result<()> {
     screen::require_fullscreen_terminal(context, "--watch", "mfsctl status")?;
     let cluster = Arc::new(context.load_cluster()?);
     let (connector, prompt) = screen::connector_with_closable_prompt(context);
-    let mut model = watch::DashboardModel::new(Arc::clone(&cluster), interval_seconds, unix_time_now());
+    let mut model =
+        watch::DashboardModel::new(Arc::clone(&cluster), interval_seconds, unix_time_now());
     let (sender, messages) = mpsc::channel();
     report::print_message(&format!("asking {} nodes", cluster.nodes.len()));
-    let pollers = PollerPool::start(&cluster, Arc::new(connector), usize::from(context.global.jobs), interval_seconds, &sender);
+    let pollers = PollerPool::start(
+        &cluster,
+        Arc::new(connector),
+        usize::from(context.global.jobs),
+        interval_seconds,
+        &sender,
+    );
     wait_for_first_responses(&mut model, &messages, &prompt);
     screen::run_fullscreen(|terminal, stop| {
-        let result = run_dashboard_loop(&mut model, &messages, &pollers, terminal, context.color, stop);
+        let result =
+            run_dashboard_loop(&mut model, &messages, &pollers, terminal, context.color, stop);
         pollers.shut_down();
         result
     })
 }
 
-/// Feeds the first responses into `model` while the terminal is still in normal mode, for at most [`INITIAL_POLL_TIMEOUT`], and then
-/// disables prompts. A prompt that is already open is waited for.
+/// Feeds the first responses into `model` while the terminal is still in normal mode, for at most
+/// [`INITIAL_POLL_TIMEOUT`], and then disables prompts. A prompt that is already open is waited
+/// for.
 fn wait_for_first_responses(
     model: &mut watch::DashboardModel,
     messages: &mpsc::Receiver<watch::DashboardMessage>,
@@ -62,7 +74,8 @@ fn wait_for_first_responses(
     prompt.try_close();
 }
 
-/// Applies poller messages and key presses to `model` and redraws the dashboard, until the operator quits or `stop` is set.
+/// Applies poller messages and key presses to `model` and redraws the dashboard, until the operator
+/// quits or `stop` is set.
 fn run_dashboard_loop(
     model: &mut watch::DashboardModel,
     messages: &mpsc::Receiver<watch::DashboardMessage>,
@@ -78,7 +91,12 @@ fn run_dashboard_loop(
     watch::update_dashboard(model, watch::DashboardMessage::Resized(size.width, size.height));
     while !stop.load(Ordering::Relaxed) {
         if records_loaded_at.is_none_or(|at| at.elapsed() > RECORDS_REFRESH_INTERVAL) {
-            watch::update_dashboard(model, watch::DashboardMessage::Records(Box::new(records::load_recent_records(&model.displayed))));
+            watch::update_dashboard(
+                model,
+                watch::DashboardMessage::Records(Box::new(records::load_recent_records(
+                    &model.displayed,
+                ))),
+            );
             records_loaded_at = Some(Instant::now());
         }
         for message in messages.try_iter() {

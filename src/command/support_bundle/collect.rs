@@ -1,5 +1,5 @@
-//! Collects the data for a support bundle in two round trips per node over one connection: the survey, and then the configuration and logs.
-//! The entry point is [`collect_support_data`].
+//! Collects the data for a support bundle in two round trips per node over one connection: the
+//! survey, and then the configuration and logs. The entry point is [`collect_support_data`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -41,8 +41,14 @@ pub struct ClusterSupportData {
     pub nodes: BTreeMap<String, NodeSupportData>,
 }
 
-/// Collects support data from all nodes in parallel, including the last `max_log_lines` of each node's log since the Unix time `since`.
-pub fn collect_support_data(cluster: &Cluster, mut fleet: Fleet, since: i64, max_log_lines: usize) -> ClusterSupportData {
+/// Collects support data from all nodes in parallel, including the last `max_log_lines` of each
+/// node's log since the Unix time `since`.
+pub fn collect_support_data(
+    cluster: &Cluster,
+    mut fleet: Fleet,
+    since: i64,
+    max_log_lines: usize,
+) -> ClusterSupportData {
     let nodes = Mutex::new(BTreeMap::new());
     let observe = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
         let (node_data, facts) = collect_from_node(cluster, node, transport, since, max_log_lines);
@@ -53,8 +59,8 @@ pub fn collect_support_data(cluster: &Cluster, mut fleet: Fleet, since: i64, max
     ClusterSupportData { report, nodes: nodes.into_inner().unwrap_or_else(PoisonError::into_inner) }
 }
 
-/// Collects the survey, the configuration and the logs of one node, and records any failure as a missing item. Also returns the parsed
-/// facts for the cluster report.
+/// Collects the survey, the configuration and the logs of one node, and records any failure as a
+/// missing item. Also returns the parsed facts for the cluster report.
 fn collect_from_node(
     cluster: &Cluster,
     node: &Node,
@@ -63,7 +69,8 @@ fn collect_from_node(
     max_log_lines: usize,
 ) -> (NodeSupportData, Result<HostFacts, String>) {
     let mut node_data = NodeSupportData::default();
-    let surveyed = survey::run_probes(node, transport, &survey::node_probes(cluster, node), SURVEY_TIMEOUT);
+    let surveyed =
+        survey::run_probes(node, transport, &survey::node_probes(cluster, node), SURVEY_TIMEOUT);
     let facts = surveyed.and_then(|outputs| {
         let facts = survey::parse_host_facts(cluster, node, &outputs).map_err(|e| e.to_string());
         node_data.survey = outputs;
@@ -74,7 +81,12 @@ fn collect_from_node(
         Err(reason) => node_data.missing.push(("facts".to_owned(), reason.clone())),
     }
     let log_sources = log_sources(cluster, node);
-    let log_query = log::LogQuery { sources: &log_sources, since: Some(since), until: None, lines: max_log_lines };
+    let log_query = log::LogQuery {
+        sources: &log_sources,
+        since: Some(since),
+        until: None,
+        lines: max_log_lines,
+    };
     let log_probe = log::log_probe(&log_query);
     let mut probes = support::support_probes(cluster, node);
     probes.push(log_probe.clone());
@@ -85,7 +97,10 @@ fn collect_from_node(
             match log::parse_host_log(&log_query, &log_output.text) {
                 Ok(log) => {
                     if log.truncated {
-                        node_data.missing.push(("older log lines".to_owned(), format!("only the last {max_log_lines} are included")));
+                        node_data.missing.push((
+                            "older log lines".to_owned(),
+                            format!("only the last {max_log_lines} are included"),
+                        ));
                     }
                     node_data.log = Some(log);
                 }

@@ -1,7 +1,9 @@
-//! `mfsctl tenant add`: adds a tenant to the inventory and provisions it. The entry point is [`run_tenant_add`].
+//! `mfsctl tenant add`: adds a tenant to the inventory and provisions it. The entry point is
+//! [`run_tenant_add`].
 
 use moosefs::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState, StoragePolicy, WRITE_QUOTA_RESERVE,
+    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState,
+    StoragePolicy, WRITE_QUOTA_RESERVE,
 };
 
 use super::draft::{self, format_yaml_scalar};
@@ -19,7 +21,9 @@ use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook::plan::PlanScope;
 use crate::report::{self, format};
 use crate::step::RunOptions;
-use crate::step::moosefs::tenant::{directory_matches_tenant, distrust_stamp, expected_directory_mode};
+use crate::step::moosefs::tenant::{
+    directory_matches_tenant, distrust_stamp, expected_directory_mode,
+};
 use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::files;
 use crate::workflow::mounts::{ensure_no_renamed_tenant_directory, wait_for_mounts};
@@ -66,7 +70,8 @@ pub struct TenantAddArgs {
     /// Mount point on the clients; default /mnt/NAME
     #[arg(long, value_name = "PATH")]
     pub mount: Option<String>,
-    /// Who may mount it: an address, a network, from-to, or *; default: its only client, otherwise *
+    /// Who may mount it: an address, a network, from-to, or *; default: its only client,
+    /// otherwise *
     #[arg(long, value_name = "NETWORK")]
     pub network: Option<String>,
     /// Owner of the directory, user:group or uid:gid
@@ -93,7 +98,8 @@ pub struct TenantAddArgs {
     /// No password: everybody in its network may mount it
     #[arg(long)]
     pub no_password: bool,
-    /// A preflight check that may fail: storage-classes, if no chunkserver has the labels of the class (may be repeated)
+    /// A preflight check that may fail: storage-classes, if no chunkserver has the labels of the
+    /// class (may be repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
@@ -101,7 +107,8 @@ pub struct TenantAddArgs {
 }
 
 impl TenantAddArgs {
-    /// Returns the YAML lines of the tenant's inventory entry, without the password. The first line holds the name.
+    /// Returns the YAML lines of the tenant's inventory entry, without the password. The first line
+    /// holds the name.
     fn inventory_lines(&self, cluster: &Cluster) -> Vec<String> {
         let sole_client_address = match self.client.as_slice() {
             [client] => cluster.node(client).map(|n| n.address.to_string()),
@@ -120,7 +127,9 @@ impl TenantAddArgs {
             ("options", &self.options),
             ("mount", &self.mount),
         ];
-        lines.extend(text.iter().filter_map(|(key, value)| value.as_ref().map(|v| format!("{key}: {}", format_yaml_scalar(v)))));
+        lines.extend(text.iter().filter_map(|(key, value)| {
+            value.as_ref().map(|v| format!("{key}: {}", format_yaml_scalar(v)))
+        }));
         lines.extend(self.goal.map(|g| format!("goal: {g}")));
         if !self.client.is_empty() {
             let names: Vec<String> = self.client.iter().map(|c| format_yaml_scalar(c)).collect();
@@ -130,50 +139,69 @@ impl TenantAddArgs {
     }
 }
 
-/// Runs `mfsctl tenant add`: after confirmation, writes a new tenant to the inventory and provisions its export, directory and mounts. For
-/// an existing tenant, it creates only what is missing.
+/// Runs `mfsctl tenant add`: after confirmation, writes a new tenant to the inventory and
+/// provisions its export, directory and mounts. For an existing tenant, it creates only what is
+/// missing.
 pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<()> {
     let accepted = change::parse_accepted_checks(&args.accept, &[STORAGE_CLASSES_CHECK])?;
     let old = context.load_cluster()?;
     let fields = args.inventory_lines(&old);
     let has_flags = fields.len() > 1 || args.no_password;
     let mut draft = match old.tenant(&args.name) {
-        // Identical flags mean that an interrupted run is being repeated. That run may have recorded the non-default permissions of an
-        // existing directory.
+        // Identical flags mean that an interrupted run is being repeated. That run may have
+        // recorded the non-default permissions of an existing directory.
         Some(tenant) if has_flags => {
             let mode = args.mode.is_none().then(|| draft::format_mode_line(tenant.mode));
             let fields: Vec<String> = fields.into_iter().chain(mode).collect();
             if !draft::has_identical_tenant(context, &old, &args.name, &fields, args.no_password)? {
                 return Err(Error::input(format!("{} is in the inventory already", args.name))
                     .nothing_changed()
-                    .hint("edit the tenant in the inventory, then run the command with the name only"));
+                    .hint(
+                        "edit the tenant in the inventory, then run the command with the name only",
+                    ));
             }
             None
         }
         Some(_) => None,
-        None => Some(draft::draft_with_tenant(context, &old, &args.name, &fields, args.no_password)?),
+        None => {
+            Some(draft::draft_with_tenant(context, &old, &args.name, &fields, args.no_password)?)
+        }
     };
     let initial_cluster = draft.as_ref().map_or(&old, |d| &d.cluster).clone();
-    let tenant = initial_cluster.tenant(&args.name).ok_or_else(|| Error::input(format!("the inventory has no tenant {}", args.name)))?;
-    let (mut operation, mut snapshot) =
-        observe::start_operation_with_snapshot(context, &initial_cluster, "tenant add", args.change.dry_run)?;
+    let tenant = initial_cluster
+        .tenant(&args.name)
+        .ok_or_else(|| Error::input(format!("the inventory has no tenant {}", args.name)))?;
+    let (mut operation, mut snapshot) = observe::start_operation_with_snapshot(
+        context,
+        &initial_cluster,
+        "tenant add",
+        args.change.dry_run,
+    )?;
     observe::require_master_report(&snapshot.report)?;
     let rows = clients::compare_client_mounts(&initial_cluster, &snapshot.report, &snapshot.state);
     ensure_password_cuts_off_no_client(&initial_cluster, tenant, &snapshot, &rows)?;
-    // Keep the permissions of an existing directory: programs that use it as non-root users would get errors at once if they changed.
+    // Keep the permissions of an existing directory: programs that use it as non-root users would
+    // get errors at once if they changed.
     if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none())
-        && let Ok(found) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| query_directory_mode(files, tenant))
+        && let Ok(found) =
+            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+                query_directory_mode(files, tenant)
+            })
     {
         draft.set_mode(&args.name, found.unwrap_or(tenant.mode))?;
     }
     let cluster = draft.as_ref().map_or(&old, |d| &d.cluster);
     let tenant = cluster.tenant(&args.name).unwrap_or(tenant);
-    let is_directory_observed = snapshot.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
+    let is_directory_observed =
+        snapshot.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
     let mode = expected_directory_mode(cluster, &snapshot.state, tenant);
-    // A failed query is ignored: without access to the master, the directory could not be created either.
+    // A failed query is ignored: without access to the master, the directory could not be created
+    // either.
     if !is_directory_observed
         && let Ok(false) =
-            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| directory_matches_inventory(files, tenant, mode))
+            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+                directory_matches_inventory(files, tenant, mode)
+            })
     {
         distrust_stamp(&mut snapshot.state, tenant);
     }
@@ -189,12 +217,20 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     change::ensure_no_downgrade(&operation, &job.state, &[plan])?;
     ensure_no_copy_loss(&mut operation, &job.state, &[plan], &accepted)?;
     ensure_changed_vip_is_free(&mut operation, &job.state, &[plan])?;
-    change::secret_replacement_warning(cluster, plan).iter().for_each(|note| operation.monitor.print_note(note));
+    change::secret_replacement_warning(cluster, plan)
+        .iter()
+        .for_each(|note| operation.monitor.print_note(note));
     if let Some(draft) = &draft {
-        report::print_message(&format!("add to the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));
+        report::print_message(&format!(
+            "add to the inventory, under tenants:\n  - {}\n",
+            draft.lines.join("\n    ")
+        ));
     }
     if tenant.quota.is_some()
-        && let Ok(found) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| query_directory_quota(files, tenant))
+        && let Ok(found) =
+            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+                query_directory_quota(files, tenant)
+            })
         && let Some(warning) = quota_exhausted_warning(tenant, &found)
     {
         report::print_message(&warning);
@@ -205,24 +241,42 @@ pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<
     change::ensure_no_refusal(&operation, plan)?;
     let has_changes = draft.is_some() || !plan.is_empty();
     if has_changes {
-        change::confirm_plan(&mut operation, plan, false, args.change.yes, &change::format_plan_size(plan))?;
+        change::confirm_plan(
+            &mut operation,
+            plan,
+            false,
+            args.change.yes,
+            &change::format_plan_size(plan),
+        )?;
     }
     if let Some(draft) = &draft {
         draft.write_files()?;
     }
     let results = operation.converge(job)?;
     let unhealthy_mounts = |rows: &[clients::ClientMountStatus]| -> Vec<String> {
-        let tenant_mounts = rows.iter().filter(|r| r.expected && tenants::is_tenant_mount(tenant, r));
-        tenant_mounts.filter(|r| r.state.is_unhealthy()).map(|r| format!("{}: {}", r.host_label(), r.failure_reason())).collect()
+        let tenant_mounts =
+            rows.iter().filter(|r| r.expected && tenants::is_tenant_mount(tenant, r));
+        tenant_mounts
+            .filter(|r| r.state.is_unhealthy())
+            .map(|r| format!("{}: {}", r.host_label(), r.failure_reason()))
+            .collect()
     };
     let succeeded = run::all_succeeded(&results);
-    let rows = if has_changes && succeeded { wait_for_mounts(&mut operation, |rows| unhealthy_mounts(rows).is_empty()) } else { rows };
+    let rows = if has_changes && succeeded {
+        wait_for_mounts(&mut operation, |rows| unhealthy_mounts(rows).is_empty())
+    } else {
+        rows
+    };
     outcome::finish_convergence(&mut operation, &results, "up to date")?;
     match unhealthy_mounts(&rows).as_slice() {
         [] => Ok(()),
         unhealthy_mounts => Err(Error::new(
             ErrorKind::Incomplete,
-            format!("{}: some mounts still have problems:\n{}", tenant.name, unhealthy_mounts.join("\n")),
+            format!(
+                "{}: some mounts still have problems:\n{}",
+                tenant.name,
+                unhealthy_mounts.join("\n")
+            ),
         )
         .hint("`mfsctl client list` shows them; then run this command again, with the name only")),
     }
@@ -242,19 +296,29 @@ fn query_directory_quota(files: &mut FileSystemSession, tenant: &Tenant) -> Resu
     Ok(files.query_quota(directory.inode)?)
 }
 
-/// Returns a warning if the tenant's directory already uses all that its new quota allows, because writes there would fail from then on.
+/// Returns a warning if the tenant's directory already uses all that its new quota allows, because
+/// writes there would fail from then on.
 fn quota_exhausted_warning(tenant: &Tenant, current: &QuotaState) -> Option<String> {
-    let limit =
-        tenant.quota.filter(|limit| current.size.hard != Some(*limit) && current.size.used.saturating_add(WRITE_QUOTA_RESERVE) > *limit)?;
+    let limit = tenant.quota.filter(|limit| {
+        current.size.hard != Some(*limit)
+            && current.size.used.saturating_add(WRITE_QUOTA_RESERVE) > *limit
+    })?;
     let folder = &tenant.folder;
     let used = format::format_bytes(current.size.used);
     let limit = format::format_bytes(limit);
-    Some(format!("WARNING: {folder} already uses {used}: with a quota of {limit}, writes to it will fail\n"))
+    Some(format!(
+        "WARNING: {folder} already uses {used}: with a quota of {limit}, writes to it will fail\n"
+    ))
 }
 
-/// Queries the master, and returns whether the tenant's directory exists with the settings of the inventory. It may have been deleted, or
-/// restored from the trash without its owner, permissions and quota.
-fn directory_matches_inventory(files: &mut FileSystemSession, tenant: &Tenant, mode: Option<u32>) -> Result<bool> {
+/// Queries the master, and returns whether the tenant's directory exists with the settings of the
+/// inventory. It may have been deleted, or restored from the trash without its owner, permissions
+/// and quota.
+fn directory_matches_inventory(
+    files: &mut FileSystemSession,
+    tenant: &Tenant,
+    mode: Option<u32>,
+) -> Result<bool> {
     let DirectoryEntry { inode, attr, .. } = match files.lookup_path(tenant.folder.as_bytes()) {
         Err(FilesError::Status(MasterStatus::ENOENT)) => return Ok(false),
         found => found?,
@@ -265,29 +329,51 @@ fn directory_matches_inventory(files: &mut FileSystemSession, tenant: &Tenant, m
     Ok(directory_matches_tenant(
         tenant,
         mode,
-        &TenantDir { trashtime, quota: Some(quota.unwrap_or_default()), ..tenant_dir_from_attributes(tenant, &attr, policy) },
+        &TenantDir {
+            trashtime,
+            quota: Some(quota.unwrap_or_default()),
+            ..tenant_dir_from_attributes(tenant, &attr, policy)
+        },
     ))
 }
 
-/// Builds the facts about a tenant's directory from the owner, permissions and storage class that the master reports. Only clients can
-/// resolve owner names, so a named owner is assumed to be correct.
-fn tenant_dir_from_attributes(tenant: &Tenant, attr: &InodeAttributes, policy: Option<StoragePolicy>) -> TenantDir {
+/// Builds the facts about a tenant's directory from the owner, permissions and storage class that
+/// the master reports. Only clients can resolve owner names, so a named owner is assumed to be
+/// correct.
+fn tenant_dir_from_attributes(
+    tenant: &Tenant,
+    attr: &InodeAttributes,
+    policy: Option<StoragePolicy>,
+) -> TenantDir {
     let class = policy.map(|policy| match policy {
         StoragePolicy::Goal(goal) => goal.to_string(),
         StoragePolicy::Class(name) => name,
     });
-    let names = tenant.owner.clone().filter(|owner| owner.contains(char::is_alphabetic)).unwrap_or_default();
-    TenantDir { mode: attr.mode.into(), ids: format!("{}:{}", attr.uid, attr.gid), names, class, ..TenantDir::default() }
+    let names = tenant
+        .owner
+        .clone()
+        .filter(|owner| owner.contains(char::is_alphabetic))
+        .unwrap_or_default();
+    TenantDir {
+        mode: attr.mode.into(),
+        ids: format!("{}:{}", attr.uid, attr.gid),
+        names,
+        class,
+        ..TenantDir::default()
+    }
 }
 
-/// Refuses to add a password to a directory that clients use without one, because they would be cut off with input/output errors.
+/// Refuses to add a password to a directory that clients use without one, because they would be cut
+/// off with input/output errors.
 fn ensure_password_cuts_off_no_client(
     cluster: &Cluster,
     tenant: &Tenant,
     snapshot: &ClusterSnapshot,
     rows: &[clients::ClientMountStatus],
 ) -> Result<()> {
-    if !tenants::inventory_has_password(cluster, tenant) || tenants::active_export_has_password(cluster, &snapshot.state, tenant) {
+    if !tenants::inventory_has_password(cluster, tenant)
+        || tenants::active_export_has_password(cluster, &snapshot.state, tenant)
+    {
         return Ok(());
     }
     let users = tenants::clients_losing_access(cluster, &snapshot.state, tenant, rows, true);
@@ -295,8 +381,10 @@ fn ensure_password_cuts_off_no_client(
         return Ok(());
     }
     let message = format!("{} is in use without a password by {}", tenant.folder, users.join(", "));
-    Err(Error::refused(message)
-        .hint("a password would cut them off with input/output errors: first unmount them (`mfsctl client umount NODE --path PATH`)"))
+    Err(Error::refused(message).hint(
+        "a password would cut them off with input/output errors: first unmount them (`mfsctl \
+         client umount NODE --path PATH`)",
+    ))
 }
 
 #[cfg(test)]
@@ -312,9 +400,14 @@ mod tests {
         let warned = |used, hard| {
             let free = QuotaUsage::default();
             let size = QuotaUsage { used, soft: None, hard };
-            quota_exhausted_warning(&tenant, &QuotaState { grace: None, inodes: free, length: free, size, real_size: free })
+            quota_exhausted_warning(
+                &tenant,
+                &QuotaState { grace: None, inodes: free, length: free, size, real_size: free },
+            )
         };
-        assert!(warned(450 << 30, None).is_some_and(|warning| warning.contains("/pro1 already uses 450 GiB: with a quota of 400 GiB")));
+        assert!(warned(450 << 30, None).is_some_and(|warning| {
+            warning.contains("/pro1 already uses 450 GiB: with a quota of 400 GiB")
+        }));
         assert!(warned(400 << 30, Some(500 << 30)).is_some());
         assert_eq!(warned(300 << 30, None), None);
         assert_eq!(warned(450 << 30, Some(400 << 30)), None, "it has that quota already");
@@ -335,14 +428,26 @@ mod tests {
             length: 0,
         };
         let is_match = |owner: &str, policy: StoragePolicy| {
-            let tenant = Tenant { owner: Some(owner.into()), mode: 0o770, goal: Some(2), ..Tenant::default() };
-            directory_matches_tenant(&tenant, Some(0o770), &tenant_dir_from_attributes(&tenant, &attr, Some(policy)))
+            let tenant = Tenant {
+                owner: Some(owner.into()),
+                mode: 0o770,
+                goal: Some(2),
+                ..Tenant::default()
+            };
+            directory_matches_tenant(
+                &tenant,
+                Some(0o770),
+                &tenant_dir_from_attributes(&tenant, &attr, Some(policy)),
+            )
         };
         assert!(
             is_match("1000:100", StoragePolicy::Goal(2))
                 && is_match("1000", StoragePolicy::Class("2CP".into()))
                 && is_match("joe:users", StoragePolicy::Goal(2))
         );
-        assert!(!is_match("1001:100", StoragePolicy::Goal(2)) && !is_match("1000:100", StoragePolicy::Goal(3)));
+        assert!(
+            !is_match("1001:100", StoragePolicy::Goal(2))
+                && !is_match("1000:100", StoragePolicy::Goal(3))
+        );
     }
 }

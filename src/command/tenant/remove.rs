@@ -1,5 +1,6 @@
-//! `mfsctl tenant remove`: removes a tenant's mounts and export, and then its inventory entry. The data stays unless its deletion is
-//! explicitly confirmed. The entry point is [`run_tenant_remove`].
+//! `mfsctl tenant remove`: removes a tenant's mounts and export, and then its inventory entry. The
+//! data stays unless its deletion is explicitly confirmed. The entry point is
+//! [`run_tenant_remove`].
 
 use std::collections::BTreeSet;
 
@@ -55,23 +56,39 @@ pub struct TenantRemoveArgs {
     pub yes: bool,
 }
 
-/// Runs `mfsctl tenant remove`: after confirmation, unmounts the tenant's mounts, removes its export, and deletes its inventory entry. With
-/// `--delete-data` it also deletes its directory.
+/// Runs `mfsctl tenant remove`: after confirmation, unmounts the tenant's mounts, removes its
+/// export, and deletes its inventory entry. With `--delete-data` it also deletes its directory.
 pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> Result<()> {
     let old = context.load_cluster()?;
     let Some(tenant) = old.tenant(&args.name).cloned() else {
         let known: Vec<&str> = old.tenants.iter().map(|t| t.name.as_str()).collect();
-        let known = if known.is_empty() { "it has none".to_owned() } else { format!("its tenants are {}", known.join(", ")) };
-        return Err(Error::input(format!("the inventory has no tenant {}", quote_if_needed(&args.name))).nothing_changed().hint(known));
+        let known = if known.is_empty() {
+            "it has none".to_owned()
+        } else {
+            format!("its tenants are {}", known.join(", "))
+        };
+        return Err(Error::input(format!(
+            "the inventory has no tenant {}",
+            quote_if_needed(&args.name)
+        ))
+        .nothing_changed()
+        .hint(known));
     };
-    if let Some(snapshot) = old.jobs.iter().flat_map(|jobs| &jobs.snapshots).find(|snapshot| tenant.contains_directory(&snapshot.path)) {
-        return Err(Error::refused(format!("snapshots of {} are scheduled", snapshot.path))
-            .hint("remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`"));
+    if let Some(snapshot) = old
+        .jobs
+        .iter()
+        .flat_map(|jobs| &jobs.snapshots)
+        .find(|snapshot| tenant.contains_directory(&snapshot.path))
+    {
+        return Err(Error::refused(format!("snapshots of {} are scheduled", snapshot.path)).hint(
+            "remove that entry from `jobs.snapshots` in the inventory, and run `mfsctl provision`",
+        ));
     }
     // Fail now if the entry could not be removed from the inventory at the end.
     draft::inventory_without_tenant(context, &old, &args.name)?;
     let cluster = old.without_tenant(&tenant, true);
-    let (mut operation, snapshot) = observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
+    let (mut operation, snapshot) =
+        observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
     observe::require_master_report(&snapshot.report)?;
     let nodes: BTreeSet<String> = tenant.clients.iter().cloned().collect();
     let rows = clients::compare_client_mounts(&old, &snapshot.report, &snapshot.state);
@@ -82,15 +99,26 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     };
     if !other_users.is_empty() {
         let message = format!("{} is also in use by {}", tenant.folder, other_users.join(", "));
-        return Err(Error::refused(message).hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
+        return Err(Error::refused(message)
+            .hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
     }
     let mut state = snapshot.state;
     operation.fleet.observe_mount_holders(&nodes, &mut state);
     let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, &tenant), &[]);
-    let request = UnmountRequest { paths: BTreeSet::from([tenant.mount.clone()]), nodes, lazy: false };
+    let request =
+        UnmountRequest { paths: BTreeSet::from([tenant.mount.clone()]), nodes, lazy: false };
     let unmount = RunOptions { unmount: request, ..RunOptions::default() };
-    let options = RunOptions { tenant_directory_to_delete: args.delete_data.as_ref().map(|_| tenant.folder.clone()), ..unmount.clone() };
-    let plan = plan::build_plan(&playbook::load_embedded_playbook("tenant-remove")?, &cluster, &state, &scope, &options)?;
+    let options = RunOptions {
+        tenant_directory_to_delete: args.delete_data.as_ref().map(|_| tenant.folder.clone()),
+        ..unmount.clone()
+    };
+    let plan = plan::build_plan(
+        &playbook::load_embedded_playbook("tenant-remove")?,
+        &cluster,
+        &state,
+        &scope,
+        &options,
+    )?;
     if args.dry_run {
         return change::report_dry_run(&operation, &plan, false);
     }
@@ -102,39 +130,68 @@ pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> R
     if run::all_succeeded(&results) && !operation.interrupt.is_requested() {
         // Verify the result without the deletion step, whose effect cannot be observed.
         let new_state = operation.observe_hosts(&scope.hosts_to_observe(&cluster));
-        run::merge_results(&mut results, operation.converge(PlaybookJob::new("tenant-remove", &cluster, scope, unmount, new_state)?)?);
+        run::merge_results(
+            &mut results,
+            operation.converge(PlaybookJob::new(
+                "tenant-remove",
+                &cluster,
+                scope,
+                unmount,
+                new_state,
+            )?)?,
+        );
     }
     let succeeded = run::all_succeeded(&results) && !operation.interrupt.is_requested();
-    let is_tenant_mount = |node: &str, path: &str| path == tenant.mount && tenant.clients.iter().any(|client| client == node);
+    let is_tenant_mount = |node: &str, path: &str| {
+        path == tenant.mount && tenant.clients.iter().any(|client| client == node)
+    };
     let rows = if succeeded {
-        wait_for_mounts(&mut operation, |rows| clients::describe_connected_sessions(rows, is_tenant_mount).next().is_none())
+        wait_for_mounts(&mut operation, |rows| {
+            clients::describe_connected_sessions(rows, is_tenant_mount).next().is_none()
+        })
     } else {
         Vec::new()
     };
     if succeeded {
-        // This rereads the inventory: the removal may take an hour, during which others may edit it.
+        // This rereads the inventory: the removal may take an hour, during which others may edit
+        // it.
         draft::remove_tenant_from_inventory(context, &args.name)?;
     }
     outcome::finish_convergence(&mut operation, &results, "already cleaned up")?;
     report::print_message(&match options.tenant_directory_to_delete {
-        Some(folder) => format!("{folder} is deleted; its files stay in the trash for their trash time"),
+        Some(folder) => {
+            format!("{folder} is deleted; its files stay in the trash for their trash time")
+        }
         None => format!("{} stays in the file system with everything in it", tenant.folder),
     });
-    match clients::describe_connected_sessions(&rows, is_tenant_mount).collect::<Vec<_>>().as_slice() {
+    match clients::describe_connected_sessions(&rows, is_tenant_mount)
+        .collect::<Vec<_>>()
+        .as_slice()
+    {
         [] => Ok(()),
-        still_connected => {
-            Err(Error::new(ErrorKind::Incomplete, format!("removed, but the master still sees {}", still_connected.join(", ")))
-                .hint("`mfsctl client list` shows the progress"))
-        }
+        still_connected => Err(Error::new(
+            ErrorKind::Incomplete,
+            format!("removed, but the master still sees {}", still_connected.join(", ")),
+        )
+        .hint("`mfsctl client list` shows the progress")),
     }
 }
 
-/// Asks the operator to confirm the removal. With `--delete-data`, the tenant's name must be typed or given as the flag's value.
-fn confirm_tenant_removal(operation: &mut Operation, args: &TenantRemoveArgs, tenant: &Tenant) -> Result<()> {
+/// Asks the operator to confirm the removal. With `--delete-data`, the tenant's name must be typed
+/// or given as the flag's value.
+fn confirm_tenant_removal(
+    operation: &mut Operation,
+    args: &TenantRemoveArgs,
+    tenant: &Tenant,
+) -> Result<()> {
     match &args.delete_data {
-        None => operation.confirm(args.yes, &format!("remove tenant {}; its data stays in {}", tenant.name, tenant.folder)),
+        None => operation.confirm(
+            args.yes,
+            &format!("remove tenant {}; its data stays in {}", tenant.name, tenant.folder),
+        ),
         Some(given) => {
-            let prompt = format!("remove tenant {} and DELETE EVERYTHING in {}", tenant.name, tenant.folder);
+            let prompt =
+                format!("remove tenant {} and DELETE EVERYTHING in {}", tenant.name, tenant.folder);
             operation.confirm_by_typing(&tenant.name, Some(given), "--delete-data", &prompt)
         }
     }

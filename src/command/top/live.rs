@@ -1,5 +1,5 @@
-//! The full-screen mode of `mfsctl top`. A background thread polls the nodes, while the main thread draws and reads keys. The entry point
-//! is [`run_top_live`].
+//! The full-screen mode of `mfsctl top`. A background thread polls the nodes, while the main thread
+//! draws and reads keys. The entry point is [`run_top_live`].
 
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -19,7 +19,8 @@ use crate::report::watch::{self, DashboardEffect};
 use crate::workflow::screen::{self, POLL_THREAD_PREFIX};
 use crate::workflow::usage::UsageSampler;
 
-/// Shows the cluster's load on the full screen and updates it at every interval, until the operator quits.
+/// Shows the cluster's load on the full screen and updates it at every interval, until the operator
+/// quits.
 pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
     screen::require_fullscreen_terminal(context, "`mfsctl top`", "mfsctl top --once")?;
     let cluster = context.load_cluster()?;
@@ -27,7 +28,11 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
     let interval = Duration::from_secs(u64::from(args.interval));
     let (connector, prompt) = screen::connector_with_closable_prompt(context);
     let name = cluster.name.clone();
-    report::print_message(&format!("sampling {} nodes for {} s", cluster.nodes.len(), args.interval));
+    report::print_message(&format!(
+        "sampling {} nodes for {} s",
+        cluster.nodes.len(),
+        args.interval
+    ));
     let (usage_sender, usage_receiver) = mpsc::channel::<ClusterUsage>();
     let (effect_sender, effect_receiver) = mpsc::channel();
     // This thread is never joined, so that a hanging node does not keep the operator waiting.
@@ -51,13 +56,18 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
             }
         }
     };
-    thread::Builder::new()
-        .name(format!("{POLL_THREAD_PREFIX}top"))
-        .spawn(poll_loop)
-        .map_err(|e| Error::failed(format!("cannot start the thread that queries the nodes: {e}")))?;
-    let poller_ended_error =
-        || Error::failed("the thread that queries the nodes has exited").hint("this is a bug in mfsctl: please report it");
-    let mut view = TopScreen::new(&name, usage_receiver.recv().map_err(|_| poller_ended_error())?, args.by == Some(TopGrouping::Tenant));
+    thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}top")).spawn(poll_loop).map_err(
+        |e| Error::failed(format!("cannot start the thread that queries the nodes: {e}")),
+    )?;
+    let poller_ended_error = || {
+        Error::failed("the thread that queries the nodes has exited")
+            .hint("this is a bug in mfsctl: please report it")
+    };
+    let mut view = TopScreen::new(
+        &name,
+        usage_receiver.recv().map_err(|_| poller_ended_error())?,
+        args.by == Some(TopGrouping::Tenant),
+    );
     prompt.try_close();
     screen::run_fullscreen(|terminal, stop| {
         while !stop.load(Ordering::Relaxed) {
@@ -68,7 +78,9 @@ pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
             let Some(Event::Key(pressed)) = screen::poll_terminal_event()? else { continue };
             match watch::map_key_event(pressed).map(|key| view.handle_key(key)) {
                 Some(DashboardEffect::Quit) => return Ok(()),
-                Some(effect @ (DashboardEffect::Refresh | DashboardEffect::Pause(_))) => _ = effect_sender.send(effect),
+                Some(effect @ (DashboardEffect::Refresh | DashboardEffect::Pause(_))) => {
+                    _ = effect_sender.send(effect)
+                }
                 Some(DashboardEffect::None) | None => {}
             }
         }

@@ -1,4 +1,5 @@
-//! `mfsctl trash list` and `mfsctl sustained list`. The entry points are [`run_trash_list`] and [`run_sustained_list`].
+//! `mfsctl trash list` and `mfsctl sustained list`. The entry points are [`run_trash_list`] and
+//! [`run_sustained_list`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,7 +10,10 @@ use std::thread;
 use moosefs::protocol::InodeLocation;
 use serde_json::json;
 
-use super::{DeletionWindowArgs, find_in_trash, parse_trash_patterns, scan_trash, total_length, window_by_master_clock};
+use super::{
+    DeletionWindowArgs, find_in_trash, parse_trash_patterns, scan_trash, total_length,
+    window_by_master_clock,
+};
 use crate::context::CommandContext;
 use crate::error::Result;
 use crate::files::access::RequiredAccess;
@@ -47,7 +51,8 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
     let local_window = args.window.parse_local_window()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
+    let window =
+        window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
     if context.is_json() {
         let matches = find_in_trash(&mut operation, &patterns, window)?;
         let list = matches.iter().map(|SelectedTrashFile { file, .. }| {
@@ -66,7 +71,8 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
         files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
-    // Print on a separate thread: a pager blocks the output, and the master disconnects clients that are idle meanwhile.
+    // Print on a separate thread: a pager blocks the output, and the master disconnects clients
+    // that are idle meanwhile.
     let (row_sender, row_receiver) = mpsc::channel::<String>();
     let printer = thread::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
     let now = jiff::Zoned::now();
@@ -83,20 +89,31 @@ pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<
     let printed_all = printer.join().unwrap_or(false);
     result?;
     if printed_all {
-        report::print_message(&format!("{} in the trash", files::format_file_total(totals.0, totals.1)));
+        report::print_message(&format!(
+            "{} in the trash",
+            files::format_file_total(totals.0, totals.1)
+        ));
     }
     Ok(())
 }
 
-/// Runs `mfsctl sustained list`: prints the deleted files that are still open, and the clients that hold them.
+/// Runs `mfsctl sustained list`: prints the deleted files that are still open, and the clients that
+/// hold them.
 pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
     let cluster = context.load_cluster()?;
-    let (sustained_files, places, open_files, sessions) = files::read_in_session(context, &cluster, RequiredAccess::Trash, |files| {
-        let sustained_files = files.list_sustained()?;
-        let inodes: Vec<u32> = sustained_files.iter().map(|(inode, _)| inode.0).collect();
-        Ok((sustained_files, files.resolve_paths(&inodes)?, files.list_open_files()?, files.list_sessions()?))
-    })?;
-    let clients: BTreeMap<u32, String> = sessions.iter().map(|s| (s.id, format!("{}:{}", s.address, s.mount_point))).collect();
+    let (sustained_files, places, open_files, sessions) =
+        files::read_in_session(context, &cluster, RequiredAccess::Trash, |files| {
+            let sustained_files = files.list_sustained()?;
+            let inodes: Vec<u32> = sustained_files.iter().map(|(inode, _)| inode.0).collect();
+            Ok((
+                sustained_files,
+                files.resolve_paths(&inodes)?,
+                files.list_open_files()?,
+                files.list_sessions()?,
+            ))
+        })?;
+    let clients: BTreeMap<u32, String> =
+        sessions.iter().map(|s| (s.id, format!("{}:{}", s.address, s.mount_point))).collect();
     let mut rows: Vec<(Vec<u8>, u64, u32, Vec<String>)> = Vec::new();
     for (file, attr) in sustained_files {
         let path = places.get(&file.0).into_iter().flatten().find_map(|place| match place {
@@ -106,16 +123,25 @@ pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
         // A file without a path was closed in the meantime, and no longer exists.
         let Some(path) = path else { continue };
         let holders = open_files.iter().filter(|(_, inode)| *inode == file);
-        let holders = holders.map(|(session, _)| clients.get(session).cloned().unwrap_or_else(|| format!("session {session}"))).collect();
+        let holders = holders
+            .map(|(session, _)| {
+                clients.get(session).cloned().unwrap_or_else(|| format!("session {session}"))
+            })
+            .collect();
         rows.push((path, attr.length, file.0, holders));
     }
     rows.sort();
     if context.is_json() {
-        let list =
-            rows.iter().map(|(path, length, inode, holders)| (path, json!({ "inode": inode, "length": length, "open_by": holders })));
+        let list = rows.iter().map(|(path, length, inode, holders)| {
+            (path, json!({ "inode": inode, "length": length, "open_by": holders }))
+        });
         files::print_path_list_json(&cluster.name, "files", list);
     } else {
-        report::print_data(&report::files::render_sustained_files(&rows, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_sustained_files(
+            &rows,
+            context.color,
+            table::terminal_width(),
+        ));
     }
     Ok(())
 }

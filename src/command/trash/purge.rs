@@ -1,5 +1,5 @@
-//! `mfsctl trash purge` and `mfsctl trash empty`: remove deleted files permanently. The entry points are [`run_trash_purge`] and
-//! [`run_trash_empty`].
+//! `mfsctl trash purge` and `mfsctl trash empty`: remove deleted files permanently. The entry
+//! points are [`run_trash_purge`] and [`run_trash_empty`].
 
 use std::ffi::OsString;
 
@@ -7,7 +7,10 @@ use jiff::Zoned;
 use moosefs::protocol::files::{Inode, MasterStatus};
 use serde_json::json;
 
-use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, total_length, window_by_master_clock};
+use super::{
+    DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, total_length,
+    window_by_master_clock,
+};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
@@ -21,10 +24,11 @@ use crate::workflow::operation::Operation;
 /// Number of files that are purged between two checks for an interrupt.
 const PURGE_BATCH_SIZE: usize = 5000;
 
-/// Explains why space is freed with a delay: the master deletes unreferenced chunks during its loop over all chunks, a few at a time for
-/// each chunkserver.
-const SPACE_RECLAIM_NOTE: &str = "the space is freed in the background, starting within minutes; millions of files take hours; \
-    snapshots and open files keep their space (`mfsctl snapshot list`, `mfsctl sustained list`)";
+/// Explains why space is freed with a delay: the master deletes unreferenced chunks during its loop
+/// over all chunks, a few at a time for each chunkserver.
+const SPACE_RECLAIM_NOTE: &str = "the space is freed in the background, starting within minutes; \
+                                  millions of files take hours; snapshots and open files keep \
+                                  their space (`mfsctl snapshot list`, `mfsctl sustained list`)";
 
 /// Permanently remove deleted files before their trash time expires
 ///
@@ -71,15 +75,20 @@ pub struct TrashEmptyArgs {
     pub yes: bool,
 }
 
-/// Runs `mfsctl trash purge`: permanently removes the matching files from the trash, after confirmation. Fails if nothing matches.
+/// Runs `mfsctl trash purge`: permanently removes the matching files from the trash, after
+/// confirmation. Fails if nothing matches.
 pub fn run_trash_purge(context: &CommandContext, args: &TrashPurgeArgs) -> Result<()> {
-    let has_matches =
-        confirm_and_purge(context, &parse_trash_patterns(&args.patterns)?, &|now| args.window.parse_unambiguous_window(now), args.yes)?;
+    let has_matches = confirm_and_purge(
+        context,
+        &parse_trash_patterns(&args.patterns)?,
+        &|now| args.window.parse_unambiguous_window(now),
+        args.yes,
+    )?;
     if has_matches { Ok(()) } else { Err(no_match_error(&args.window)) }
 }
 
-/// Runs `mfsctl trash empty`: permanently removes all files that were deleted longer ago than `--older-than`, after confirmation. Succeeds
-/// if there are none.
+/// Runs `mfsctl trash empty`: permanently removes all files that were deleted longer ago than
+/// `--older-than`, after confirmation. Succeeds if there are none.
 pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Result<()> {
     if unit::is_missing_time_unit(&args.older_than) {
         let time = &args.older_than;
@@ -87,8 +96,10 @@ pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Resul
             .nothing_changed_as_hint()
             .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds")));
     }
-    let age = unit::parse_trashtime(&args.older_than)
-        .ok_or_else(|| Error::input(format!("--older-than {}: not a time", args.older_than)).hint("write 36h, 7d or 2w"))?;
+    let age = unit::parse_trashtime(&args.older_than).ok_or_else(|| {
+        Error::input(format!("--older-than {}: not a time", args.older_than))
+            .hint("write 36h, 7d or 2w")
+    })?;
     if !confirm_and_purge(context, &[], &|now| Ok(window_older_than(now, age)), args.yes)? {
         report::print_message(if age == 0 {
             "the trash is empty"
@@ -99,13 +110,17 @@ pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Resul
     Ok(())
 }
 
-/// Returns the window of files that were deleted at least `age_seconds` before `now`. An age of 0 selects all files.
+/// Returns the window of files that were deleted at least `age_seconds` before `now`. An age of 0
+/// selects all files.
 fn window_older_than(now: &Zoned, age_seconds: u32) -> DeletionTimeRange {
-    DeletionTimeRange { since: None, until: (age_seconds > 0).then(|| now.timestamp().as_second() - i64::from(age_seconds)) }
+    DeletionTimeRange {
+        since: None,
+        until: (age_seconds > 0).then(|| now.timestamp().as_second() - i64::from(age_seconds)),
+    }
 }
 
-/// Finds the matching files in the trash, asks for confirmation, purges them and prints the result. Returns `false` if nothing matched, and
-/// an error if some files remain.
+/// Finds the matching files in the trash, asks for confirmation, purges them and prints the result.
+/// Returns `false` if nothing matched, and an error if some files remain.
 ///
 /// `parse_window` computes the range of deletion times from the current time.
 fn confirm_and_purge(
@@ -122,7 +137,9 @@ fn confirm_and_purge(
     let matches = find_in_trash(&mut operation, patterns, master_window)?;
     if matches.is_empty() {
         if context.is_json() {
-            report::print_json(&json!({ "cluster": cluster.name, "purged": 0, "bytes": 0, "failed": [] }));
+            report::print_json(
+                &json!({ "cluster": cluster.name, "purged": 0, "bytes": 0, "failed": [] }),
+            );
         }
         return Ok(false);
     }
@@ -130,23 +147,42 @@ fn confirm_and_purge(
         report::print_message(&format!("  {}", path::display_path(&pick.file.path)));
     }
     if matches.len() > 10 {
-        report::print_message(&format!("  … and {} more", format::format_number(matches.len() as u64 - 10)));
+        report::print_message(&format!(
+            "  … and {} more",
+            format::format_number(matches.len() as u64 - 10)
+        ));
     }
     files::confirm_file_change(
         &mut operation,
         yes,
-        &format!("{} will be deleted permanently", files::format_file_total(matches.len(), total_length(&matches))),
+        &format!(
+            "{} will be deleted permanently",
+            files::format_file_total(matches.len(), total_length(&matches))
+        ),
     )?;
     let result = purge_files(&mut operation, &matches);
     let (purged, failed) = files::finish_file_change(&mut operation, result)?;
     if context.is_json() {
         let failed: Vec<_> = failed
             .iter()
-            .map(|(path, purge_status)| files::json_with_paths(&[("path", path)], json!({ "reason": purge_status.to_string() })))
+            .map(|(path, purge_status)| {
+                files::json_with_paths(
+                    &[("path", path)],
+                    json!({ "reason": purge_status.to_string() }),
+                )
+            })
             .collect();
-        report::print_json(&json!({ "cluster": cluster.name, "purged": purged.0, "bytes": purged.1, "failed": failed }));
+        report::print_json(&json!({
+            "cluster": cluster.name,
+            "purged": purged.0,
+            "bytes": purged.1,
+            "failed": failed,
+        }));
     } else {
-        report::print_message(&format!("{} removed permanently", files::format_file_total(purged.0, purged.1)));
+        report::print_message(&format!(
+            "{} removed permanently",
+            files::format_file_total(purged.0, purged.1)
+        ));
         if purged.1 > 0 {
             report::print_message(SPACE_RECLAIM_NOTE);
         }
@@ -154,15 +190,24 @@ fn confirm_and_purge(
     if failed.is_empty() {
         return Ok(true);
     }
-    let examples: Vec<_> = failed.iter().take(10).map(|(path, status)| format!("{}: {status}", path::display_path(path))).collect();
-    Err(Error::new(ErrorKind::Incomplete, format!("{} files are still in the trash:\n{}", failed.len(), examples.join("\n")))
-        .hint("run the same command again"))
+    let examples: Vec<_> = failed
+        .iter()
+        .take(10)
+        .map(|(path, status)| format!("{}: {status}", path::display_path(path)))
+        .collect();
+    Err(Error::new(
+        ErrorKind::Incomplete,
+        format!("{} files are still in the trash:\n{}", failed.len(), examples.join("\n")),
+    )
+    .hint("run the same command again"))
 }
 
-/// The number and total length of the purged files, and the path and status of each file that could not be purged.
+/// The number and total length of the purged files, and the path and status of each file that could
+/// not be purged.
 type PurgeResult = ((usize, u64), Vec<(Vec<u8>, MasterStatus)>);
 
-/// Permanently removes the given files from the trash in batches, and shows the progress. Fails if the operator interrupts.
+/// Permanently removes the given files from the trash in batches, and shows the progress. Fails if
+/// the operator interrupts.
 fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Result<PurgeResult> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
@@ -170,8 +215,12 @@ fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Resu
         let mut failed = Vec::new();
         for batch in matches.chunks(PURGE_BATCH_SIZE) {
             if interrupt.is_requested() {
-                let message = format!("stopped by the operator; {} are removed", files::format_file_total(purged.0, purged.1));
-                return Err(Error::new(ErrorKind::Interrupted, message).hint("the rest is still in the trash"));
+                let message = format!(
+                    "stopped by the operator; {} are removed",
+                    files::format_file_total(purged.0, purged.1)
+                );
+                return Err(Error::new(ErrorKind::Interrupted, message)
+                    .hint("the rest is still in the trash"));
             }
             let inodes: Vec<Inode> = batch.iter().map(|p| p.file.inode).collect();
             for (pick, result) in batch.iter().zip(files.purge_from_trash(&inodes)?) {

@@ -1,17 +1,23 @@
-//! `mfsctl trash restore`: restores deleted files and directories to their old path or to another one. Existing files are never replaced.
-//! The entry point is [`run_trash_restore`].
+//! `mfsctl trash restore`: restores deleted files and directories to their old path or to another
+//! one. Existing files are never replaced. The entry point is [`run_trash_restore`].
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
 
 use jiff::Zoned;
 use moosefs::protocol::InodeLocation;
-use moosefs::protocol::files::{FileSystemSession, FilesError, MAX_TRASH_PATH_LENGTH, MasterStatus, TrashFile};
+use moosefs::protocol::files::{
+    FileSystemSession, FilesError, MAX_TRASH_PATH_LENGTH, MasterStatus, TrashFile,
+};
 use serde_json::{Value, json};
 
-use super::directories::{create_missing_directories, describe_inferred_permissions, find_needed_directories};
+use super::directories::{
+    create_missing_directories, describe_inferred_permissions, find_needed_directories,
+};
 use super::resume::TrashRestoreState;
-use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, window_by_master_clock};
+use super::{
+    DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, window_by_master_clock,
+};
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
@@ -29,7 +35,8 @@ const MAX_ALTERNATIVE_NAMES: u32 = 99;
 /// The reason shown for a file that disappeared from the trash before it could be restored.
 const VANISHED_REASON: &str = "its trash time expired, or somebody removed it";
 /// The hint for a destination path that is too long.
-const PATH_TOO_LONG_HINT: &str = "name the file or its parent directory, without slashes, and add --to PATH";
+const PATH_TOO_LONG_HINT: &str =
+    "name the file or its parent directory, without slashes, and add --to PATH";
 
 /// Restore deleted files, or a directory with all its contents
 ///
@@ -87,39 +94,56 @@ struct FileRestore<'a> {
     failure: Option<MasterStatus>,
 }
 
-/// Runs `mfsctl trash restore`: restores the newest deleted version of each matching path, and recreates missing directories. Resumes an
-/// interrupted run of the same command.
+/// Runs `mfsctl trash restore`: restores the newest deleted version of each matching path, and
+/// recreates missing directories. Resumes an interrupted run of the same command.
 pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> Result<()> {
     let patterns = parse_trash_patterns(&args.patterns)?;
     let local_window = args.window.parse_local_window()?;
     let to = args.to.as_ref().map(files::parse_path).transpose()?;
     let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    // `--since` is not part of the key: it is relative to now, so the operator extends it when repeating the command.
+    // `--since` is not part of the key: it is relative to now, so the operator extends it when
+    // repeating the command.
     let command = format!("{:?}", (&cluster.name, &args.patterns, &args.to, &args.window.until));
     let state_file = TrashRestoreState::path_for_command(&command)?;
     let interrupted = TrashRestoreState::load(&state_file);
-    let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
+    let window =
+        window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
     let found = find_in_trash(&mut operation, &patterns, window)?;
-    let (matches, older) = trash::partition_newest(found, |file| interrupted.as_ref().is_some_and(|b| b.is_older_version(file)));
+    let (matches, older) = trash::partition_newest(found, |file| {
+        interrupted.as_ref().is_some_and(|b| b.is_older_version(file))
+    });
     if matches.is_empty() && older.is_empty() {
         return Err(no_match_error(&args.window));
     }
-    let into = match (&to, interrupted.filter(|b| matches.iter().any(|p| p.file.attr.changed <= b.until))) {
-        (None, _) => false,
-        (Some(_), Some(interrupted)) => interrupted.into,
-        (Some(to), None) => {
-            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| should_restore_into_directory(files, to, &matches))?
-        }
-    };
+    let into =
+        match (&to, interrupted.filter(|b| matches.iter().any(|p| p.file.attr.changed <= b.until)))
+        {
+            (None, _) => false,
+            (Some(_), Some(interrupted)) => interrupted.into,
+            (Some(to), None) => {
+                files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+                    should_restore_into_directory(files, to, &matches)
+                })?
+            }
+        };
     let mut restores = plan_file_restores(&matches, to.as_deref(), into);
-    let spread_warning = if local_window.since.is_none() { deletion_spread_warning(&matches, &Zoned::now()) } else { None };
+    let spread_warning = if local_window.since.is_none() {
+        deletion_spread_warning(&matches, &Zoned::now())
+    } else {
+        None
+    };
     if to.is_some() {
-        report::print_message("note: the directories of --to may make the files readable by more users than their old ones did");
+        report::print_message(
+            "note: the directories of --to may make the files readable by more users than their \
+             old ones did",
+        );
     }
     if args.dry_run {
         print_restore_dry_run(context, &cluster.name, &restores, older.len());
-        spread_warning.iter().for_each(|warning| report::print_message(&format!("note: {warning}")));
+        spread_warning
+            .iter()
+            .for_each(|warning| report::print_message(&format!("note: {warning}")));
         return Ok(());
     }
     if let Some(warning) = spread_warning {
@@ -130,49 +154,73 @@ pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> R
         }
     }
     operation.journal_start()?;
-    let result =
-        TrashRestoreState::new(into, &matches, &older).save(&state_file).and_then(|()| restore_files(&mut operation, &mut restores));
-    // Keep the state file while any file is not restored. Otherwise a rerun would take the older versions of the restored files for the
-    // newest.
+    let result = TrashRestoreState::new(into, &matches, &older)
+        .save(&state_file)
+        .and_then(|()| restore_files(&mut operation, &mut restores));
+    // Keep the state file while any file is not restored. Otherwise a rerun would take the older
+    // versions of the restored files for the newest.
     if result.is_ok() && restores.iter().all(|item| item.failure.is_none()) {
         // A failure is harmless: a leftover file affects only the same command, and only for a day.
         let _ = std::fs::remove_file(&state_file);
     }
     let created_dirs = files::finish_file_change(&mut operation, result)?;
-    let reported = report_restored_files(context, &cluster.name, &restores, created_dirs.len(), older.len());
-    recreated_tenant_notes(&cluster.tenants, &created_dirs).iter().for_each(|note| report::print_message(note));
+    let reported =
+        report_restored_files(context, &cluster.name, &restores, created_dirs.len(), older.len());
+    recreated_tenant_notes(&cluster.tenants, &created_dirs)
+        .iter()
+        .for_each(|note| report::print_message(note));
     reported
 }
 
-/// Returns a warning if the files that were selected through their directory were deleted more than an hour apart.
+/// Returns a warning if the files that were selected through their directory were deleted more than
+/// an hour apart.
 ///
-/// After the restore, nobody could tell which of them were deleted on purpose. Those may be the earliest ones, or the latest ones from
-/// before the accident was noticed.
+/// After the restore, nobody could tell which of them were deleted on purpose. Those may be the
+/// earliest ones, or the latest ones from before the accident was noticed.
 fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &Zoned) -> Option<String> {
     const MAX_SINGLE_DELETION_SECONDS: u32 = 3600;
-    let deleted = || matches.iter().filter(|pick| pick.matched_len < pick.file.path.len()).map(|pick| pick.file.attr.changed);
+    let deleted = || {
+        matches
+            .iter()
+            .filter(|pick| pick.matched_len < pick.file.path.len())
+            .map(|pick| pick.file.attr.changed)
+    };
     let first = deleted().min()?;
     let last = deleted().max()?;
     let [from, to] = [first, last].map(|at| report::files::format_master_time(at, now));
-    let message = format!("these files were deleted between {from} and {to}, some perhaps on purpose");
-    (last - first > MAX_SINGLE_DELETION_SECONDS)
-        .then(|| format!("{message}; --since and --until filter by deletion time, which `mfsctl trash list` shows"))
+    let message =
+        format!("these files were deleted between {from} and {to}, some perhaps on purpose");
+    (last - first > MAX_SINGLE_DELETION_SECONDS).then(|| {
+        format!(
+            "{message}; --since and --until filter by deletion time, which `mfsctl trash list` \
+             shows"
+        )
+    })
 }
 
-/// Returns a note for each tenant whose own directory is among `created_dirs`. Such a directory has the settings of its parent, and the
-/// tenant's mounts still refer to the deleted one.
+/// Returns a note for each tenant whose own directory is among `created_dirs`. Such a directory has
+/// the settings of its parent, and the tenant's mounts still refer to the deleted one.
 fn recreated_tenant_notes(tenants: &[Tenant], created_dirs: &[Vec<u8>]) -> Vec<String> {
-    let recreated = tenants.iter().filter(|tenant| created_dirs.iter().any(|directory| directory.as_slice() == tenant.folder.as_bytes()));
+    let recreated = tenants.iter().filter(|tenant| {
+        created_dirs.iter().any(|directory| directory.as_slice() == tenant.folder.as_bytes())
+    });
     let note = |tenant: &Tenant| {
         let Tenant { name, folder: directory, .. } = tenant;
-        format!("{directory} was recreated: `mfsctl tenant add {name}` sets its owner, permissions and quota, and mounts it again")
+        format!(
+            "{directory} was recreated: `mfsctl tenant add {name}` sets its owner, permissions and \
+             quota, and mounts it again"
+        )
     };
     recreated.map(note).collect()
 }
 
-/// Returns whether the files are restored into `to` rather than as `to`. That is the case if it is an existing directory, or if several
-/// items were selected, which need one.
-fn should_restore_into_directory(files: &mut FileSystemSession, to: &[u8], matches: &[SelectedTrashFile]) -> Result<bool> {
+/// Returns whether the files are restored into `to` rather than as `to`. That is the case if it is
+/// an existing directory, or if several items were selected, which need one.
+fn should_restore_into_directory(
+    files: &mut FileSystemSession,
+    to: &[u8],
+    matches: &[SelectedTrashFile],
+) -> Result<bool> {
     match files.lookup_path(to) {
         Ok(entry) => Ok(entry.attr.is_directory() || !trash::is_single_item(matches)),
         Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(!trash::is_single_item(matches)),
@@ -180,11 +228,18 @@ fn should_restore_into_directory(files: &mut FileSystemSession, to: &[u8], match
     }
 }
 
-/// Computes the destination of each file: its original path, or a path derived from `to`. A file whose destination is too long is marked as
-/// failed.
-fn plan_file_restores<'a>(matches: &'a [SelectedTrashFile], to: Option<&[u8]>, into_directory: bool) -> Vec<FileRestore<'a>> {
+/// Computes the destination of each file: its original path, or a path derived from `to`. A file
+/// whose destination is too long is marked as failed.
+fn plan_file_restores<'a>(
+    matches: &'a [SelectedTrashFile],
+    to: Option<&[u8]>,
+    into_directory: bool,
+) -> Vec<FileRestore<'a>> {
     let plan_one = |pick: &'a SelectedTrashFile| {
-        let to = to.map_or_else(|| pick.file.path.clone(), |to| trash::restore_destination(pick, to, into_directory));
+        let to = to.map_or_else(
+            || pick.file.path.clone(),
+            |to| trash::restore_destination(pick, to, into_directory),
+        );
         FileRestore {
             file: &pick.file,
             is_renamed: false,
@@ -195,14 +250,19 @@ fn plan_file_restores<'a>(matches: &'a [SelectedTrashFile], to: Option<&[u8]>, i
     matches.iter().map(plan_one).collect()
 }
 
-/// Creates the missing directories, restores the files in batches, and records each outcome in `restores`. Returns the paths of the created
-/// directories.
+/// Creates the missing directories, restores the files in batches, and records each outcome in
+/// `restores`. Returns the paths of the created directories.
 fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Result<Vec<Vec<u8>>> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     let restorable = restores.iter().filter(|m| m.failure.is_none());
-    let directories = find_needed_directories(restorable.map(|m| (m.destination.as_slice(), m.file.attr)));
-    let created_dirs = files::with_session(cluster, fleet, RequiredAccess::Write, |files| create_missing_directories(files, &directories))?;
-    describe_inferred_permissions(&created_dirs).iter().for_each(|warning| report::print_message(warning));
+    let directories =
+        find_needed_directories(restorable.map(|m| (m.destination.as_slice(), m.file.attr)));
+    let created_dirs = files::with_session(cluster, fleet, RequiredAccess::Write, |files| {
+        create_missing_directories(files, &directories)
+    })?;
+    describe_inferred_permissions(&created_dirs)
+        .iter()
+        .for_each(|warning| report::print_message(warning));
 
     // Restore the files that expire soonest first, because millions of files take minutes.
     restores.sort_by_key(|item| item.file.expires_at());
@@ -211,13 +271,22 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
         let mut done = 0;
         for batch in restores.chunks_mut(RESTORE_BATCH_SIZE) {
             if interrupt.is_requested() {
-                let message = format!("stopped by the operator; {} of {total} files were restored", format::format_number(done));
-                return Err(Error::new(ErrorKind::Interrupted, message).hint("run the same command again: the rest is still in the trash"));
+                let message = format!(
+                    "stopped by the operator; {} of {total} files were restored",
+                    format::format_number(done)
+                );
+                return Err(Error::new(ErrorKind::Interrupted, message)
+                    .hint("run the same command again: the rest is still in the trash"));
             }
             undelete_batch(files, batch)?;
             detect_concurrent_restores(files, batch)?;
             done += batch.iter().filter(|m| m.failure.is_none()).count() as u64;
-            files::show_file_progress(monitor, "restoring", done as f64 / total as f64, format!("{} files", format::format_number(done)));
+            files::show_file_progress(
+                monitor,
+                "restoring",
+                done as f64 / total as f64,
+                format!("{} files", format::format_number(done)),
+            );
         }
         Ok(())
     })?;
@@ -225,16 +294,23 @@ fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Res
     Ok(created_dirs.into_keys().collect())
 }
 
-/// Undeletes a batch of files and records each outcome. A file whose destination exists gets an alternative name next to it. A file that
-/// cannot be restored keeps its path in the trash.
+/// Undeletes a batch of files and records each outcome. A file whose destination exists gets an
+/// alternative name next to it. A file that cannot be restored keeps its path in the trash.
 fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -> Result<()> {
-    let mut pending: Vec<(Vec<u8>, &mut FileRestore)> = restores.iter_mut().map(|item| (item.destination.clone(), item)).collect();
+    let mut pending: Vec<(Vec<u8>, &mut FileRestore)> =
+        restores.iter_mut().map(|item| (item.destination.clone(), item)).collect();
     for attempt in 0..=MAX_ALTERNATIVE_NAMES {
         if attempt > 0 {
-            pending.iter_mut().for_each(|(planned_path, item)| item.destination = trash::alternative_restore_path(planned_path, attempt));
+            pending.iter_mut().for_each(|(planned_path, item)| {
+                item.destination = trash::alternative_restore_path(planned_path, attempt)
+            });
         }
-        let requests: Vec<_> =
-            pending.iter().map(|(_, item)| (item.file.inode, item.file.path.as_slice(), item.destination.as_slice())).collect();
+        let requests: Vec<_> = pending
+            .iter()
+            .map(|(_, item)| {
+                (item.file.inode, item.file.path.as_slice(), item.destination.as_slice())
+            })
+            .collect();
         let results = files.undelete(&requests)?;
         for ((_, item), result) in pending.iter_mut().zip(results) {
             item.is_renamed = attempt > 0 && result.is_ok();
@@ -248,13 +324,20 @@ fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -
     Ok(())
 }
 
-/// Looks up the files that vanished from the trash, and marks those that another operator restored as successful, with their actual path.
-/// The others are permanently gone.
-fn detect_concurrent_restores(files: &mut FileSystemSession, restores: &mut [FileRestore]) -> Result<()> {
-    let vanished: Vec<&mut FileRestore> = restores.iter_mut().filter(|item| item.failure == Some(MasterStatus::ENOENT)).collect();
-    let places = files.resolve_paths(&vanished.iter().map(|item| item.file.inode.0).collect::<Vec<_>>())?;
+/// Looks up the files that vanished from the trash, and marks those that another operator restored
+/// as successful, with their actual path. The others are permanently gone.
+fn detect_concurrent_restores(
+    files: &mut FileSystemSession,
+    restores: &mut [FileRestore],
+) -> Result<()> {
+    let vanished: Vec<&mut FileRestore> =
+        restores.iter_mut().filter(|item| item.failure == Some(MasterStatus::ENOENT)).collect();
+    let places =
+        files.resolve_paths(&vanished.iter().map(|item| item.file.inode.0).collect::<Vec<_>>())?;
     for item in vanished {
-        if let Some(InodeLocation::Live(path)) = places.get(&item.file.inode.0).and_then(|places| places.first()) {
+        if let Some(InodeLocation::Live(path)) =
+            places.get(&item.file.inode.0).and_then(|places| places.first())
+        {
             item.is_renamed = *path != item.destination;
             item.destination.clone_from(path);
             item.failure = None;
@@ -263,21 +346,34 @@ fn detect_concurrent_restores(files: &mut FileSystemSession, restores: &mut [Fil
     Ok(())
 }
 
-/// Prints which files would be restored and where, for `--dry-run`. `older_count` is the number of older versions that would stay in the
-/// trash.
-fn print_restore_dry_run(context: &CommandContext, cluster_name: &str, restores: &[FileRestore], older_count: usize) {
+/// Prints which files would be restored and where, for `--dry-run`. `older_count` is the number of
+/// older versions that would stay in the trash.
+fn print_restore_dry_run(
+    context: &CommandContext,
+    cluster_name: &str,
+    restores: &[FileRestore],
+    older_count: usize,
+) {
     if context.is_json() {
-        report::print_json(
-            &json!({ "cluster": cluster_name, "files": restores.iter().map(restore_to_json).collect::<Vec<_>>(), "older_left": older_count }),
-        );
+        report::print_json(&json!({
+            "cluster": cluster_name,
+            "files": restores.iter().map(restore_to_json).collect::<Vec<_>>(),
+            "older_left": older_count,
+        }));
         return;
     }
-    let (restorable, too_long): (Vec<&FileRestore>, Vec<&FileRestore>) = restores.iter().partition(|m| m.failure.is_none());
+    let (restorable, too_long): (Vec<&FileRestore>, Vec<&FileRestore>) =
+        restores.iter().partition(|m| m.failure.is_none());
     if !files::stream_lines(&restorable, |item| format_restore_line(item)) {
         return;
     }
-    let amount = |some: &[&FileRestore]| files::format_file_total(some.len(), some.iter().map(|m| m.file.attr.length).sum());
-    report::print_message(&format!("{} would be restored; nothing was changed", amount(&restorable)));
+    let amount = |some: &[&FileRestore]| {
+        files::format_file_total(some.len(), some.iter().map(|m| m.file.attr.length).sum())
+    };
+    report::print_message(&format!(
+        "{} would be restored; nothing was changed",
+        amount(&restorable)
+    ));
     if !too_long.is_empty() {
         report::print_message(&format!(
             "{} would stay in the trash, because the path is too long: {PATH_TOO_LONG_HINT}",
@@ -289,7 +385,11 @@ fn print_restore_dry_run(context: &CommandContext, cluster_name: &str, restores:
 /// Formats the original path of a file, followed by its destination if that differs.
 fn format_restore_line(item: &FileRestore) -> String {
     let from = path::display_path(&item.file.path);
-    if item.destination == item.file.path { from } else { format!("{from} -> {}", path::display_path(&item.destination)) }
+    if item.destination == item.file.path {
+        from
+    } else {
+        format!("{from} -> {}", path::display_path(&item.destination))
+    }
 }
 
 /// Returns the JSON object for one file: its original path, destination, length and any failure.
@@ -305,8 +405,15 @@ fn restore_to_json(item: &FileRestore) -> Value {
 }
 
 /// Prints which files were restored, and returns an error that lists those that were not.
-fn report_restored_files(context: &CommandContext, cluster: &str, restores: &[FileRestore], folders: usize, older: usize) -> Result<()> {
-    let (back, failed): (Vec<&FileRestore>, Vec<&FileRestore>) = restores.iter().partition(|m| m.failure.is_none());
+fn report_restored_files(
+    context: &CommandContext,
+    cluster: &str,
+    restores: &[FileRestore],
+    folders: usize,
+    older: usize,
+) -> Result<()> {
+    let (back, failed): (Vec<&FileRestore>, Vec<&FileRestore>) =
+        restores.iter().partition(|m| m.failure.is_none());
     let bytes: u64 = back.iter().map(|m| m.file.attr.length).sum();
     if context.is_json() {
         report::print_json(&json!({
@@ -318,26 +425,46 @@ fn report_restored_files(context: &CommandContext, cluster: &str, restores: &[Fi
             "files": restores.iter().map(restore_to_json).collect::<Vec<_>>(),
         }));
     } else {
-        report::print_message(&format!("{} restored, {folders} directories created", files::format_file_total(back.len(), bytes)));
+        report::print_message(&format!(
+            "{} restored, {folders} directories created",
+            files::format_file_total(back.len(), bytes)
+        ));
         let beside: Vec<&FileRestore> = restores.iter().filter(|m| m.is_renamed).collect();
-        beside.iter().take(20).for_each(|m| report::print_message(&format!("  {}", format_restore_line(m))));
+        beside
+            .iter()
+            .take(20)
+            .for_each(|m| report::print_message(&format!("  {}", format_restore_line(m))));
         if beside.len() > 20 {
             let more = format::format_number(beside.len() as u64 - 20);
-            report::print_message(&format!("  … and {more} more: on a client, `find -name '*.restored*'` lists them"));
+            report::print_message(&format!(
+                "  … and {more} more: on a client, `find -name '*.restored*'` lists them"
+            ));
         }
         if older > 0 {
             report::print_message(&format!(
-                "{older} older files with the same paths are still in the trash: `mfsctl trash list` shows their ids"
+                "{older} older files with the same paths are still in the trash: `mfsctl trash \
+                 list` shows their ids"
             ));
         }
     }
     if failed.is_empty() {
         return Ok(());
     }
-    let why = |status: MasterStatus| if status == MasterStatus::ENOENT { VANISHED_REASON.to_owned() } else { status.to_string() };
-    let some: Vec<String> =
-        failed.iter().take(20).filter_map(|m| m.failure.map(|s| format!("  {}: {}", path::display_path(&m.file.path), why(s)))).collect();
-    let message = format!("{} files were not restored:\n{}", format::format_number(failed.len() as u64), some.join("\n"));
+    let why = |status: MasterStatus| {
+        if status == MasterStatus::ENOENT { VANISHED_REASON.to_owned() } else { status.to_string() }
+    };
+    let some: Vec<String> = failed
+        .iter()
+        .take(20)
+        .filter_map(|m| {
+            m.failure.map(|s| format!("  {}: {}", path::display_path(&m.file.path), why(s)))
+        })
+        .collect();
+    let message = format!(
+        "{} files were not restored:\n{}",
+        format::format_number(failed.len() as u64),
+        some.join("\n")
+    );
     let mut error = Error::new(ErrorKind::Incomplete, message);
     let gone = failed.iter().filter(|m| m.failure == Some(MasterStatus::ENOENT)).count();
     if gone < failed.len() {
@@ -350,7 +477,10 @@ fn report_restored_files(context: &CommandContext, cluster: &str, restores: &[Fi
     }
     if gone > 0 {
         let gone = format::format_number(gone as u64);
-        error = error.hint(format!("{gone} files are not in the trash any more; they may be in a snapshot: `mfsctl snapshot list`"));
+        error = error.hint(format!(
+            "{gone} files are not in the trash any more; they may be in a snapshot: `mfsctl \
+             snapshot list`"
+        ));
     }
     Err(error)
 }
@@ -383,7 +513,8 @@ mod tests {
         }
     }
 
-    /// Opens a file session with a fake master that sends `replies` (command and payload) after the handshake.
+    /// Opens a file session with a fake master that sends `replies` (command and payload) after the
+    /// handshake.
     fn open_scripted_session(replies: &[(u32, Vec<u8>)]) -> FileSystemSession<'static> {
         let handshake: [(u32, Vec<u8>); 2] = [(11, vec![0, 3, 0, 234]), (401, vec![0; 43])];
         let mut stream: VecDeque<u8> = VecDeque::new();
@@ -392,7 +523,8 @@ mod tests {
             stream.extend((payload.len() as u32).to_be_bytes());
             stream.extend(payload);
         }
-        FileSystemSession::open(Box::new(ScriptedMaster(stream)), SessionKind::Root, "/x", None).unwrap()
+        FileSystemSession::open(Box::new(ScriptedMaster(stream)), SessionKind::Root, "/x", None)
+            .unwrap()
     }
 
     #[test]
@@ -411,11 +543,20 @@ mod tests {
             (419, answer(5, &entry(9))),
             (411, answer(6, &directory)),
         ]);
-        let directories = find_needed_directories([(&b"/a/b/file"[..], deleted_file(b"", 0).file.attr)].into_iter());
-        assert_eq!(create_missing_directories(&mut files, &directories).unwrap().into_keys().collect::<Vec<_>>(), [b"/a/b".to_vec()]);
+        let directories = find_needed_directories(
+            [(&b"/a/b/file"[..], deleted_file(b"", 0).file.attr)].into_iter(),
+        );
+        assert_eq!(
+            create_missing_directories(&mut files, &directories)
+                .unwrap()
+                .into_keys()
+                .collect::<Vec<_>>(),
+            [b"/a/b".to_vec()]
+        );
     }
 
-    /// Returns a file in the trash that was selected by the first two bytes of its path, such as `/a`.
+    /// Returns a file in the trash that was selected by the first two bytes of its path, such as
+    /// `/a`.
     fn deleted_file(path: &[u8], deleted_at: u32) -> SelectedTrashFile {
         let attr = InodeAttributes {
             kind: InodeKind::File,
@@ -428,14 +569,25 @@ mod tests {
             links: 0,
             length: 0,
         };
-        SelectedTrashFile { file: TrashFile { inode: Inode(5), path: path.to_vec(), attr, trash_time: 0 }, matched_len: 2 }
+        SelectedTrashFile {
+            file: TrashFile { inode: Inode(5), path: path.to_vec(), attr, trash_time: 0 },
+            matched_len: 2,
+        }
     }
 
     #[test]
     fn plan_marks_destinations_that_are_too_long() {
         let path = b"/folder".repeat(150);
-        let matches = [deleted_file(b"/a/1", 0), SelectedTrashFile { matched_len: path.len(), ..deleted_file(&path, 0) }];
-        let failures = |to| plan_file_restores(&matches, to, true).iter().map(|item| item.failure).collect::<Vec<_>>();
+        let matches = [
+            deleted_file(b"/a/1", 0),
+            SelectedTrashFile { matched_len: path.len(), ..deleted_file(&path, 0) },
+        ];
+        let failures = |to| {
+            plan_file_restores(&matches, to, true)
+                .iter()
+                .map(|item| item.failure)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(failures(None), [None, Some(MasterStatus::ENAMETOOLONG)]);
         assert_eq!(failures(Some(&b"/b"[..])), [None, None]);
     }
@@ -445,16 +597,32 @@ mod tests {
         let now: Zoned = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
         let last = u32::try_from(now.timestamp().as_second()).unwrap();
         let warning_for = |age: u32| {
-            deletion_spread_warning(&[deleted_file(b"/a/1", last), deleted_file(b"/a/2", last - age), deleted_file(b"/a", 0)], &now)
+            deletion_spread_warning(
+                &[
+                    deleted_file(b"/a/1", last),
+                    deleted_file(b"/a/2", last - age),
+                    deleted_file(b"/a", 0),
+                ],
+                &now,
+            )
         };
         assert_eq!(warning_for(3600), None, "the third was named itself");
-        assert!(warning_for(3601).is_some_and(|what| what.contains("between 2026-12-21 10:59:59 and 2026-12-21 12:00:00")));
+        assert!(warning_for(3601).is_some_and(|what| {
+            what.contains("between 2026-12-21 10:59:59 and 2026-12-21 12:00:00")
+        }));
     }
 
     #[test]
     fn recreated_tenant_directory_gets_a_note() {
-        let tenant = |name: &str| Tenant { name: name.to_owned(), folder: format!("/{name}"), ..Tenant::default() };
-        let notes = recreated_tenant_notes(&[tenant("a"), tenant("b")], &[b"/b".to_vec(), b"/b/a".to_vec()]);
+        let tenant = |name: &str| Tenant {
+            name: name.to_owned(),
+            folder: format!("/{name}"),
+            ..Tenant::default()
+        };
+        let notes = recreated_tenant_notes(
+            &[tenant("a"), tenant("b")],
+            &[b"/b".to_vec(), b"/b/a".to_vec()],
+        );
         assert!(notes.len() == 1 && notes[0].contains("`mfsctl tenant add b`"), "{notes:?}");
     }
 
@@ -462,11 +630,25 @@ mod tests {
     fn file_restored_by_another_operator_counts_as_restored() {
         let place = [&[0_u8, 0, 0, 8, 0, 0, 0, 7, 0, 0, 0, 3][..], b"a/b"].concat();
         let mut files = open_scripted_session(&[(537, place)]);
-        let [a, b, c] = [7, 8, 9].map(|inode| TrashFile { inode: Inode(inode), ..deleted_file(b"/a/b", 0).file });
-        let item = |(file, failed)| FileRestore { file, destination: b"/c/b".to_vec(), is_renamed: false, failure: Some(failed) };
-        let mut restores = [(&a, MasterStatus::EEXIST), (&b, MasterStatus::ENOENT), (&c, MasterStatus::ENOENT)].map(item);
+        let [a, b, c] = [7, 8, 9]
+            .map(|inode| TrashFile { inode: Inode(inode), ..deleted_file(b"/a/b", 0).file });
+        let item = |(file, failed)| FileRestore {
+            file,
+            destination: b"/c/b".to_vec(),
+            is_renamed: false,
+            failure: Some(failed),
+        };
+        let mut restores =
+            [(&a, MasterStatus::EEXIST), (&b, MasterStatus::ENOENT), (&c, MasterStatus::ENOENT)]
+                .map(item);
         detect_concurrent_restores(&mut files, &mut restores).unwrap();
-        assert_eq!((restores[1].destination.as_slice(), restores[1].is_renamed), (&b"/a/b"[..], true));
-        assert_eq!(restores.map(|item| item.failure), [Some(MasterStatus::EEXIST), None, Some(MasterStatus::ENOENT)]);
+        assert_eq!(
+            (restores[1].destination.as_slice(), restores[1].is_renamed),
+            (&b"/a/b"[..], true)
+        );
+        assert_eq!(
+            restores.map(|item| item.failure),
+            [Some(MasterStatus::EEXIST), None, Some(MasterStatus::ENOENT)]
+        );
     }
 }

@@ -1,12 +1,14 @@
-//! Upgrades the chunkservers one at a time. Each must be back with its chunks, and every chunk must have its copies, before the next one is
-//! changed. The entry point is [`upgrade_chunkservers`].
+//! Upgrades the chunkservers one at a time. Each must be back with its chunks, and every chunk must
+//! have its copies, before the next one is changed. The entry point is [`upgrade_chunkservers`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use moosefs::protocol::{ChunkMatrix, MaintenanceMode};
 
-use super::state::{MAINTENANCE_NOTE_PREFIX, RoleUpgrade, UpgradeState, apply_plan_to_node, probe_node_releases};
+use super::state::{
+    MAINTENANCE_NOTE_PREFIX, RoleUpgrade, UpgradeState, apply_plan_to_node, probe_node_releases,
+};
 use super::{UpgradeJob, halted_upgrade_error};
 use crate::engine::run::HostResult;
 use crate::error::Result;
@@ -19,28 +21,34 @@ use crate::workflow::master;
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::verify::StallTimer;
 
-/// Time without an increase after which a chunkserver's chunk count is considered final. The remaining chunks were deleted in the meantime.
+/// Time without an increase after which a chunkserver's chunk count is considered final. The
+/// remaining chunks were deleted in the meantime.
 const CHUNK_COUNT_SETTLE_TIME: Duration = Duration::from_secs(15);
 /// Maximum wait for the chunk counters to settle before the preflight checks run.
 const COUNTER_SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time between the two chunk counts that must both be healthy.
 const HEALTHY_RECOUNT_INTERVAL: Duration = Duration::from_secs(4);
 
-/// Upgrades the remaining chunkservers one at a time, starting with one that an interrupted run left in maintenance. Halts at the first
-/// failure.
+/// Upgrades the remaining chunkservers one at a time, starting with one that an interrupted run
+/// left in maintenance. Halts at the first failure.
 pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
     let cluster = job.operation.cluster;
     let (mut state, mut role_upgrade) = job.observe(Some("upgrade chunkservers"))?;
     if role_upgrade.is_done() {
         return Ok(());
     }
-    // The master recounts chunks after a recent switchover, so wait for that. The preflight checks refuse any problem that persists.
+    // The master recounts chunks after a recent switchover, so wait for that. The preflight checks
+    // refuse any problem that persists.
     if state.chunkserver_in_progress(cluster).is_none() {
-        let _ = wait_for_full_replication(&mut job.operation, job.args.wait.min(COUNTER_SETTLE_TIMEOUT));
+        let _ = wait_for_full_replication(
+            &mut job.operation,
+            job.args.wait.min(COUNTER_SETTLE_TIMEOUT),
+        );
         (state, role_upgrade) = job.observe(None)?;
     }
     job.check_and_begin(&state, &role_upgrade)?;
-    let duration_note = "upgrading one chunkserver at a time, which may take hours: Ctrl-C stops at any time, and the same command resumes";
+    let duration_note = "upgrading one chunkserver at a time, which may take hours: Ctrl-C stops \
+                         at any time, and the same command resumes";
     job.operation.monitor.print_note(duration_note);
     let mut results = BTreeMap::new();
     loop {
@@ -77,7 +85,11 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
             Ok(observed) => observed,
             Err(error) => {
                 job.operation.journal_end_as(job.operation.run_result(false), &results);
-                return Err(halted_upgrade_error(format!("{} is upgraded, and the next node was not started", node.name)).with_cause(error));
+                return Err(halted_upgrade_error(format!(
+                    "{} is upgraded, and the next node was not started",
+                    node.name
+                ))
+                .with_cause(error));
             }
         };
     }
@@ -85,10 +97,11 @@ pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
     Ok(())
 }
 
-/// Waits up to `timeout` without progress for every chunk to have its copies, if an earlier upgrade stopped between two chunkservers.
-/// Returns whether that was the case.
+/// Waits up to `timeout` without progress for every chunk to have its copies, if an earlier upgrade
+/// stopped between two chunkservers. Returns whether that was the case.
 ///
-/// If that run was interrupted just after a node came back, chunks are still being replicated, and it would have waited for them.
+/// If that run was interrupted just after a node came back, chunks are still being replicated, and
+/// it would have waited for them.
 pub fn settle_after_interrupted_upgrade(
     operation: &mut Operation,
     state: &UpgradeState,
@@ -96,8 +109,9 @@ pub fn settle_after_interrupted_upgrade(
     timeout: Duration,
 ) -> bool {
     let cluster = operation.cluster;
-    let is_partly_upgraded =
-        !role_upgrade.is_done() && role_upgrade.remaining_nodes.len() < cluster.nodes_with_role(NodeRole::Chunkserver).count();
+    let is_partly_upgraded = !role_upgrade.is_done()
+        && role_upgrade.remaining_nodes.len()
+            < cluster.nodes_with_role(NodeRole::Chunkserver).count();
     let must_wait = is_partly_upgraded && state.chunkserver_in_progress(cluster).is_none();
     if must_wait {
         let _ = wait_for_full_replication(operation, timeout);
@@ -106,12 +120,22 @@ pub fn settle_after_interrupted_upgrade(
 }
 
 /// Evaluates the preflight checks of the chunkserver upgrade, and returns those that fail.
-fn failed_preflight_checks(job: &UpgradeJob, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Vec<CheckResult> {
-    let preflight = state.evaluate_preflight(job.operation.cluster, role_upgrade, false, job.args.accept_goal_1);
+fn failed_preflight_checks(
+    job: &UpgradeJob,
+    state: &UpgradeState,
+    role_upgrade: &RoleUpgrade,
+) -> Vec<CheckResult> {
+    let preflight = state.evaluate_preflight(
+        job.operation.cluster,
+        role_upgrade,
+        false,
+        job.args.accept_goal_1,
+    );
     preflight.into_iter().filter(|a| !a.passed).collect()
 }
 
-/// Returns whether `failed` is not empty and contains only checks that may pass again without intervention.
+/// Returns whether `failed` is not empty and contains only checks that may pass again without
+/// intervention.
 fn are_all_transient(failed: &[CheckResult]) -> bool {
     let transient_checks = [
         CheckName::NodesReachable,
@@ -123,18 +147,31 @@ fn are_all_transient(failed: &[CheckResult]) -> bool {
     !failed.is_empty() && failed.iter().all(|check| transient_checks.contains(&check.name))
 }
 
-/// Waits up to `--wait` for transient preflight failures to clear, refreshing `state` and `role_upgrade`, and returns the checks that still
-/// fail.
+/// Waits up to `--wait` for transient preflight failures to clear, refreshing `state` and
+/// `role_upgrade`, and returns the checks that still fail.
 ///
 /// A rebooting machine or a raised goal should not end an upgrade that runs all night.
-fn wait_for_preflight(job: &mut UpgradeJob, node: &Node, state: &mut UpgradeState, role_upgrade: &mut RoleUpgrade) -> Vec<CheckResult> {
+fn wait_for_preflight(
+    job: &mut UpgradeJob,
+    node: &Node,
+    state: &mut UpgradeState,
+    role_upgrade: &mut RoleUpgrade,
+) -> Vec<CheckResult> {
     let deadline = Instant::now() + job.args.wait;
     let mut failed = failed_preflight_checks(job, state, role_upgrade);
     if let Some(first) = failed.first().filter(|_| are_all_transient(&failed)) {
-        job.operation.monitor.print_note(&format!("{} is waiting: {}: {}", node.name, first.name, first.measured));
+        job.operation
+            .monitor
+            .print_note(&format!("{} is waiting: {}: {}", node.name, first.name, first.measured));
     }
-    while are_all_transient(&failed) && Instant::now() < deadline && !job.operation.interrupt.is_requested() {
-        let _ = wait_for_full_replication(&mut job.operation, deadline.saturating_duration_since(Instant::now()));
+    while are_all_transient(&failed)
+        && Instant::now() < deadline
+        && !job.operation.interrupt.is_requested()
+    {
+        let _ = wait_for_full_replication(
+            &mut job.operation,
+            deadline.saturating_duration_since(Instant::now()),
+        );
         // The nodes may be briefly unreachable too.
         if let Ok(observed) = job.observe(None) {
             (*state, *role_upgrade) = observed;
@@ -144,8 +181,8 @@ fn wait_for_preflight(job: &mut UpgradeJob, node: &Node, state: &mut UpgradeStat
     failed
 }
 
-/// Upgrades one chunkserver: installs the packages, restarts it in maintenance mode, waits until the cluster is healthy, and runs the
-/// site's hooks. Work of an earlier run is not repeated.
+/// Upgrades one chunkserver: installs the packages, restarts it in maintenance mode, waits until
+/// the cluster is healthy, and runs the site's hooks. Work of an earlier run is not repeated.
 ///
 /// Returns the stage and title of each completed action.
 fn upgrade_one_chunkserver(
@@ -158,10 +195,16 @@ fn upgrade_one_chunkserver(
     if job.operation.interrupt.is_requested() {
         return Err("stopped by the operator before it was changed".to_owned());
     }
-    let master_report = state.snapshot.report.master_report().ok_or("the master does not answer")?;
-    let server = master::find_chunkserver_of_node(master_report, node, cluster).cloned().ok_or("the master does not list it")?;
-    let recorded_chunks =
-        state.snapshot.report.maintenance_expiry(&server).and_then(|l| l.note.rsplit_once(" chunks=")?.1.parse::<u32>().ok());
+    let master_report =
+        state.snapshot.report.master_report().ok_or("the master does not answer")?;
+    let server = master::find_chunkserver_of_node(master_report, node, cluster)
+        .cloned()
+        .ok_or("the master does not list it")?;
+    let recorded_chunks = state
+        .snapshot
+        .report
+        .maintenance_expiry(&server)
+        .and_then(|l| l.note.rsplit_once(" chunks=")?.1.parse::<u32>().ok());
     let expected_chunks = if state.chunkserver_in_progress(cluster).as_deref() == Some(&node.name) {
         recorded_chunks.unwrap_or(server.chunks)
     } else {
@@ -169,7 +212,9 @@ fn upgrade_one_chunkserver(
     };
     let nodes = [node.name.clone()];
     let plan = |includes_stage: &dyn Fn(&crate::playbook::PlaybookStage) -> bool| {
-        role_upgrade.plan_for_nodes(job.playbook, cluster, &state.snapshot.state, &nodes, includes_stage).map_err(|e| e.to_string())
+        role_upgrade
+            .plan_for_nodes(job.playbook, cluster, &state.snapshot.state, &nodes, includes_stage)
+            .map_err(|e| e.to_string())
     };
     let packages = plan(&|s| s.id == "chunkserver-packages")?;
     let replace = plan(&|s| s.id == "chunkserver")?;
@@ -191,8 +236,9 @@ fn upgrade_one_chunkserver(
     Ok(done)
 }
 
-/// Waits until the chunkserver is connected, runs the new program, has scanned its disks and found them usable, and reports
-/// `expected_chunks` again. A count above half of that is accepted once it has stopped rising.
+/// Waits until the chunkserver is connected, runs the new program, has scanned its disks and found
+/// them usable, and reports `expected_chunks` again. A count above half of that is accepted once it
+/// has stopped rising.
 ///
 /// The timeout restarts whenever the disk scan makes progress.
 fn wait_for_chunkserver_return(
@@ -206,7 +252,8 @@ fn wait_for_chunkserver_return(
     let mut last_scan_progress: Vec<(String, Option<u8>, u32)> = Vec::new();
     operation.wait_until(&format!("{} is back", node.name), timeout, |operation, since| {
         let master_report = master::fetch_master_report(cluster, &mut operation.fleet)?;
-        let server = master::find_chunkserver_of_node(&master_report, node, cluster).ok_or("the master does not list it")?;
+        let server = master::find_chunkserver_of_node(&master_report, node, cluster)
+            .ok_or("the master does not list it")?;
         if !server.connected {
             return Err("it is not connected to the master".to_owned());
         }
@@ -215,30 +262,47 @@ fn wait_for_chunkserver_return(
             Some(false) => return Err("the old version is still running".to_owned()),
             None => return Err("its daemon is not running".to_owned()),
         }
-        let disks = operation.fleet.with_connection(&node.name, |transport| daemons::query_chunkserver_disks(node, transport))?;
-        let scan_progress: Vec<_> = disks.iter().filter(|d| d.scanning).map(|d| (d.path.clone(), d.scanned_percent, d.chunks)).collect();
+        let disks = operation.fleet.with_connection(&node.name, |transport| {
+            daemons::query_chunkserver_disks(node, transport)
+        })?;
+        let scan_progress: Vec<_> = disks
+            .iter()
+            .filter(|d| d.scanning)
+            .map(|d| (d.path.clone(), d.scanned_percent, d.chunks))
+            .collect();
         if scan_progress != last_scan_progress {
             last_scan_progress = scan_progress;
             *since = Instant::now();
         }
         if let Some(bad) = disks.iter().find(|d| d.damaged || d.invalid || d.scanning) {
-            let percent = bad.scanned_percent.filter(|_| bad.scanning).map(|percent| format!(", {percent} %")).unwrap_or_default();
+            let percent = bad
+                .scanned_percent
+                .filter(|_| bad.scanning)
+                .map(|percent| format!(", {percent} %"))
+                .unwrap_or_default();
             return Err(format!("disk {} is {}{percent}", bad.path, bad.state_label()));
         }
         if server.chunks > highest.0 {
             highest = (server.chunks, Instant::now());
         }
-        if server.chunks >= expected_chunks || (highest.1.elapsed() > CHUNK_COUNT_SETTLE_TIME && highest.0 > expected_chunks / 2) {
+        if server.chunks >= expected_chunks
+            || (highest.1.elapsed() > CHUNK_COUNT_SETTLE_TIME && highest.0 > expected_chunks / 2)
+        {
             return Ok(());
         }
         Err(format!("{} of its {expected_chunks} chunks are registered", server.chunks))
     })
 }
 
-/// Waits until every chunk has its copies in two counts that are [`HEALTHY_RECOUNT_INTERVAL`] apart.
+/// Waits until every chunk has its copies in two counts that are [`HEALTHY_RECOUNT_INTERVAL`]
+/// apart.
 ///
-/// The timeout restarts whenever replication makes progress, because copying what was written while a chunkserver was down may take hours.
-fn wait_for_full_replication(operation: &mut Operation, timeout: Duration) -> std::result::Result<(), String> {
+/// The timeout restarts whenever replication makes progress, because copying what was written while
+/// a chunkserver was down may take hours.
+fn wait_for_full_replication(
+    operation: &mut Operation,
+    timeout: Duration,
+) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
     let mut first_healthy_count = None::<(ChunkMatrix, Instant)>;
     let mut stall = StallTimer::default();
@@ -252,20 +316,32 @@ fn wait_for_full_replication(operation: &mut Operation, timeout: Duration) -> st
             return Err(problems.join(", "));
         }
         let (_, counted) = first_healthy_count.get_or_insert((chunks, Instant::now()));
-        if counted.elapsed() >= HEALTHY_RECOUNT_INTERVAL { Ok(()) } else { Err("waiting for a second chunk count".to_owned()) }
+        if counted.elapsed() >= HEALTHY_RECOUNT_INTERVAL {
+            Ok(())
+        } else {
+            Err("waiting for a second chunk count".to_owned())
+        }
     })
 }
 
-/// Observes the cluster after the upgrade halted at `node`, and describes the reason, that node's package, daemon and maintenance state,
-/// and the nodes that are not upgraded.
-fn describe_halted_state(job: &mut UpgradeJob, role_upgrade: &RoleUpgrade, node: &Node, reason: &str) -> String {
+/// Observes the cluster after the upgrade halted at `node`, and describes the reason, that node's
+/// package, daemon and maintenance state, and the nodes that are not upgraded.
+fn describe_halted_state(
+    job: &mut UpgradeJob,
+    role_upgrade: &RoleUpgrade,
+    node: &Node,
+    reason: &str,
+) -> String {
     let cluster = job.operation.cluster;
     let mut lines = vec![format!("{}: {reason}", node.name)];
     match UpgradeState::observe(&mut job.operation, None, false) {
         Err(error) => lines.push(format!("its state is not known: {error}")),
         Ok(state) => {
             if let Some(Ok(releases)) = state.releases.get(&node.name) {
-                let package = releases.installed.get("moosefs-chunkserver").map_or("not installed", String::as_str);
+                let package = releases
+                    .installed
+                    .get("moosefs-chunkserver")
+                    .map_or("not installed", String::as_str);
                 let runs = match releases.all_run_installed_binary("mfschunkserver") {
                     Some(true) => "the installed version is running",
                     Some(false) => "the old version is still running",
@@ -274,20 +350,34 @@ fn describe_halted_state(job: &mut UpgradeJob, role_upgrade: &RoleUpgrade, node:
                 lines.push(format!("  {}: package {package}; {runs}", node.name));
             }
             let report = &state.snapshot.report;
-            match report.master_report().and_then(|t| master::find_chunkserver_of_node(t, node, cluster)) {
+            match report
+                .master_report()
+                .and_then(|t| master::find_chunkserver_of_node(t, node, cluster))
+            {
                 None => lines.push("  the master does not list it".to_owned()),
                 Some(server) => {
                     let link = if server.connected { "connected" } else { "disconnected" };
-                    let maintenance = match (server.maintenance, report.maintenance_expiry(server)) {
+                    let maintenance = match (server.maintenance, report.maintenance_expiry(server))
+                    {
                         (MaintenanceMode::On, Some(limit)) => {
-                            format!("in maintenance, which expires {}: until then its chunks are not replicated", limit.format_remaining())
+                            format!(
+                                "in maintenance, which expires {}: until then its chunks are not \
+                                 replicated",
+                                limit.format_remaining()
+                            )
                         }
                         (MaintenanceMode::On, None) => {
-                            format!("in maintenance with no expiry: `mfsctl maintenance off {}` ends it", node.name)
+                            format!(
+                                "in maintenance with no expiry: `mfsctl maintenance off {}` ends \
+                                 it",
+                                node.name
+                            )
                         }
                         (MaintenanceMode::Off, _) => "not in maintenance".to_owned(),
                         (MaintenanceMode::Temporary(_), _) => {
-                            "in temporary maintenance after a clean stop, which expires automatically".to_owned()
+                            "in temporary maintenance after a clean stop, which expires \
+                             automatically"
+                                .to_owned()
                         }
                     };
                     lines.push(format!("  the master sees it {link}, {maintenance}"));
@@ -295,8 +385,17 @@ fn describe_halted_state(job: &mut UpgradeJob, role_upgrade: &RoleUpgrade, node:
             }
         }
     }
-    let others: Vec<&str> = role_upgrade.remaining_nodes.iter().filter(|n| **n != node.name).map(String::as_str).collect();
-    lines.push(if others.is_empty() { "  all others are done".to_owned() } else { format!("  not upgraded: {}", others.join(", ")) });
+    let others: Vec<&str> = role_upgrade
+        .remaining_nodes
+        .iter()
+        .filter(|n| **n != node.name)
+        .map(String::as_str)
+        .collect();
+    lines.push(if others.is_empty() {
+        "  all others are done".to_owned()
+    } else {
+        format!("  not upgraded: {}", others.join(", "))
+    });
     lines.join("\n")
 }
 
@@ -307,8 +406,15 @@ mod tests {
     #[test]
     fn only_transient_preflight_failures_are_waited_for() {
         let check = |name| CheckResult { name, ..CheckResult::default() };
-        assert!(are_all_transient(&[check(CheckName::ChunkserversConnected), check(CheckName::ChunksSafe), check(CheckName::NoRemoval)]));
-        assert!(!are_all_transient(&[check(CheckName::ChunksSafe), check(CheckName::NoMaintenance)]), "a person has to end that");
+        assert!(are_all_transient(&[
+            check(CheckName::ChunkserversConnected),
+            check(CheckName::ChunksSafe),
+            check(CheckName::NoRemoval)
+        ]));
+        assert!(
+            !are_all_transient(&[check(CheckName::ChunksSafe), check(CheckName::NoMaintenance)]),
+            "a person has to end that"
+        );
         assert!(!are_all_transient(&[]));
     }
 }

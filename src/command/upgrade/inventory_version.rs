@@ -1,5 +1,5 @@
-//! Updates the MooseFS release line in the inventory once every node has been upgraded to it. The entry point is
-//! [`update_inventory_version`].
+//! Updates the MooseFS release line in the inventory once every node has been upgraded to it. The
+//! entry point is [`update_inventory_version`].
 
 use super::state::UpgradeState;
 use crate::context::CommandContext;
@@ -11,11 +11,16 @@ use crate::report;
 use crate::workflow::inventory_file;
 use crate::workflow::operation::Operation;
 
-/// Writes the release line of `cluster`, which is the upgrade's target, to the inventory if it differs from `inventory_line` and every node
-/// has it.
+/// Writes the release line of `cluster`, which is the upgrade's target, to the inventory if it
+/// differs from `inventory_line` and every node has it.
 ///
-/// If some nodes are behind or the file cannot be edited safely, it only prints what the operator should do.
-pub fn update_inventory_version(context: &CommandContext, cluster: &Cluster, inventory_line: VersionLine) -> Result<()> {
+/// If some nodes are behind or the file cannot be edited safely, it only prints what the operator
+/// should do.
+pub fn update_inventory_version(
+    context: &CommandContext,
+    cluster: &Cluster,
+    inventory_line: VersionLine,
+) -> Result<()> {
     if cluster.moosefs.version == inventory_line {
         return Ok(());
     }
@@ -26,7 +31,8 @@ pub fn update_inventory_version(context: &CommandContext, cluster: &Cluster, inv
     let behind = upgrade::nodes_not_on_line(cluster, &state.releases, cluster.moosefs.version);
     if !behind.is_empty() {
         report::print_message(&format!(
-            "the inventory still says MooseFS {old}: {} still have it, or cannot be reached; continue with `mfsctl upgrade all --to {new}`",
+            "the inventory still says MooseFS {old}: {} still have it, or cannot be reached; \
+             continue with `mfsctl upgrade all --to {new}`",
             behind.join(", ")
         ));
         return Ok(());
@@ -37,12 +43,16 @@ pub fn update_inventory_version(context: &CommandContext, cluster: &Cluster, inv
         loaded.is_ok_and(|loaded| inventory_file::clusters_are_equal(&loaded.cluster, cluster))
     });
     let Some(changed) = changed else {
-        report::print_message(&format!("every node has MooseFS {new}: write `version: {new}` under moosefs in {}", path.display()));
+        report::print_message(&format!(
+            "every node has MooseFS {new}: write `version: {new}` under moosefs in {}",
+            path.display()
+        ));
         return Ok(());
     };
     inventory_file::replace_inventory(&path, &changed)?;
     report::print_message(&format!(
-        "the inventory now says `version: {new}` too; `mfsctl provision --dry-run` shows which other settings differ in {new}"
+        "the inventory now says `version: {new}` too; `mfsctl provision --dry-run` shows which \
+         other settings differ in {new}"
     ));
     Ok(())
 }

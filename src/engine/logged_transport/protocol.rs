@@ -1,7 +1,9 @@
-//! Logs the messages of the MooseFS protocol on a TCP connection: their names and sizes, never their payload.
+//! Logs the messages of the MooseFS protocol on a TCP connection: their names and sizes, never
+//! their payload.
 //!
-//! The messages are read off the byte stream here, because the crate that speaks the protocol is also part of the static program on the
-//! nodes, which has no log. A message is a big-endian `u32` command, a `u32` length and that many bytes.
+//! The messages are read off the byte stream here, because the crate that speaks the protocol is
+//! also part of the static program on the nodes, which has no log. A message is a big-endian `u32`
+//! command, a `u32` length and that many bytes.
 
 use std::io::{self, Read, Write};
 use std::time::Instant;
@@ -13,7 +15,8 @@ use tracing::debug;
 const KEEPALIVE: u32 = 0;
 const HEADER_LENGTH: usize = 8;
 
-/// The commands that mfsctl sends, with their names in MooseFS. The command of a response is that of its request plus one.
+/// The commands that mfsctl sends, with their names in MooseFS. The command of a response is that
+/// of its request plus one.
 const REQUEST_NAMES: &[(u32, &str)] = &[
     (10, "GET_VERSION"),
     (350, "SCLASS_CREATE"),
@@ -71,16 +74,34 @@ pub(super) struct LoggedStream<'a> {
 
 impl<'a> LoggedStream<'a> {
     pub(super) fn new(node: &'a str, inner: Box<dyn TunnelStream + 'a>) -> Self {
-        Self { node, inner, sent: HeaderScanner::default(), received: HeaderScanner::default(), last_write: Instant::now() }
+        Self {
+            node,
+            inner,
+            sent: HeaderScanner::default(),
+            received: HeaderScanner::default(),
+            last_write: Instant::now(),
+        }
     }
 }
 
 impl Write for LoggedStream<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let node = self.node;
-        let count = self.inner.write(bytes).inspect_err(|error| debug!(target: "protocol", node, %error, "sending failed"))?;
+        let count = self
+            .inner
+            .write(bytes)
+            .inspect_err(|error| debug!(target: "protocol", node, %error, "sending failed"))?;
         self.last_write = Instant::now();
-        self.sent.scan(&bytes[..count], |code, bytes| debug!(target: "protocol", node, name = request_name(code), code, bytes, "request"));
+        self.sent.scan(&bytes[..count], |code, bytes| {
+            debug!(
+                target: "protocol",
+                node,
+                name = request_name(code),
+                code,
+                bytes,
+                "request"
+            )
+        });
         Ok(count)
     }
 
@@ -93,13 +114,24 @@ impl Read for LoggedStream<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let node = self.node;
         let last_write = self.last_write;
-        let count = self.inner.read(buffer).inspect_err(|error| debug!(target: "protocol", node, %error, "receiving failed"))?;
+        let count = self
+            .inner
+            .read(buffer)
+            .inspect_err(|error| debug!(target: "protocol", node, %error, "receiving failed"))?;
         if count == 0 && !buffer.is_empty() {
             debug!(target: "protocol", node, "connection closed by the daemon");
         }
         self.received.scan(&buffer[..count], |code, bytes| {
             let elapsed_ms = last_write.elapsed().as_millis();
-            debug!(target: "protocol", node, name = request_name(code - 1), code, bytes, elapsed_ms, "response");
+            debug!(
+                target: "protocol",
+                node,
+                name = request_name(code - 1),
+                code,
+                bytes,
+                elapsed_ms,
+                "response"
+            );
         });
         Ok(count)
     }
@@ -119,12 +151,14 @@ struct HeaderScanner {
 }
 
 impl HeaderScanner {
-    /// Calls `found` with the command and the payload length of each header that these bytes complete, except keepalives.
+    /// Calls `found` with the command and the payload length of each header that these bytes
+    /// complete, except keepalives.
     fn scan(&mut self, mut bytes: &[u8], mut found: impl FnMut(u32, u32)) {
         while !bytes.is_empty() {
             let skipped = self.payload_left.min(bytes.len());
             self.payload_left -= skipped;
-            let (header, rest) = bytes[skipped..].split_at((HEADER_LENGTH - self.header.len()).min(bytes.len() - skipped));
+            let (header, rest) = bytes[skipped..]
+                .split_at((HEADER_LENGTH - self.header.len()).min(bytes.len() - skipped));
             self.header.extend_from_slice(header);
             bytes = rest;
             if let [c0, c1, c2, c3, l0, l1, l2, l3] = self.header[..] {
@@ -153,7 +187,9 @@ mod tests {
         for size in 1..=stream.len() {
             let mut scanner = HeaderScanner::default();
             let mut headers = Vec::new();
-            stream.chunks(size).for_each(|piece| scanner.scan(piece, |command, length| headers.push((command, length))));
+            stream.chunks(size).for_each(|piece| {
+                scanner.scan(piece, |command, length| headers.push((command, length)))
+            });
             assert_eq!(headers, [(510, 3), (10, 0)], "pieces of {size}");
         }
     }
@@ -169,9 +205,16 @@ mod tests {
             } else if !path.to_string_lossy().contains("test") {
                 let source = std::fs::read_to_string(&path).unwrap();
                 let shipped = source.split("#[cfg(test)]\nmod tests").next().unwrap();
-                defined.extend(definition.captures_iter(shipped).map(|found| (found[2].parse::<u32>().unwrap(), found[1].to_owned())));
+                defined.extend(
+                    definition
+                        .captures_iter(shipped)
+                        .map(|found| (found[2].parse::<u32>().unwrap(), found[1].to_owned())),
+                );
             }
         }
-        assert_eq!(Vec::from_iter(defined.iter().map(|(command, name)| (*command, name.as_str()))), REQUEST_NAMES);
+        assert_eq!(
+            Vec::from_iter(defined.iter().map(|(command, name)| (*command, name.as_str()))),
+            REQUEST_NAMES
+        );
     }
 }

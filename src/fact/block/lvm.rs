@@ -1,4 +1,5 @@
-//! LVM's physical volumes, volume groups and logical volumes, parsed from the output of `pvs` and `lvs` by [`add_lvm_line`].
+//! LVM's physical volumes, volume groups and logical volumes, parsed from the output of `pvs` and
+//! `lvs` by [`add_lvm_line`].
 
 use super::{BlockDeviceFacts, DeviceScan};
 
@@ -55,18 +56,22 @@ impl BlockDeviceFacts {
         self.pvs.iter().find(|p| self.is_same_device(&p.path, path))
     }
 
-    /// Returns whether the scanned device is a physical volume outside any volume group, so that LVM knows of no data on it.
+    /// Returns whether the scanned device is a physical volume outside any volume group, so that
+    /// LVM knows of no data on it.
     pub fn is_orphan_pv(&self, scan: &DeviceScan) -> bool {
-        scan.signature_type() == Some("LVM2_member") && self.physical_volume(&scan.path).is_some_and(|pv| pv.vg.is_empty())
+        scan.signature_type() == Some("LVM2_member")
+            && self.physical_volume(&scan.path).is_some_and(|pv| pv.vg.is_empty())
     }
 }
 
-/// Adds one line of `pvs` or `lvs` output to `blocks`. Eight columns describe a physical volume with its group and a logical volume on it,
-/// and four describe a logical volume. Returns `None` if the line is malformed.
+/// Adds one line of `pvs` or `lvs` output to `blocks`. Eight columns describe a physical volume
+/// with its group and a logical volume on it, and four describe a logical volume. Returns `None` if
+/// the line is malformed.
 pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let fields: Vec<&str> = line.trim().split('|').map(str::trim).collect();
     // For a physical volume outside any group, these fields are empty or 0.
-    let bytes = |text: &str| if text.is_empty() { Some(0) } else { text.split('.').next()?.parse().ok() };
+    let bytes =
+        |text: &str| if text.is_empty() { Some(0) } else { text.split('.').next()?.parse().ok() };
     match fields[..] {
         // One line for each segment, with the logical volume on it or none.
         [path, vg, attributes, free, extent, lv, lv_size, lv_attributes] => {
@@ -76,7 +81,12 @@ pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<
             if !vg.is_empty() && blocks.volume_group(vg).is_none() {
                 let free = bytes(free)?;
                 let extent = bytes(extent)?;
-                blocks.vgs.push(VolumeGroup { name: vg.to_owned(), attributes: attributes.to_owned(), free, extent });
+                blocks.vgs.push(VolumeGroup {
+                    name: vg.to_owned(),
+                    attributes: attributes.to_owned(),
+                    free,
+                    extent,
+                });
             }
             // The names of hidden parts of other volumes are in brackets.
             if !lv.is_empty() && !lv.starts_with('[') {
@@ -92,8 +102,19 @@ pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<
 }
 
 /// Adds a logical volume to `blocks` unless it is already listed.
-fn add_logical_volume(blocks: &mut BlockDeviceFacts, vg: &str, name: &str, size: u64, attributes: &str) {
+fn add_logical_volume(
+    blocks: &mut BlockDeviceFacts,
+    vg: &str,
+    name: &str,
+    size: u64,
+    attributes: &str,
+) {
     if blocks.logical_volume(vg, name).is_none() {
-        blocks.lvs.push(LogicalVolume { name: name.to_owned(), vg: vg.to_owned(), size, attributes: attributes.to_owned() });
+        blocks.lvs.push(LogicalVolume {
+            name: name.to_owned(),
+            vg: vg.to_owned(),
+            size,
+            attributes: attributes.to_owned(),
+        });
     }
 }

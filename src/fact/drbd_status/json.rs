@@ -1,11 +1,11 @@
-//! Parses `drbdsetup status --json` of DRBD 9. The field names come from drbdsetup(8) and its source in drbd-utils. The entry point is
-//! [`parse_status_json`].
+//! Parses `drbdsetup status --json` of DRBD 9. The field names come from drbdsetup(8) and its
+//! source in drbd-utils. The entry point is [`parse_status_json`].
 
 use serde::Deserialize;
 
 use super::{
-    DrbdConnectionState, DrbdDataState, DrbdPeer, DrbdResource, DrbdResourceRole, FactError, IoSuspendReason, ResyncPauseReason, SyncKind,
-    SyncProgress,
+    DrbdConnectionState, DrbdDataState, DrbdPeer, DrbdResource, DrbdResourceRole, FactError,
+    IoSuspendReason, ResyncPauseReason, SyncKind, SyncProgress,
 };
 
 /// A resource in drbdsetup's JSON.
@@ -83,21 +83,34 @@ const UNKNOWN_ETA_SECS: f64 = 987_654_321.0;
 
 /// Parses the output of `drbdsetup status --json` into one entry per volume of each resource.
 pub(super) fn parse_status_json(text: &str) -> Result<Vec<DrbdResource>, FactError> {
-    // For a device whose size is not known yet, drbdsetup prints percentages that are not valid JSON.
-    let text = &[": nan", ": -nan", ": inf", ": -inf"].iter().fold(text.to_owned(), |text, word| text.replace(word, ": 0"));
+    // For a device whose size is not known yet, drbdsetup prints percentages that are not valid
+    // JSON.
+    let text = &[": nan", ": -nan", ": inf", ": -inf"]
+        .iter()
+        .fold(text.to_owned(), |text, word| text.replace(word, ": 0"));
     let parsed: Result<Vec<JsonResource>, _> = serde_json::from_str(text);
-    let resources = parsed.map_err(|e| FactError::new("drbd", &format!("drbdsetup's JSON ({e})"), text))?;
+    let resources =
+        parsed.map_err(|e| FactError::new("drbd", &format!("drbdsetup's JSON ({e})"), text))?;
     Ok(resources.iter().flat_map(|r| r.devices.iter().map(|d| volume_status(r, d))).collect())
 }
 
-/// Builds the status of one volume. The connection to a node that holds data becomes the peer, and the remaining connections become
-/// `other_peers`.
+/// Builds the status of one volume. The connection to a node that holds data becomes the peer, and
+/// the remaining connections become `other_peers`.
 fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
-    let mut links: Vec<(&JsonConnection, Option<&JsonPeerDevice>)> =
-        resource.connections.iter().map(|l| (l, l.peer_devices.iter().find(|p| p.volume == device.volume))).collect();
+    let mut links: Vec<(&JsonConnection, Option<&JsonPeerDevice>)> = resource
+        .connections
+        .iter()
+        .map(|l| (l, l.peer_devices.iter().find(|p| p.volume == device.volume)))
+        .collect();
     // The peer that holds data comes first: a tiebreaker is a client, or at least diskless.
     links.sort_by_key(|(_, peer)| {
-        peer.map_or(1, |p| if p.peer_client { 2 } else { u8::from(p.peer_disk_state.as_deref() == Some("Diskless")) })
+        peer.map_or(1, |p| {
+            if p.peer_client {
+                2
+            } else {
+                u8::from(p.peer_disk_state.as_deref() == Some("Diskless"))
+            }
+        })
     });
 
     let suspend_reasons = [
@@ -129,7 +142,11 @@ fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
         status.paused_by = peer.and_then(|p| match p.resync_suspended.as_str() {
             "" | "no" => None,
             "peer" => Some(ResyncPauseReason::Peer),
-            reasons => Some(if reasons.contains("user") { ResyncPauseReason::User } else { ResyncPauseReason::Dependency }),
+            reasons => Some(if reasons.contains("user") {
+                ResyncPauseReason::User
+            } else {
+                ResyncPauseReason::Dependency
+            }),
         });
         status.sync = peer.and_then(|p| sync_progress(p, &status.connection));
     }
@@ -141,13 +158,22 @@ fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
 fn peer_status(connection: &JsonConnection, peer: Option<&JsonPeerDevice>) -> DrbdPeer {
     DrbdPeer {
         name: connection.name.clone(),
-        connection: DrbdConnectionState::from_drbd9_states(&connection.state, peer.and_then(|p| p.replication_state.as_deref())),
-        role: connection.role.as_deref().map_or(DrbdResourceRole::Unknown, DrbdResourceRole::from_drbd_name),
-        disk: peer.and_then(|p| p.peer_disk_state.as_deref()).map_or(DrbdDataState::DUnknown, DrbdDataState::from_drbd_name),
+        connection: DrbdConnectionState::from_drbd9_states(
+            &connection.state,
+            peer.and_then(|p| p.replication_state.as_deref()),
+        ),
+        role: connection
+            .role
+            .as_deref()
+            .map_or(DrbdResourceRole::Unknown, DrbdResourceRole::from_drbd_name),
+        disk: peer
+            .and_then(|p| p.peer_disk_state.as_deref())
+            .map_or(DrbdDataState::DUnknown, DrbdDataState::from_drbd_name),
     }
 }
 
-/// Returns the progress of the running resync or online verification, or `None` if none is running or no percentage is reported.
+/// Returns the progress of the running resync or online verification, or `None` if none is running
+/// or no percentage is reported.
 fn sync_progress(peer: &JsonPeerDevice, connection: &DrbdConnectionState) -> Option<SyncProgress> {
     let kind = match connection {
         DrbdConnectionState::SyncSource | DrbdConnectionState::SyncTarget => SyncKind::Resync,
@@ -155,7 +181,8 @@ fn sync_progress(peer: &JsonPeerDevice, connection: &DrbdConnectionState) -> Opt
         _ => return None,
     };
     let percent = peer.percent_resync_done.or(peer.done).or(peer.percent_in_sync)?;
-    // If writes have left more to do than there was at the start, drbdsetup's unsigned subtraction wraps around.
+    // If writes have left more to do than there was at the start, drbdsetup's unsigned subtraction
+    // wraps around.
     let is_progressing = (0.0..=100.0).contains(&percent);
     // `as` saturates, and a negative or absent estimate becomes none
     let to_integer = |value: f64| (value.is_finite() && value >= 0.0).then_some(value as u64);
@@ -164,7 +191,13 @@ fn sync_progress(peer: &JsonPeerDevice, connection: &DrbdConnectionState) -> Opt
         percent: if is_progressing { percent } else { 0.0 },
         left_kib: (kind == SyncKind::Resync).then_some(peer.out_of_sync),
         total_kib: peer.rs_total.map(|sectors| sectors / 2),
-        finish_seconds: peer.estimated_seconds_to_finish.filter(|s| *s < UNKNOWN_ETA_SECS).and_then(to_integer),
-        speed_kib_s: peer.speed_mib_s.filter(|_| is_progressing).and_then(|s| to_integer(s * 1024.0)),
+        finish_seconds: peer
+            .estimated_seconds_to_finish
+            .filter(|s| *s < UNKNOWN_ETA_SECS)
+            .and_then(to_integer),
+        speed_kib_s: peer
+            .speed_mib_s
+            .filter(|_| is_progressing)
+            .and_then(|s| to_integer(s * 1024.0)),
     })
 }

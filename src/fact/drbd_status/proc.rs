@@ -1,11 +1,13 @@
-//! Parses `/proc/drbd` of DRBD 8.4, following the module's `drbd_proc.c` and captures of every state. The entry point is
-//! [`parse_proc_drbd`].
+//! Parses `/proc/drbd` of DRBD 8.4, following the module's `drbd_proc.c` and captures of every
+//! state. The entry point is [`parse_proc_drbd`].
 
 use super::{
-    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, DrbdStatus, FactError, ResyncPauseReason, SyncKind, SyncProgress,
+    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, DrbdStatus, FactError,
+    ResyncPauseReason, SyncKind, SyncProgress,
 };
 
-/// Parses the content of `/proc/drbd`. Lines before the first device are ignored, except for `version:`.
+/// Parses the content of `/proc/drbd`. Lines before the first device are ignored, except for
+/// `version:`.
 pub(super) fn parse_proc_drbd(text: &str) -> Result<DrbdStatus, FactError> {
     let mut status = DrbdStatus::default();
     for line in text.lines() {
@@ -20,7 +22,8 @@ pub(super) fn parse_proc_drbd(text: &str) -> Result<DrbdStatus, FactError> {
     Ok(status)
 }
 
-/// Splits a line such as ` 0: cs:…` into the minor number and the rest. Returns `None` for any other line.
+/// Splits a line such as ` 0: cs:…` into the minor number and the rest. Returns `None` for any
+/// other line.
 fn split_device_line(line: &str) -> Option<(u32, &str)> {
     let (minor, rest) = line.trim_start().split_once(':')?;
     let rest = rest.trim_start();
@@ -28,11 +31,15 @@ fn split_device_line(line: &str) -> Option<(u32, &str)> {
     Some((minor.parse().ok()?, rest))
 }
 
-/// Parses the first line of a device after its minor: `cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----`. The protocol is
-/// blank in the state StandAlone.
+/// Parses the first line of a device after its minor: `cs:Connected ro:Primary/Secondary
+/// ds:UpToDate/UpToDate C r-----`. The protocol is blank in the state StandAlone.
 fn parse_device_states(minor: u32, text: &str) -> Result<DrbdResource, FactError> {
     let error = |what: &str| FactError::new("drbd", what, text);
-    let mut resource = DrbdResource { minor: Some(minor), disk: DrbdDataState::Diskless, ..DrbdResource::default() };
+    let mut resource = DrbdResource {
+        minor: Some(minor),
+        disk: DrbdDataState::Diskless,
+        ..DrbdResource::default()
+    };
     for token in text.split_whitespace() {
         if let Some(state) = token.strip_prefix("cs:") {
             resource.connection = DrbdConnectionState::from_drbd_name(state);
@@ -48,28 +55,48 @@ fn parse_device_states(minor: u32, text: &str) -> Result<DrbdResource, FactError
             resource.protocol = Some(letter);
         } else if token.starts_with(['r', 's']) {
             resource.suspended = token.starts_with('s');
-            let pauses = [(3, "u", ResyncPauseReason::User), (1, "a", ResyncPauseReason::Dependency), (2, "p", ResyncPauseReason::Peer)];
-            resource.paused_by = pauses.into_iter().find(|&(at, flag, _)| token.get(at..=at) == Some(flag)).map(|(.., pause)| pause);
+            let pauses = [
+                (3, "u", ResyncPauseReason::User),
+                (1, "a", ResyncPauseReason::Dependency),
+                (2, "p", ResyncPauseReason::Peer),
+            ];
+            resource.paused_by = pauses
+                .into_iter()
+                .find(|&(at, flag, _)| token.get(at..=at) == Some(flag))
+                .map(|(.., pause)| pause);
             token.clone_into(&mut resource.flags);
         }
     }
     Ok(resource)
 }
 
-/// Updates `resource` from one of its indented lines, which hold counters and the progress of a resync or verification.
+/// Updates `resource` from one of its indented lines, which hold counters and the progress of a
+/// resync or verification.
 fn add_detail_line(resource: &mut DrbdResource, line: &str) {
     if let Some(oos) = token_after(line, "oos:") {
         resource.out_of_sync_kib = oos.parse().unwrap_or(0);
     }
     for (label, kind) in [("sync'ed:", SyncKind::Resync), ("verified:", SyncKind::Verify)] {
-        if let Some(percent) = token_after(line, label).and_then(|w| w.trim_end_matches('%').parse().ok()) {
+        if let Some(percent) =
+            token_after(line, label).and_then(|w| w.trim_end_matches('%').parse().ok())
+        {
             let (left, total) = parse_sync_amounts(line).unzip();
-            resource.sync = Some(SyncProgress { kind, percent, left_kib: left, total_kib: total, finish_seconds: None, speed_kib_s: None });
+            resource.sync = Some(SyncProgress {
+                kind,
+                percent,
+                left_kib: left,
+                total_kib: total,
+                finish_seconds: None,
+                speed_kib_s: None,
+            });
         }
     }
     if let Some(sync) = &mut resource.sync {
-        sync.finish_seconds = token_after(line, "finish:").and_then(parse_hms_seconds).or(sync.finish_seconds);
-        sync.speed_kib_s = token_after(line, "speed:").and_then(|w| w.replace(',', "").parse().ok()).or(sync.speed_kib_s);
+        sync.finish_seconds =
+            token_after(line, "finish:").and_then(parse_hms_seconds).or(sync.finish_seconds);
+        sync.speed_kib_s = token_after(line, "speed:")
+            .and_then(|w| w.replace(',', "").parse().ok())
+            .or(sync.speed_kib_s);
     }
 }
 
@@ -89,5 +116,6 @@ fn parse_sync_amounts(line: &str) -> Option<(u64, u64)> {
 
 /// Parses `H:MM:SS` into seconds.
 fn parse_hms_seconds(text: &str) -> Option<u64> {
-    text.split(':').try_fold(0_u64, |sum, part| sum.checked_mul(60)?.checked_add(part.parse().ok()?))
+    text.split(':')
+        .try_fold(0_u64, |sum, part| sum.checked_mul(60)?.checked_add(part.parse().ok()?))
 }

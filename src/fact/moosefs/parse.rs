@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::{
-    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, SyncWritesState, TenantDir, parse_error, stray,
+    DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts,
+    SyncWritesState, TenantDir, parse_error, stray,
 };
 use crate::fact::{FactError, split_sections};
 use crate::inventory::layout::moosefs as moosefs_layout;
@@ -14,7 +15,11 @@ use crate::inventory::model::{Cluster, Node, NodeRole};
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Parses the output of [`super::moosefs_probe`] for the same cluster and node.
-pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Result<MooseFsFacts, FactError> {
+pub fn parse_moosefs_facts(
+    cluster: &Cluster,
+    node: &Node,
+    output: &str,
+) -> Result<MooseFsFacts, FactError> {
     let sections = split_sections(output);
     if let Some(loose) = sections.get("") {
         return Err(parse_error("a section", loose[0]));
@@ -56,7 +61,11 @@ pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Resu
             facts.default_dir_headers.insert(path.clone(), header);
         }
     }
-    facts.metalogger_last_change = lines("last").iter().filter_map(|l| l.split_once(": ")).filter_map(|(id, _)| id.parse().ok()).max();
+    facts.metalogger_last_change = lines("last")
+        .iter()
+        .filter_map(|l| l.split_once(": "))
+        .filter_map(|(id, _)| id.parse().ok())
+        .max();
     for line in lines("space") {
         let (path, space) = parse_space_line(line)?;
         facts.disks.entry(path).or_default().space = Some(space);
@@ -65,11 +74,14 @@ pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Resu
         match line.splitn(3, '|').collect::<Vec<_>>()[..] {
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
             ["sync", path, state] => {
-                let state = if state == "on" { SyncWritesState::On } else { SyncWritesState::Partial };
+                let state =
+                    if state == "on" { SyncWritesState::On } else { SyncWritesState::Partial };
                 facts.disks.entry(path.to_owned()).or_default().sync_writes = state;
             }
             ["resolved", path, real] => facts.resolved.extend([(path.to_owned(), real.to_owned())]),
-            ["foreign", path, name] => facts.disks.entry(path.to_owned()).or_default().foreign.push(name.to_owned()),
+            ["foreign", path, name] => {
+                facts.disks.entry(path.to_owned()).or_default().foreign.push(name.to_owned())
+            }
             _ => return Err(parse_error("the contents of a directory", line)),
         }
     }
@@ -89,17 +101,24 @@ pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Resu
     Ok(facts)
 }
 
-/// Parses a line of `/proc/PID/stat`. The process's age is computed from `uptime` and field 22, its start in ticks since boot (proc(5)).
+/// Parses a line of `/proc/PID/stat`. The process's age is computed from `uptime` and field 22, its
+/// start in ticks since boot (proc(5)).
 fn parse_process_stat(line: &str, uptime: f64) -> Result<DaemonProcess, FactError> {
     let malformed = || parse_error("a line of /proc/PID/stat", line);
     let (pid, rest) = line.split_once(" (").ok_or_else(malformed)?;
     let (name, rest) = rest.split_once(") ").ok_or_else(malformed)?;
-    let started: f64 = rest.split(' ').nth(19).and_then(|t| t.parse().ok()).ok_or_else(malformed)?;
-    Ok(DaemonProcess { pid: pid.parse().map_err(|_| malformed())?, name: name.to_owned(), age: uptime - started / TICKS_PER_SECOND })
+    let started: f64 =
+        rest.split(' ').nth(19).and_then(|t| t.parse().ok()).ok_or_else(malformed)?;
+    Ok(DaemonProcess {
+        pid: pid.parse().map_err(|_| malformed())?,
+        name: name.to_owned(),
+        age: uptime - started / TICKS_PER_SECOND,
+    })
 }
 
-/// Parses a line of `/proc/net/tcp` (`sl local remote state …`) into the local and the remote endpoint. Addresses are in host byte order,
-/// which is little-endian on every supported platform, and ports are in hex.
+/// Parses a line of `/proc/net/tcp` (`sl local remote state …`) into the local and the remote
+/// endpoint. Addresses are in host byte order, which is little-endian on every supported platform,
+/// and ports are in hex.
 fn parse_tcp_endpoints(line: &str) -> Result<[(Ipv4Addr, u16); 2], FactError> {
     let end = |word: &str| {
         let (address, port) = word.split_once(':')?;
@@ -109,17 +128,25 @@ fn parse_tcp_endpoints(line: &str) -> Result<[(Ipv4Addr, u16); 2], FactError> {
     };
     let mut words = line.split_whitespace().skip(1).map_while(end);
     let both = words.next().zip(words.next());
-    both.map(|(local, remote)| [local, remote]).ok_or_else(|| parse_error("a line of /proc/net/tcp", line))
+    both.map(|(local, remote)| [local, remote])
+        .ok_or_else(|| parse_error("a line of /proc/net/tcp", line))
 }
 
-/// Adds each `stat` line to the part of `facts` that its path belongs to: a chunk directory, a CGI program, the mount point, or a metadata
-/// directory.
-fn add_stat_lines(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFsFacts) -> Result<(), FactError> {
+/// Adds each `stat` line to the part of `facts` that its path belongs to: a chunk directory, a CGI
+/// program, the mount point, or a metadata directory.
+fn add_stat_lines(
+    cluster: &Cluster,
+    node: &Node,
+    lines: &[&str],
+    facts: &mut MooseFsFacts,
+) -> Result<(), FactError> {
     let data = cluster.data_path();
     let disks: BTreeSet<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
     for line in lines {
         let fields: Vec<&str> = line.splitn(6, '|').collect();
-        let [kind, mode, owner, size, modified, path] = fields[..] else { return Err(parse_error("a stat line", line)) };
+        let [kind, mode, owner, size, modified, path] = fields[..] else {
+            return Err(parse_error("a stat line", line));
+        };
         let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
         let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", line))?;
         if disks.contains(path) {
@@ -153,7 +180,8 @@ fn add_stat_lines(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut Mo
     Ok(())
 }
 
-/// Parses the headers of metadata files. Each is given as a path, followed by up to 24 bytes in lines of `od -tx1`.
+/// Parses the headers of metadata files. Each is given as a path, followed by up to 24 bytes in
+/// lines of `od -tx1`.
 fn parse_metadata_headers(lines: &[&str]) -> Result<Vec<(String, MetadataHeader)>, FactError> {
     let mut files: Vec<(String, Vec<u8>)> = Vec::new();
     for line in lines {
@@ -161,9 +189,11 @@ fn parse_metadata_headers(lines: &[&str]) -> Result<Vec<(String, MetadataHeader)
             files.push(((*line).to_owned(), Vec::new()));
             continue;
         }
-        let (_, bytes) = files.last_mut().ok_or_else(|| parse_error("a path before bytes", line))?;
+        let (_, bytes) =
+            files.last_mut().ok_or_else(|| parse_error("a path before bytes", line))?;
         for word in line.split_whitespace() {
-            bytes.push(u8::from_str_radix(word, 16).map_err(|_| parse_error("bytes in hex", line))?);
+            bytes
+                .push(u8::from_str_radix(word, 16).map_err(|_| parse_error("bytes in hex", line))?);
         }
     }
     Ok(files.into_iter().map(|(path, bytes)| (path, MetadataHeader::parse(&bytes))).collect())
@@ -172,19 +202,29 @@ fn parse_metadata_headers(lines: &[&str]) -> Result<Vec<(String, MetadataHeader)
 /// Parses `block size|blocks|available blocks|path` into the path and its file system's space.
 fn parse_space_line(line: &str) -> Result<(String, FilesystemSpace), FactError> {
     let fields: Vec<&str> = line.splitn(4, '|').collect();
-    let [block_size, blocks, available, path] = fields[..] else { return Err(parse_error("a line of space", line)) };
-    let number = |text: &str| text.parse::<u64>().map_err(|_| parse_error("a number of blocks", line));
+    let [block_size, blocks, available, path] = fields[..] else {
+        return Err(parse_error("a line of space", line));
+    };
+    let number =
+        |text: &str| text.parse::<u64>().map_err(|_| parse_error("a number of blocks", line));
     let block_size = number(block_size)?;
-    let space =
-        FilesystemSpace { total: block_size.saturating_mul(number(blocks)?), available: block_size.saturating_mul(number(available)?) };
+    let space = FilesystemSpace {
+        total: block_size.saturating_mul(number(blocks)?),
+        available: block_size.saturating_mul(number(available)?),
+    };
     Ok((path.to_owned(), space))
 }
 
-/// Adds storage classes, trash times and hard quotas to the `tenants` under `mount`. `lines` returns the lines of a section.
+/// Adds storage classes, trash times and hard quotas to the `tenants` under `mount`. `lines`
+/// returns the lines of a section.
 ///
-/// Classes and trash times are lines of `PATH: VALUE`; each quota is a table after a line with its path. A value that the tools did not
-/// report stays unknown, so that it is set again.
-fn add_tenant_settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], tenants: &mut BTreeMap<String, TenantDir>) {
+/// Classes and trash times are lines of `PATH: VALUE`; each quota is a table after a line with its
+/// path. A value that the tools did not report stays unknown, so that it is set again.
+fn add_tenant_settings<'a>(
+    mount: &str,
+    lines: &dyn Fn(&str) -> &'a [&'a str],
+    tenants: &mut BTreeMap<String, TenantDir>,
+) {
     let mut each = |section: &str, put: &dyn Fn(&mut TenantDir, &str)| {
         for (path, value) in lines(section).iter().filter_map(|l| l.rsplit_once(": ")) {
             if let Some(dir) = path.strip_prefix(mount).and_then(|folder| tenants.get_mut(folder)) {
@@ -193,14 +233,24 @@ fn add_tenant_settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], t
         }
     };
     // 3.0 puts names in quotes.
-    let name = |value: &str| value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')).unwrap_or(value).to_owned();
+    let name = |value: &str| {
+        value
+            .strip_prefix('\'')
+            .and_then(|rest| rest.strip_suffix('\''))
+            .unwrap_or(value)
+            .to_owned()
+    };
     each("classes", &|dir, value| dir.class = Some(name(value)));
-    each("trashtimes", &|dir, value| dir.trashtime = value.split_whitespace().next().and_then(|n| n.parse().ok()));
+    each("trashtimes", &|dir, value| {
+        dir.trashtime = value.split_whitespace().next().and_then(|n| n.parse().ok())
+    });
     let mut current: Option<String> = None;
     for line in lines("quotas") {
         if line.starts_with('/') {
-            // In 3.0 the table's header follows on this line, whereas 4.x has nothing after the colon.
-            let path = line.split_once(": (").map_or_else(|| line.trim_end_matches(':'), |(path, _)| path);
+            // In 3.0 the table's header follows on this line, whereas 4.x has nothing after the
+            // colon.
+            let path =
+                line.split_once(": (").map_or_else(|| line.trim_end_matches(':'), |(path, _)| path);
             current = path.strip_prefix(mount).map(str::to_owned);
             continue;
         }
@@ -217,22 +267,35 @@ fn add_tenant_settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], t
     }
 }
 
-/// Parses the tenants' section (mount point, `stat` lines, exit status) into each directory's mode and owner. Returns `None` unless the
-/// status is 0 or 1 (some directories are missing) and `facts.mount_space` has a value for the mount.
-fn parse_tenant_dirs(lines: &[&str], facts: &MooseFsFacts) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
+/// Parses the tenants' section (mount point, `stat` lines, exit status) into each directory's mode
+/// and owner. Returns `None` unless the status is 0 or 1 (some directories are missing) and
+/// `facts.mount_space` has a value for the mount.
+fn parse_tenant_dirs(
+    lines: &[&str],
+    facts: &MooseFsFacts,
+) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
     let Some((mount, rest)) = lines.split_first() else { return Ok(None) };
     let mut dirs = BTreeMap::new();
     let mut answered = false;
     for line in rest {
         if let Some(status) = line.strip_prefix("status ") {
-            answered = matches!(status, "0" | "1") && matches!(facts.mount_space.get(*mount), Some(Some(_)));
+            answered = matches!(status, "0" | "1")
+                && matches!(facts.mount_space.get(*mount), Some(Some(_)));
             continue;
         }
         let fields: Vec<&str> = line.splitn(4, '|').collect();
-        let [mode, ids, names, path] = fields[..] else { return Err(parse_error("a tenant's stat line", line)) };
+        let [mode, ids, names, path] = fields[..] else {
+            return Err(parse_error("a tenant's stat line", line));
+        };
         let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
-        let folder = path.strip_prefix(*mount).ok_or_else(|| parse_error("a path under the mount", line))?;
-        let dir = TenantDir { mode, ids: ids.to_owned(), names: names.to_owned(), ..TenantDir::default() };
+        let folder =
+            path.strip_prefix(*mount).ok_or_else(|| parse_error("a path under the mount", line))?;
+        let dir = TenantDir {
+            mode,
+            ids: ids.to_owned(),
+            names: names.to_owned(),
+            ..TenantDir::default()
+        };
         dirs.insert(folder.to_owned(), dir);
     }
     Ok(answered.then_some(dirs))

@@ -13,7 +13,8 @@ use crate::inventory::model::{Cluster, Node, NodeRole};
 
 /// Seconds a mount may take to answer before it counts as hung.
 const MOUNT_TIMEOUT_SECS: u32 = 3;
-/// Shell that prints the ids of chunkserver processes whose executable is not the installed one. It starts no process.
+/// Shell that prints the ids of chunkserver processes whose executable is not the installed one. It
+/// starts no process.
 pub(super) const REPLACED_BINARY_SCRIPT: &str = r#"section replaced; [ ! -e /usr/sbin/mfschunkserver ] || while read -r pid name _; do
 [ "$name" != '(mfschunkserver)' ] || [ ! -e "/proc/$pid/exe" ] || [ "/proc/$pid/exe" -ef /usr/sbin/mfschunkserver ] || echo "$pid"
 done <<END
@@ -21,8 +22,9 @@ $kernel
 END
 "#;
 
-/// Shell functions that print what exists but cannot be examined: `probe_path PATH`, and `probe_directory PATH`, which includes its
-/// entries. A process is started only for a directory that seems empty. They need [`IS_LISTED_FUNCTION`].
+/// Shell functions that print what exists but cannot be examined: `probe_path PATH`, and
+/// `probe_directory PATH`, which includes its entries. A process is started only for a directory
+/// that seems empty. They need [`IS_LISTED_FUNCTION`].
 const PROBE_UNREADABLE: &str = r#"probe_path() { [ -e "$1" ] && return; ! listed "$1" || echo "$1"; return 1; }
 probe_directory() {
   probe_path "$1" || return 0
@@ -41,45 +43,65 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
         "section() { echo \"== $1\"; }\n\
          section uptime; read -r up rest </proc/uptime; echo \"$up\"\n",
     );
-    let daemons = "^[0-9]+ \\((mfsmaster|mfschunkserver|mfsmetalogger|mfscgiserv|mfsgui|mfsmount|keepalived)\\) ";
+    let daemons = "^[0-9]+ \
+                   \\((mfsmaster|mfschunkserver|mfsmetalogger|mfscgiserv|mfsgui|mfsmount|keepalived)\\) ";
     let loggers = moosefs_layout::port_for_metaloggers(cluster);
     let servers = moosefs_layout::port_for_chunkservers(cluster);
     if node.has_role(NodeRole::Master) {
-        let peers = format!("^ *[0-9]+: [0-9A-F]+:({loggers:04X}|{servers:04X}) [0-9A-F]+:[0-9A-F]+ 01 ");
-        script += &format!("kernel=$(grep -hsE '{daemons}|{peers}' /proc/[0-9]*/stat /proc/net/tcp /proc/net/tcp6)\n");
+        let peers =
+            format!("^ *[0-9]+: [0-9A-F]+:({loggers:04X}|{servers:04X}) [0-9A-F]+:[0-9A-F]+ 01 ");
+        script += &format!(
+            "kernel=$(grep -hsE '{daemons}|{peers}' /proc/[0-9]*/stat /proc/net/tcp \
+             /proc/net/tcp6)\n"
+        );
     } else {
-        script += &format!("section vip; ip -o -4 addr show to {} 2>/dev/null\n", cluster.vip.address);
+        script +=
+            &format!("section vip; ip -o -4 addr show to {} 2>/dev/null\n", cluster.vip.address);
         script += &format!("kernel=$(grep -hsE '{daemons}' /proc/[0-9]*/stat)\n");
         let ports = format!("{loggers:04X}|{servers:04X}|{:04X}", master_client_port(cluster));
-        script += &format!("section masters; grep -sE '^ *[0-9]+: [0-9A-F]+:[0-9A-F]+ [0-9A-F]+:({ports}) 01 ' /proc/net/tcp\n");
+        script += &format!(
+            "section masters; grep -sE '^ *[0-9]+: [0-9A-F]+:[0-9A-F]+ [0-9A-F]+:({ports}) 01 ' \
+             /proc/net/tcp\n"
+        );
     }
     script += "section kernel; printf '%s\\n' \"$kernel\"\n";
     script += &stray::stray_daemon_script();
     if node.has_role(NodeRole::Chunkserver) {
         script += REPLACED_BINARY_SCRIPT;
-        script += &format!("section dismissed; [ ! -e {0} ] || cat {0}\n", moosefs_layout::DISMISSED_DISK_ERRORS);
+        script += &format!(
+            "section dismissed; [ ! -e {0} ] || cat {0}\n",
+            moosefs_layout::DISMISSED_DISK_ERRORS
+        );
     }
     let mut globs = Vec::new();
     let mut headers = Vec::new();
     if node.has_role(NodeRole::Master) {
         let data = cluster.data_path();
-        globs.push(format!("{0}/* {0}/{1}", shell::shell_quote(&cluster.mount_point), moosefs_layout::VOLUME_STATE_DIR));
+        globs.push(format!(
+            "{0}/* {0}/{1}",
+            shell::shell_quote(&cluster.mount_point),
+            moosefs_layout::VOLUME_STATE_DIR
+        ));
         globs.push(format!("{}/*", shell::shell_quote(&data)));
         globs.push(format!("{}/.mfsctl*", shell::shell_quote(&data)));
         headers.extend([format!("{data}/metadata.mfs"), format!("{data}/metadata.mfs.back")]);
-        headers.extend(["metadata.mfs", "metadata.mfs.back"].map(|name| format!("{}/{name}", moosefs_layout::DATA_DIR)));
+        headers.extend(
+            ["metadata.mfs", "metadata.mfs.back"]
+                .map(|name| format!("{}/{name}", moosefs_layout::DATA_DIR)),
+        );
         globs.push("/usr/share/moosefs-cgi/*.cgi /usr/share/mfscgi/*.cgi".to_owned());
     }
     if node.has_role(NodeRole::Metalogger) {
         let dir = moosefs_layout::metalogger_dir(node);
         globs.push(format!("{0}/*_ml*", shell::shell_quote(dir)));
         headers.push(format!("{dir}/metadata_ml.mfs.back"));
-        // The newest changelog begins only with the first change of an hour, so the previous one is the fallback. Lines are cut because
-        // they may be very long. Changes from before the metalogger reconnected are only in the changelog that it downloaded with the
-        // metadata.
+        // The newest changelog begins only with the first change of an hour, so the previous one is
+        // the fallback. Lines are cut because they may be very long. Changes from before the
+        // metalogger reconnected are only in the changelog that it downloaded with the metadata.
         script += &format!(
-            "section last; set --; for l in changelog_ml changelog_ml_back; do for f in {0}/$l.0.mfs {0}/$l.1.mfs; do \
-             [ -s \"$f\" ] || continue; set -- \"$@\" \"$f\"; break; done; done; [ $# -eq 0 ] || tail -n 1 -- \"$@\" | cut -c1-48\n",
+            "section last; set --; for l in changelog_ml changelog_ml_back; do for f in \
+             {0}/$l.0.mfs {0}/$l.1.mfs; do [ -s \"$f\" ] || continue; set -- \"$@\" \"$f\"; break; \
+             done; done; [ $# -eq 0 ] || tail -n 1 -- \"$@\" | cut -c1-48\n",
             shell::shell_quote(dir)
         );
     }
@@ -88,11 +110,17 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     if !globs.is_empty() {
         // Names may have line feeds in them.
         let globs = globs.join(" ");
-        script += &format!("section stat; stat -L --printf '%F|%a|%U|%s|%Y|%n\\0' -- {globs} 2>/dev/null | tr '\\n\\0' '?\\n'\n");
+        script += &format!(
+            "section stat; stat -L --printf '%F|%a|%U|%s|%Y|%n\\0' -- {globs} 2>/dev/null | tr \
+             '\\n\\0' '?\\n'\n"
+        );
     }
     if !headers.is_empty() {
         let files = shell::shell_join(&headers);
-        script += &format!("section headers; for f in {files}; do [ -f \"$f\" ] && {{ echo \"$f\"; od -An -v -tx1 -N24 \"$f\"; }}; done\n");
+        script += &format!(
+            "section headers; for f in {files}; do [ -f \"$f\" ] && {{ echo \"$f\"; od -An -v -tx1 \
+             -N24 \"$f\"; }}; done\n"
+        );
     }
     if !disks.is_empty() {
         script += &chunk_dirs_script(&disks);
@@ -105,66 +133,95 @@ pub fn moosefs_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
     ShellProbe { name: NAME.to_owned(), script }
 }
 
-/// Returns the shell that lists the metadata and chunk directories of `node` that exist but cannot be read. The other sections omit those
-/// as if they did not exist.
+/// Returns the shell that lists the metadata and chunk directories of `node` that exist but cannot
+/// be read. The other sections omit those as if they did not exist.
 fn unreadable_paths_script(cluster: &Cluster, node: &Node) -> String {
-    let of_master =
-        node.has_role(NodeRole::Master).then(|| [cluster.mount_point.clone(), cluster.data_path(), moosefs_layout::DATA_DIR.to_owned()]);
-    let of_metalogger = node.has_role(NodeRole::Metalogger).then(|| moosefs_layout::metalogger_dir(node).to_owned());
-    let directories: BTreeSet<String> = of_master.into_iter().flatten().chain(of_metalogger).collect();
-    let directories = directories.iter().map(|path| format!("probe_directory {}\n", shell::shell_quote(path)));
-    let disks = node.disks.iter().map(|disk| format!("probe_path {}\n", shell::shell_quote(&disk.path)));
+    let of_master = node.has_role(NodeRole::Master).then(|| {
+        [cluster.mount_point.clone(), cluster.data_path(), moosefs_layout::DATA_DIR.to_owned()]
+    });
+    let of_metalogger = node
+        .has_role(NodeRole::Metalogger)
+        .then(|| moosefs_layout::metalogger_dir(node).to_owned());
+    let directories: BTreeSet<String> =
+        of_master.into_iter().flatten().chain(of_metalogger).collect();
+    let directories =
+        directories.iter().map(|path| format!("probe_directory {}\n", shell::shell_quote(path)));
+    let disks =
+        node.disks.iter().map(|disk| format!("probe_path {}\n", shell::shell_quote(&disk.path)));
     let probes: String = directories.chain(disks).collect();
-    if probes.is_empty() { probes } else { format!("{IS_LISTED_FUNCTION}{PROBE_UNREADABLE}section unreadable\n{probes}") }
+    if probes.is_empty() {
+        probes
+    } else {
+        format!("{IS_LISTED_FUNCTION}{PROBE_UNREADABLE}section unreadable\n{probes}")
+    }
 }
 
-/// Returns the shell that reports, for each chunk directory, its space, its real path, whether it is synchronous, and whether it is used
-/// or holds foreign entries.
+/// Returns the shell that reports, for each chunk directory, its space, its real path, whether it
+/// is synchronous, and whether it is used or holds foreign entries.
 fn chunk_dirs_script(disks: &[&str]) -> String {
     let list = shell::shell_join(disks);
     format!(
         "section space; stat -f -c '%S|%b|%a|%n' -- {list} 2>/dev/null\n\
          section contents; for d in {list}; do\n\
          (cd -P \"$d\" 2>/dev/null && [ \"$PWD\" != \"$d\" ] && echo \"resolved|$d|$PWD\")\n\
-         m=$d/.sync-writes; [ ! -e \"$m\" ] || echo \"sync|$d|$([ -s \"$m\" ] && lsattr \"$m\" | grep -q '^[^ ]*S' && echo on)\"\n\
+         m=$d/.sync-writes; [ ! -e \"$m\" ] || echo \"sync|$d|$([ -s \"$m\" ] && lsattr \"$m\" | \
+         grep -q '^[^ ]*S' && echo on)\"\n\
          if [ -e \"$d/.metaid\" ] || [ -e \"$d/.lock\" ]; then echo \"used|$d\"; continue; fi\n\
          n=0; for e in \"$d\"/*; do case ${{e##*/}} in '*'|lost+found|[0-9A-F][0-9A-F]) ;; *)\n\
-         printf 'foreign|%s|%s\\0' \"$d\" \"${{e##*/}}\" | tr '\\n\\0' '?\\n'; n=$((n+1)); [ $n -lt 3 ] || break ;; esac; done\n\
+         printf 'foreign|%s|%s\\0' \"$d\" \"${{e##*/}}\" | tr '\\n\\0' '?\\n'; n=$((n+1)); [ $n \
+         -lt 3 ] || break ;; esac; done\n\
          done\n"
     )
 }
 
-/// Returns the shell that reports the space of a client's mounts and, on the node that creates tenants, their directories and settings.
-/// Every access to a mount has a timeout.
+/// Returns the shell that reports the space of a client's mounts and, on the node that creates
+/// tenants, their directories and settings. Every access to a mount has a timeout.
 ///
-/// Older kernels, such as 3.10, print the `#` in a mount's source literally, and newer ones as `\043`.
+/// Older kernels, such as 3.10, print the `#` in a mount's source literally, and newer ones as
+/// `\043`.
 fn client_mounts_script(cluster: &Cluster, node: &Node) -> String {
     let paths: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).collect();
     let list = shell::shell_join(&paths);
     let mut script = format!(
-        "{BOUNDED_FUNCTION}section answers; seen=$(grep -E '^mfs(#|\\\\043)[^ ]* [^ ]+ fuse |^[^ ]+ [^ ]+ fuse\\.mfs ' /proc/mounts)\n\
-         set --; for m in {list}; do case $seen in *\" $m fuse\"*) set -- \"$@\" \"$m\" ;; esac; done\n\
+        "{BOUNDED_FUNCTION}section answers; seen=$(grep -E '^mfs(#|\\\\043)[^ ]* [^ ]+ fuse |^[^ \
+         ]+ [^ ]+ fuse\\.mfs ' /proc/mounts)\n\
+         set --; for m in {list}; do case $seen in *\" $m fuse\"*) set -- \"$@\" \"$m\" ;; esac; \
+         done\n\
          [ $# -eq 0 ] || bounded {MOUNT_TIMEOUT_SECS} stat -f -c '%S|%b|%a|%n' -- \"$@\" || {{\n\
-         for m do (bounded {MOUNT_TIMEOUT_SECS} stat -f -c '%S|%b|%a|%n' -- \"$m\" || echo \"no answer|$m\") & done; wait\n\
+         for m do (bounded {MOUNT_TIMEOUT_SECS} stat -f -c '%S|%b|%a|%n' -- \"$m\" || echo \"no \
+         answer|$m\") & done; wait\n\
          }}\n"
     );
     let root = node.mounts.iter().find(|m| m.present && m.folder == "/");
-    if let (Some(root), true, false) = (root, moosefs_layout::creates_tenant_directories(cluster, node), cluster.tenants.is_empty()) {
-        let folders: Vec<String> = cluster.tenants.iter().map(|t| format!("{}{}", root.path, t.folder)).collect();
+    if let (Some(root), true, false) = (
+        root,
+        moosefs_layout::creates_tenant_directories(cluster, node),
+        cluster.tenants.is_empty(),
+    ) {
+        let folders: Vec<String> =
+            cluster.tenants.iter().map(|t| format!("{}{}", root.path, t.folder)).collect();
         let mount = shell::shell_quote(&root.path);
         script += &format!(
-            "section tenants; echo {mount}; case $seen in *\" \"{mount}\" fuse\"*) bounded {MOUNT_TIMEOUT_SECS} stat -c '%a|%u:%g|%U:%G|%n' -- {}; echo \"status $?\" ;; esac\n",
+            "section tenants; echo {mount}; case $seen in *\" \"{mount}\" fuse\"*) bounded \
+             {MOUNT_TIMEOUT_SECS} stat -c '%a|%u:%g|%U:%G|%n' -- {}; echo \"status $?\" ;; esac\n",
             shell::shell_join(&folders)
         );
-        let settings: Vec<String> =
-            cluster.tenants.iter().filter(|t| t.has_settings()).map(|t| format!("{}{}", root.path, t.folder)).collect();
+        let settings: Vec<String> = cluster
+            .tenants
+            .iter()
+            .filter(|t| t.has_settings())
+            .map(|t| format!("{}{}", root.path, t.folder))
+            .collect();
         if !settings.is_empty() {
             let list = shell::shell_join(&settings);
             script += &format!(
                 "case $seen in *\" \"{mount}\" fuse\"*)\n\
-                 section classes; bounded {MOUNT_TIMEOUT_SECS} \"$(command -v mfsgetsclass || echo mfsgetgoal)\" {list}\n\
+                 section classes; bounded {MOUNT_TIMEOUT_SECS} \"$(command -v mfsgetsclass || echo \
+                 mfsgetgoal)\" {list}\n\
                  section trashtimes; bounded {MOUNT_TIMEOUT_SECS} mfsgettrashtime {list}\n\
-                 section quotas; bounded {MOUNT_TIMEOUT_SECS} mfsgetquota -n {list}\n;;\nesac\n"
+                 section quotas; bounded {MOUNT_TIMEOUT_SECS} mfsgetquota -n {list}\n\
+                 ;;\n\
+                 esac\n"
             );
         }
     }

@@ -1,5 +1,6 @@
-//! Finds daemons that run outside their systemd units. Started by hand, they hold locks and ports, so their units cannot start. The entry
-//! points are [`stray_daemon_script`] and [`MooseFsFacts::process_blocking_unit`].
+//! Finds daemons that run outside their systemd units. Started by hand, they hold locks and ports,
+//! so their units cannot start. The entry points are [`stray_daemon_script`] and
+//! [`MooseFsFacts::process_blocking_unit`].
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,21 +23,25 @@ pub const DAEMON_UNITS: [(&str, &str); 6] = [
 ];
 
 /// The subcommands with which these programs perform one action instead of running as a daemon.
-const ONE_SHOT_COMMANDS: [&str; 7] = ["stop", "reload", "restore", "test", "kill", "info", "status"];
+const ONE_SHOT_COMMANDS: [&str; 7] =
+    ["stop", "reload", "restore", "test", "kill", "info", "status"];
 
 /// A daemon process that runs outside its systemd unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StrayDaemon {
     /// The systemd unit or session in which it was started.
     pub cgroup: String,
-    /// Whether it uses the unit's configuration. Otherwise it is a separate instance or runs in a container, and mfsctl leaves it alone.
+    /// Whether it uses the unit's configuration. Otherwise it is a separate instance or runs in a
+    /// container, and mfsctl leaves it alone.
     pub uses_unit_config: bool,
 }
 
-/// Returns the shell that prints `PID|CGROUP|PIDS|COMMAND` for each daemon in `$kernel` (lines of /proc/PID/stat) that runs outside its
-/// unit. It starts processes only for those. PIDS has a second field for a process in a container, which is `?` on kernels before 4.1.
+/// Returns the shell that prints `PID|CGROUP|PIDS|COMMAND` for each daemon in `$kernel` (lines of
+/// /proc/PID/stat) that runs outside its unit. It starts processes only for those. PIDS has a
+/// second field for a process in a container, which is `?` on kernels before 4.1.
 pub fn stray_daemon_script() -> String {
-    let units: Vec<String> = DAEMON_UNITS.iter().map(|(process, unit)| format!("'({process})='*/{unit}*")).collect();
+    let units: Vec<String> =
+        DAEMON_UNITS.iter().map(|(process, unit)| format!("'({process})='*/{unit}*")).collect();
     format!(
         r#"section outside; printf '%s\n' "$kernel" | while read -r pid name _; do
 case $name in '(mfsmount)') continue ;; '('*) ;; *) continue ;; esac
@@ -53,17 +58,20 @@ done 2>/dev/null
     )
 }
 
-/// Returns whether the output of [`stray_daemon_script`] places the process `pid` in the unit of the warm standby.
+/// Returns whether the output of [`stray_daemon_script`] places the process `pid` in the unit of
+/// the warm standby.
 pub fn is_in_warm_unit(lines: &[&str], pid: u32) -> bool {
     lines.iter().any(|line| {
         let mut fields = line.split('|');
         fields.next().is_some_and(|first| first.parse() == Ok(pid))
-            && fields.next().is_some_and(|cgroup| cgroup.split(['/', ' ']).any(|name| name == ha_layout::WARM_UNIT))
+            && fields.next().is_some_and(|cgroup| {
+                cgroup.split(['/', ' ']).any(|name| name == ha_layout::WARM_UNIT)
+            })
     })
 }
 
-/// Parses the output of [`stray_daemon_script`] into stray daemons by process id. Processes that have exited or only run a one-shot command
-/// are skipped.
+/// Parses the output of [`stray_daemon_script`] into stray daemons by process id. Processes that
+/// have exited or only run a one-shot command are skipped.
 pub fn parse_stray_daemons(
     cluster: &Cluster,
     lines: &[&str],
@@ -76,20 +84,31 @@ pub fn parse_stray_daemons(
         };
         let pid = pid.parse().map_err(|_| parse_error("a process id", line))?;
         // Skip a process that has exited in the meantime or only runs a one-shot command.
-        let Some(process) = processes.iter().find(|p| p.pid == pid).filter(|_| !command.trim().is_empty()) else { continue };
+        let Some(process) =
+            processes.iter().find(|p| p.pid == pid).filter(|_| !command.trim().is_empty())
+        else {
+            continue;
+        };
         let argv: Vec<&str> = command.split_whitespace().collect();
         if argv.last().is_some_and(|word| ONE_SHOT_COMMANDS.contains(word)) {
             continue;
         }
         let is_in_container = pids.split_whitespace().count() > 1;
         let cgroup = cgroup.rsplit('/').next().unwrap_or(cgroup).to_owned();
-        strays
-            .insert(pid, StrayDaemon { cgroup, uses_unit_config: !is_in_container && matches_unit_config(cluster, &process.name, &argv) });
+        strays.insert(
+            pid,
+            StrayDaemon {
+                cgroup,
+                uses_unit_config: !is_in_container
+                    && matches_unit_config(cluster, &process.name, &argv),
+            },
+        );
     }
     Ok(strays)
 }
 
-/// Returns whether a daemon started with `argv` uses the configuration of its unit, and therefore the same lock or port.
+/// Returns whether a daemon started with `argv` uses the configuration of its unit, and therefore
+/// the same lock or port.
 fn matches_unit_config(cluster: &Cluster, process: &str, argv: &[&str]) -> bool {
     let (option, unit_config) = match process {
         "mfsmaster" => ("-c", moosefs_layout::MASTER_CFG),
@@ -105,22 +124,33 @@ fn matches_unit_config(cluster: &Cluster, process: &str, argv: &[&str]) -> bool 
     });
     match given {
         // The CGI server has a port instead of a configuration.
-        _ if unit_config.is_empty() => given.unwrap_or("9425") == cluster.moosefs.cgi_port.to_string(),
+        _ if unit_config.is_empty() => {
+            given.unwrap_or("9425") == cluster.moosefs.cgi_port.to_string()
+        }
         Some(path) => path == unit_config,
         None => true,
     }
 }
 
 impl MooseFsFacts {
-    /// Returns the oldest process that keeps `unit` from starting: a daemon outside the unit that uses its configuration, or one left
-    /// behind in the unit while that is not running.
+    /// Returns the oldest process that keeps `unit` from starting: a daemon outside the unit that
+    /// uses its configuration, or one left behind in the unit while that is not running.
     pub fn process_blocking_unit(&self, unit: &str, state: &UnitFacts) -> Option<&DaemonProcess> {
         let (name, _) = DAEMON_UNITS.iter().find(|(_, daemon_unit)| *daemon_unit == unit)?;
-        let is_stopped = matches!(state.active.as_str(), "inactive" | "failed") || state.sub == "auto-restart";
-        let blocks =
-            |p: &&DaemonProcess| p.name == *name && self.stray_daemons.get(&p.pid).map_or(is_stopped, |outside| outside.uses_unit_config);
+        let is_stopped =
+            matches!(state.active.as_str(), "inactive" | "failed") || state.sub == "auto-restart";
+        let blocks = |p: &&DaemonProcess| {
+            p.name == *name
+                && self
+                    .stray_daemons
+                    .get(&p.pid)
+                    .map_or(is_stopped, |outside| outside.uses_unit_config)
+        };
         // Parents come before what they started.
-        self.processes.iter().filter(blocks).max_by(|a, b| a.age.total_cmp(&b.age).then(Reverse(a.pid).cmp(&Reverse(b.pid))))
+        self.processes
+            .iter()
+            .filter(blocks)
+            .max_by(|a, b| a.age.total_cmp(&b.age).then(Reverse(a.pid).cmp(&Reverse(b.pid))))
     }
 }
 
@@ -142,44 +172,94 @@ mod tests {
     #[test]
     fn only_a_daemon_with_the_unit_config_conflicts() {
         let same = |name: &str, command: &str| {
-            parse_single(&format!("7|/user.slice/session-3.scope|7|{command}"), name).map(|o| o.uses_unit_config)
+            parse_single(&format!("7|/user.slice/session-3.scope|7|{command}"), name)
+                .map(|o| o.uses_unit_config)
         };
         assert_eq!(same("mfschunkserver", "mfschunkserver start "), Some(true));
-        assert_eq!(same("mfschunkserver", "/usr/sbin/mfschunkserver -c /etc/mfs/mfschunkserver.cfg start "), Some(true));
-        assert_eq!(same("mfschunkserver", "mfschunkserver -c /etc/mfs/second.cfg start "), Some(false));
-        assert_eq!(same("mfsmaster", "mfsmaster -c/etc/mfs/mfsmaster.cfg -a "), Some(true));
-        assert_eq!(same("mfsmaster", "mfsmaster -c /etc/mfs/mfsmaster.cfg reload "), None, "it ends by itself");
-        assert_eq!(same("keepalived", "keepalived -D -f /etc/other.conf "), Some(false));
-        assert_eq!(same("keepalived", "keepalived --use-file=/etc/keepalived/keepalived.conf "), Some(true));
-        assert_eq!(same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv start "), Some(true));
-        assert_eq!(same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv -P 9500 start "), Some(false));
         assert_eq!(
-            parse_single("7|/lxc/web|7 1|mfschunkserver start ", "mfschunkserver").map(|o| o.uses_unit_config),
+            same(
+                "mfschunkserver",
+                "/usr/sbin/mfschunkserver -c /etc/mfs/mfschunkserver.cfg start "
+            ),
+            Some(true)
+        );
+        assert_eq!(
+            same("mfschunkserver", "mfschunkserver -c /etc/mfs/second.cfg start "),
+            Some(false)
+        );
+        assert_eq!(same("mfsmaster", "mfsmaster -c/etc/mfs/mfsmaster.cfg -a "), Some(true));
+        assert_eq!(
+            same("mfsmaster", "mfsmaster -c /etc/mfs/mfsmaster.cfg reload "),
+            None,
+            "it ends by itself"
+        );
+        assert_eq!(same("keepalived", "keepalived -D -f /etc/other.conf "), Some(false));
+        assert_eq!(
+            same("keepalived", "keepalived --use-file=/etc/keepalived/keepalived.conf "),
+            Some(true)
+        );
+        assert_eq!(same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv start "), Some(true));
+        assert_eq!(
+            same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv -P 9500 start "),
+            Some(false)
+        );
+        assert_eq!(
+            parse_single("7|/lxc/web|7 1|mfschunkserver start ", "mfschunkserver")
+                .map(|o| o.uses_unit_config),
             Some(false),
             "it is in a container"
         );
-        assert_eq!(parse_single("7|/system.slice/ssh.service|7|mfsmaster start ", "mfsmaster").unwrap().cgroup, "ssh.service");
+        assert_eq!(
+            parse_single("7|/system.slice/ssh.service|7|mfsmaster start ", "mfsmaster")
+                .unwrap()
+                .cgroup,
+            "ssh.service"
+        );
     }
 
     #[test]
     fn a_unit_is_blocked_by_its_own_daemon_only() {
         let mut facts = MooseFsFacts {
-            processes: vec![daemon_process(8, "mfschunkserver"), daemon_process(7, "mfschunkserver")],
+            processes: vec![
+                daemon_process(8, "mfschunkserver"),
+                daemon_process(7, "mfschunkserver"),
+            ],
             ..MooseFsFacts::default()
         };
-        let unit = |active: &str, sub: &str| UnitFacts { active: active.into(), sub: sub.into(), ..UnitFacts::default() };
-        let pid =
-            |facts: &MooseFsFacts, unit: &UnitFacts| facts.process_blocking_unit(moosefs_layout::CHUNKSERVER_UNIT, unit).map(|p| p.pid);
+        let unit = |active: &str, sub: &str| UnitFacts {
+            active: active.into(),
+            sub: sub.into(),
+            ..UnitFacts::default()
+        };
+        let pid = |facts: &MooseFsFacts, unit: &UnitFacts| {
+            facts.process_blocking_unit(moosefs_layout::CHUNKSERVER_UNIT, unit).map(|p| p.pid)
+        };
         assert_eq!(pid(&facts, &unit("active", "running")), None);
-        assert_eq!(pid(&facts, &unit("failed", "failed")), Some(7), "left behind in the unit, the parent first");
+        assert_eq!(
+            pid(&facts, &unit("failed", "failed")),
+            Some(7),
+            "left behind in the unit, the parent first"
+        );
         let place = || "session-3.scope".to_owned();
         facts.stray_daemons = BTreeMap::from([
             (7, StrayDaemon { cgroup: place(), uses_unit_config: false }),
             (8, StrayDaemon { cgroup: place(), uses_unit_config: true }),
         ]);
-        assert_eq!(pid(&facts, &unit("failed", "failed")), Some(8), "another instance is left alone");
-        assert_eq!(pid(&facts, &unit("active", "running")), Some(8), "between two failures the unit looks active");
-        assert!(facts.process_blocking_unit(moosefs_layout::METALOGGER_UNIT, &unit("failed", "failed")).is_none());
+        assert_eq!(
+            pid(&facts, &unit("failed", "failed")),
+            Some(8),
+            "another instance is left alone"
+        );
+        assert_eq!(
+            pid(&facts, &unit("active", "running")),
+            Some(8),
+            "between two failures the unit looks active"
+        );
+        assert!(
+            facts
+                .process_blocking_unit(moosefs_layout::METALOGGER_UNIT, &unit("failed", "failed"))
+                .is_none()
+        );
     }
 
     #[test]
@@ -191,17 +271,26 @@ mod tests {
             proc.write(&format!("{pid}/cmdline"), command.replace(' ', "\0"));
         };
         put(5, "0::/system.slice/moosefs-chunkserver.service\n", "mfschunkserver start ");
-        put(7, "2:cpu:/\n1:name=systemd:/user.slice/session-3.scope\n0::/\n", "mfschunkserver -c /a b ");
+        put(
+            7,
+            "2:cpu:/\n1:name=systemd:/user.slice/session-3.scope\n0::/\n",
+            "mfschunkserver -c /a b ",
+        );
         put(8, "0::/system.slice/moosefs-master.service\n", "mfschunkserver start ");
         put(9, "1:name=systemd:/\n0::/\n", "mfsmaster start ");
-        let kernel = "5 (mfschunkserver) S 1\n7 (mfschunkserver) S 1\n8 (mfschunkserver) S 1\n9 (mfsmaster) S 1\n3 (mfsmetalogger) S 1\n  4: 0A00 01";
+        let kernel = "5 (mfschunkserver) S 1\n\
+                      7 (mfschunkserver) S 1\n\
+                      8 (mfschunkserver) S 1\n\
+                      9 (mfsmaster) S 1\n\
+                      3 (mfsmetalogger) S 1\n  4: 0A00 01";
         let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
         let script = format!("section() {{ echo \"== $1\"; }}\nkernel='{kernel}'\n{probe}");
         for shell in ["dash", "bash"] {
             let out = std::process::Command::new(shell).args(["-c", &script]).output().unwrap();
             assert!(out.stderr.is_empty(), "{}", String::from_utf8_lossy(&out.stderr));
-            let expected = "== outside\n7|/user.slice/session-3.scope|7|mfschunkserver -c /a b \n\
-                          8|/system.slice/moosefs-master.service|8|mfschunkserver start \n";
+            let expected = "== outside\n\
+                            7|/user.slice/session-3.scope|7|mfschunkserver -c /a b \n\
+                            8|/system.slice/moosefs-master.service|8|mfschunkserver start \n";
             assert_eq!(String::from_utf8(out.stdout).unwrap(), expected, "{shell}");
         }
     }
@@ -209,16 +298,34 @@ mod tests {
     #[test]
     fn a_warm_mfsmaster_is_neither_running_nor_stray_until_it_is_promoted() {
         let cluster = crate::step::testing::reference_cluster();
-        for (unit, is_running, is_stray) in [("mfs-warm", false, false), ("moosefs-master", true, false), ("not-mfs-warm", true, true)] {
+        for (unit, is_running, is_stray) in [
+            ("mfs-warm", false, false),
+            ("moosefs-master", true, false),
+            ("not-mfs-warm", true, true),
+        ] {
             let cgroup = format!("0::/system.slice/{unit}.service\n");
             let command = "mfsmaster\0-c\0/run/mfs-ha/warm-master.cfg\0";
-            let proc = FakeNodeDir::with_files(&[("7/cgroup", &cgroup), ("7/status", "NSpid:\t7\n"), ("7/cmdline", command)]);
+            let proc = FakeNodeDir::with_files(&[
+                ("7/cgroup", &cgroup),
+                ("7/status", "NSpid:\t7\n"),
+                ("7/cmdline", command),
+            ]);
             let kernel = "7 (mfsmaster) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0";
             let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
-            let output =
-                run_shell(&format!("section() {{ echo \"== $1\"; }}\nkernel='{kernel}'\nsection kernel; echo \"$kernel\"\n{probe}"));
-            let facts = crate::fact::moosefs::parse_moosefs_facts(&cluster, &cluster.nodes[0], &output).unwrap();
-            assert_eq!((facts.is_running("mfsmaster"), !facts.stray_daemons.is_empty()), (is_running, is_stray), "{unit}");
+            let output = run_shell(&format!(
+                "section() {{ echo \"== $1\"; }}\n\
+                 kernel='{kernel}'\n\
+                 section kernel; echo \"$kernel\"\n\
+                 {probe}"
+            ));
+            let facts =
+                crate::fact::moosefs::parse_moosefs_facts(&cluster, &cluster.nodes[0], &output)
+                    .unwrap();
+            assert_eq!(
+                (facts.is_running("mfsmaster"), !facts.stray_daemons.is_empty()),
+                (is_running, is_stray),
+                "{unit}"
+            );
         }
     }
 
@@ -227,12 +334,21 @@ mod tests {
         let proc = FakeNodeDir::with_files(&[]);
         for (pid, namespace) in [("1", "pid:[1]"), ("7", "pid:[1]"), ("8", "pid:[2]")] {
             proc.symlink(&format!("{pid}/ns/pid"), namespace);
-            for (name, text) in [("cgroup", "1:name=systemd:/x\n"), ("status", "Name:\tx\n"), ("cmdline", "mfsmaster")] {
+            for (name, text) in [
+                ("cgroup", "1:name=systemd:/x\n"),
+                ("status", "Name:\tx\n"),
+                ("cmdline", "mfsmaster"),
+            ] {
                 proc.write(&format!("{pid}/{name}"), text);
             }
         }
         let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
-        let script = format!("section() {{ :; }}\nkernel='7 (mfsmaster) S 1\n8 (mfsmaster) S 1'\n{probe}");
+        let script = format!(
+            "section() {{ :; }}\n\
+             kernel='7 (mfsmaster) S 1\n\
+             8 (mfsmaster) S 1'\n\
+             {probe}"
+        );
         assert_eq!(run_shell(&script), "7|/x||mfsmaster\n8|/x|8 ?|mfsmaster\n");
     }
 }

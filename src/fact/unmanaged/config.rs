@@ -1,11 +1,13 @@
-//! Parses hand-written MooseFS configuration files and mount definitions, tolerating comments anywhere, empty values and malformed lines.
-//! Start with [`parse_daemon_settings`] and [`parse_fstab_mounts`].
+//! Parses hand-written MooseFS configuration files and mount definitions, tolerating comments
+//! anywhere, empty values and malformed lines. Start with [`parse_daemon_settings`] and
+//! [`parse_fstab_mounts`].
 
 use crate::inventory::model::{ClientMount, ExportRule, MountForm, TopologyEntry};
 use crate::inventory::mount_option;
 use crate::inventory::secret::Secret;
 
-/// A line that does not have the format of its file. The daemons ignore such lines or warn about them.
+/// A line that does not have the format of its file. The daemons ignore such lines or warn about
+/// them.
 pub type UnparsedLine = String;
 
 /// Returns the line without its `#` comment and surrounding whitespace.
@@ -13,8 +15,12 @@ fn strip_comment(line: &str) -> &str {
     line.split('#').next().unwrap_or_default().trim()
 }
 
-/// Applies `parse_line` to each non-empty line, and returns the parsed items and the lines that it rejected.
-fn parse_lines<'a, T>(lines: impl Iterator<Item = &'a str>, parse_line: impl Fn(&str) -> Option<T>) -> (Vec<T>, Vec<UnparsedLine>) {
+/// Applies `parse_line` to each non-empty line, and returns the parsed items and the lines that it
+/// rejected.
+fn parse_lines<'a, T>(
+    lines: impl Iterator<Item = &'a str>,
+    parse_line: impl Fn(&str) -> Option<T>,
+) -> (Vec<T>, Vec<UnparsedLine>) {
     let mut parsed = Vec::new();
     let mut unparsed = Vec::new();
     for line in lines.filter(|line| !line.is_empty()) {
@@ -31,20 +37,28 @@ fn without_final_slash(path: &str) -> String {
     if path.len() > 1 { path.trim_end_matches('/') } else { path }.to_owned()
 }
 
-/// Parses the `KEY = value` lines of a daemon's `.cfg` file, and returns the settings in order and the malformed lines. The last line for a
-/// key wins, and an empty value leaves the key unset.
+/// Parses the `KEY = value` lines of a daemon's `.cfg` file, and returns the settings in order and
+/// the malformed lines. The last line for a key wins, and an empty value leaves the key unset.
 ///
-/// The daemon takes the rest of the line as the value (`cfg_reload` in cfg.c). A number therefore ends before a comment, but `AUTH_CODE`
-/// includes it.
+/// The daemon takes the rest of the line as the value (`cfg_reload` in cfg.c). A number therefore
+/// ends before a comment, but `AUTH_CODE` includes it.
 pub fn parse_daemon_settings(text: &str) -> (Vec<(String, String)>, Vec<UnparsedLine>) {
     let mut settings: Vec<(String, String)> = Vec::new();
     let mut unparsed: Vec<UnparsedLine> = Vec::new();
-    for (line, raw_line) in text.lines().map(|line| (strip_comment(line), line)).filter(|(line, _)| !line.is_empty()) {
-        let Some((key, value)) = line.split_once('=').map(|(key, value)| (key.trim(), value.trim())) else {
+    for (line, raw_line) in
+        text.lines().map(|line| (strip_comment(line), line)).filter(|(line, _)| !line.is_empty())
+    {
+        let Some((key, value)) =
+            line.split_once('=').map(|(key, value)| (key.trim(), value.trim()))
+        else {
             unparsed.push(line.to_owned());
             continue;
         };
-        let value = if key == "AUTH_CODE" { raw_line.split_once('=').map_or(value, |(_, rest)| rest.trim()) } else { value };
+        let value = if key == "AUTH_CODE" {
+            raw_line.split_once('=').map_or(value, |(_, rest)| rest.trim())
+        } else {
+            value
+        };
         settings.retain(|(other, _)| other != key);
         if !value.is_empty() {
             settings.push((key.to_owned(), value.to_owned()));
@@ -72,38 +86,64 @@ pub struct HddEntry {
     pub limit: Option<String>,
 }
 
-/// Parses mfshdd.cfg, and returns the chunkserver's data directories and the lines that could not be parsed.
+/// Parses mfshdd.cfg, and returns the chunkserver's data directories and the lines that could not
+/// be parsed.
 pub fn parse_hdd_config(text: &str) -> (Vec<HddEntry>, Vec<UnparsedLine>) {
     parse_lines(text.lines().map(strip_comment), |line| {
         // A line may have several marks (`hdd_parseline` in hddspacemgr.c).
         let rest = line.trim_start_matches(HDD_MARKS);
-        let mark = HDD_MARKS.into_iter().find(|mark| line[..line.len() - rest.len()].contains(*mark));
+        let mark =
+            HDD_MARKS.into_iter().find(|mark| line[..line.len() - rest.len()].contains(*mark));
         let mut words = rest.split_whitespace();
         // Any other word belongs to the path.
-        let is_limit = |word: &str| word.starts_with(|c: char| c.is_ascii_digit() || ".-=".contains(c));
+        let is_limit =
+            |word: &str| word.starts_with(|c: char| c.is_ascii_digit() || ".-=".contains(c));
         let path = words.next()?;
         let limit = words.next();
-        let is_valid = path.starts_with('/') && limit.is_none_or(is_limit) && words.next().is_none();
-        is_valid.then(|| HddEntry { mark, path: without_final_slash(path), limit: limit.map(str::to_owned) })
+        let is_valid =
+            path.starts_with('/') && limit.is_none_or(is_limit) && words.next().is_none();
+        is_valid.then(|| HddEntry {
+            mark,
+            path: without_final_slash(path),
+            limit: limit.map(str::to_owned),
+        })
     })
 }
 
-/// Parses the `NETWORK PATH options` lines of mfsexports.cfg, and returns the exports and the lines that could not be parsed.
+/// Parses the `NETWORK PATH options` lines of mfsexports.cfg, and returns the exports and the lines
+/// that could not be parsed.
 ///
-/// A line with a password digest counts as unparsed, because its password cannot be written to an inventory. A comment must have its own
-/// line (`exports_parseline` in exports.c): after options it would become part of the last one, as a `#` in a password does.
+/// A line with a password digest counts as unparsed, because its password cannot be written to an
+/// inventory. A comment must have its own line (`exports_parseline` in exports.c): after options it
+/// would become part of the last one, as a `#` in a password does.
 pub fn parse_exports_config(text: &str) -> (Vec<ExportRule>, Vec<UnparsedLine>) {
     parse_lines(text.lines().map(str::trim).filter(|line| !line.starts_with('#')), |line| {
         let mut words = line.split_whitespace();
         let network = words.next()?;
         let path = words.next()?;
         let options = words.next().unwrap_or_default();
-        if words.next().is_some() || options.contains("md5pass=") || !(path == "." || path.starts_with('/')) {
+        if words.next().is_some()
+            || options.contains("md5pass=")
+            || !(path == "." || path.starts_with('/'))
+        {
             return None;
         }
-        let password = options.split(',').find_map(|o| o.strip_prefix("password=")).filter(|p| !p.is_empty()).map(Secret::new);
-        let options = options.split(',').filter(|o| !o.is_empty() && !o.starts_with("password=")).map(str::to_owned).collect();
-        Some(ExportRule { network: network.to_owned(), path: without_final_slash(path), options, password })
+        let password = options
+            .split(',')
+            .find_map(|o| o.strip_prefix("password="))
+            .filter(|p| !p.is_empty())
+            .map(Secret::new);
+        let options = options
+            .split(',')
+            .filter(|o| !o.is_empty() && !o.starts_with("password="))
+            .map(str::to_owned)
+            .collect();
+        Some(ExportRule {
+            network: network.to_owned(),
+            path: without_final_slash(path),
+            options,
+            password,
+        })
     })
 }
 
@@ -129,10 +169,14 @@ pub const DEFAULT_MASTER_HOST: &str = "mfsmaster";
 
 /// Returns a mount at `path` with the default master and no options.
 fn default_mount(path: &str) -> DiscoveredMount {
-    DiscoveredMount { mount: ClientMount::with_defaults(without_final_slash(path)), master: DEFAULT_MASTER_HOST.to_owned() }
+    DiscoveredMount {
+        mount: ClientMount::with_defaults(without_final_slash(path)),
+        master: DEFAULT_MASTER_HOST.to_owned(),
+    }
 }
 
-/// Applies comma-separated mfsmount options to `discovered`. Options that mfsctl writes by itself are not added to its list.
+/// Applies comma-separated mfsmount options to `discovered`. Options that mfsctl writes by itself
+/// are not added to its list.
 fn apply_mount_options(discovered: &mut DiscoveredMount, text: &str) {
     for option in text.split(',').filter(|o| !o.is_empty()) {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
@@ -140,7 +184,9 @@ fn apply_mount_options(discovered: &mut DiscoveredMount, text: &str) {
             "mfsmaster" if !value.is_empty() => discovered.master = value.to_owned(),
             "mfsport" => discovered.mount.port = value.parse().unwrap_or(discovered.mount.port),
             "mfssubfolder" if !value.is_empty() => set_subfolder(discovered, value),
-            "mfspassword" if !value.is_empty() => discovered.mount.password = Some(Secret::new(value)),
+            "mfspassword" if !value.is_empty() => {
+                discovered.mount.password = Some(Secret::new(value))
+            }
             "mfsmaster" | "mfssubfolder" | "mfspassword" => {}
             name if mount_option::is_implied_option(name) => {}
             _ => discovered.mount.options.push(option.to_owned()),
@@ -148,8 +194,9 @@ fn apply_mount_options(discovered: &mut DiscoveredMount, text: &str) {
     }
 }
 
-/// Merges the options of a configuration file that mfsmount reads in addition to its command line. With `file_wins`, the file overrides the
-/// command line, as it does up to MooseFS 3 (mfsmount.c, `main`).
+/// Merges the options of a configuration file that mfsmount reads in addition to its command line.
+/// With `file_wins`, the file overrides the command line, as it does up to MooseFS 3 (mfsmount.c,
+/// `main`).
 pub fn merge_mount_config(discovered: &mut DiscoveredMount, text: &str, file_wins: bool) {
     let lines = text.lines().filter(|line| !line.starts_with(['#', ';'])).map(str::trim);
     // Skip flags and the default mount point.
@@ -159,16 +206,30 @@ pub fn merge_mount_config(discovered: &mut DiscoveredMount, text: &str, file_win
     apply_mount_options(&mut file, &lines.join(","));
     merge_setting(&mut discovered.master, file.master, &defaults.master, file_wins);
     merge_setting(&mut discovered.mount.port, file.mount.port, &defaults.mount.port, file_wins);
-    merge_setting(&mut discovered.mount.folder, file.mount.folder, &defaults.mount.folder, file_wins);
-    merge_setting(&mut discovered.mount.password, file.mount.password, &defaults.mount.password, file_wins);
+    merge_setting(
+        &mut discovered.mount.folder,
+        file.mount.folder,
+        &defaults.mount.folder,
+        file_wins,
+    );
+    merge_setting(
+        &mut discovered.mount.password,
+        file.mount.password,
+        &defaults.mount.password,
+        file_wins,
+    );
     // Of several options with the same name, the last one counts.
     let mut command_line_options = std::mem::take(&mut discovered.mount.options);
     command_line_options.retain(|option| !file.mount.options.contains(option));
-    discovered.mount.options =
-        if file_wins { [command_line_options, file.mount.options].concat() } else { [file.mount.options, command_line_options].concat() };
+    discovered.mount.options = if file_wins {
+        [command_line_options, file.mount.options].concat()
+    } else {
+        [file.mount.options, command_line_options].concat()
+    };
 }
 
-/// Replaces `current` with `from_file` if the latter is not the default, and either `file_wins` or `current` is the default.
+/// Replaces `current` with `from_file` if the latter is not the default, and either `file_wins` or
+/// `current` is the default.
 fn merge_setting<T: PartialEq>(current: &mut T, from_file: T, default: &T, file_wins: bool) {
     if from_file != *default && (file_wins || *current == *default) {
         *current = from_file;
@@ -181,7 +242,8 @@ fn set_subfolder(discovered: &mut DiscoveredMount, path: &str) {
     discovered.mount.folder = format!("/{path}");
 }
 
-/// Returns the MooseFS mounts in the content of /etc/fstab, in both the `mfsmount … fuse` form and the NFS-like `HOST:PATH … moosefs` form.
+/// Returns the MooseFS mounts in the content of /etc/fstab, in both the `mfsmount … fuse` form and
+/// the NFS-like `HOST:PATH … moosefs` form.
 pub fn parse_fstab_mounts(text: &str) -> Vec<DiscoveredMount> {
     let line = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -209,14 +271,16 @@ pub fn parse_fstab_mounts(text: &str) -> Vec<DiscoveredMount> {
     text.lines().filter_map(line).collect()
 }
 
-/// Returns the mount that mfsmount creates with these arguments. Returns `None` for a mount of the trash (`-m`), and if the mount point or
-/// an option's value is missing.
+/// Returns the mount that mfsmount creates with these arguments. Returns `None` for a mount of the
+/// trash (`-m`), and if the mount point or an option's value is missing.
 pub fn parse_mfsmount_args(args: &[&str]) -> Option<DiscoveredMount> {
     let mut discovered = default_mount("");
     let mut args = args.iter().copied();
     while let Some(arg) = args.next() {
         let (flag, attached_value) = match arg.strip_prefix('-') {
-            Some(flag) if arg.len() > 2 && !arg.starts_with("--") && flag.is_char_boundary(1) => (&arg[..2], Some(&flag[1..])),
+            Some(flag) if arg.len() > 2 && !arg.starts_with("--") && flag.is_char_boundary(1) => {
+                (&arg[..2], Some(&flag[1..]))
+            }
             _ => (arg, None),
         };
         match flag {
@@ -232,15 +296,17 @@ pub fn parse_mfsmount_args(args: &[&str]) -> Option<DiscoveredMount> {
                     _ => apply_mount_options(&mut discovered, value),
                 }
             }
-            _ if arg.starts_with('/') && discovered.mount.path.is_empty() => discovered.mount.path = without_final_slash(arg),
+            _ if arg.starts_with('/') && discovered.mount.path.is_empty() => {
+                discovered.mount.path = without_final_slash(arg)
+            }
             _ => {}
         }
     }
     (!discovered.mount.path.is_empty()).then_some(discovered)
 }
 
-/// Returns the mounts that mfsmount calls in the content of /etc/rc.local create. Shell quotes, continuation lines and other commands on
-/// the same line are tolerated.
+/// Returns the mounts that mfsmount calls in the content of /etc/rc.local create. Shell quotes,
+/// continuation lines and other commands on the same line are tolerated.
 pub fn parse_rc_local_mounts(text: &str) -> Vec<DiscoveredMount> {
     let mount = |call: &str| {
         let words: Vec<&str> = call.split_whitespace().collect();
@@ -248,5 +314,9 @@ pub fn parse_rc_local_mounts(text: &str) -> Vec<DiscoveredMount> {
         parse_mfsmount_args(&words[program + 1..])
     };
     let unquoted = text.replace("\\\n", "").replace(['"', '\''], "");
-    unquoted.lines().flat_map(|line| strip_comment(line).split([';', '&', '|', '(', ')'])).filter_map(mount).collect()
+    unquoted
+        .lines()
+        .flat_map(|line| strip_comment(line).split([';', '&', '|', '(', ')']))
+        .filter_map(mount)
+        .collect()
 }

@@ -1,5 +1,5 @@
-//! Parses the configuration files of DRBD and keepalived, which both consist of statements and blocks in braces. The entry points are
-//! [`parse_drbd_resources`] and [`parse_vrrp_instances`].
+//! Parses the configuration files of DRBD and keepalived, which both consist of statements and
+//! blocks in braces. The entry points are [`parse_drbd_resources`] and [`parse_vrrp_instances`].
 
 use std::net::Ipv4Addr;
 
@@ -33,7 +33,8 @@ enum StatementSyntax {
     Lines,
 }
 
-/// Parses `text` into its top-level statements. It never fails: unbalanced braces and quotes are tolerated.
+/// Parses `text` into its top-level statements. It never fails: unbalanced braces and quotes are
+/// tolerated.
 fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement> {
     // The blocks that are open; the first one is the whole text.
     let mut open = vec![ConfigStatement::default()];
@@ -57,7 +58,10 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
                 '#' => break,
                 '!' if syntax == StatementSyntax::Lines => break,
                 '{' => {
-                    open.push(ConfigStatement { tokens: std::mem::take(&mut tokens), body: Vec::new() });
+                    open.push(ConfigStatement {
+                        tokens: std::mem::take(&mut tokens),
+                        body: Vec::new(),
+                    });
                     1
                 }
                 '}' => {
@@ -75,8 +79,11 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
                     (length + 2).min(rest.len())
                 }
                 _ => {
-                    let is_delimiter =
-                        |c: char| c.is_whitespace() || "{}\"".contains(c) || (c == ';' && syntax == StatementSyntax::Semicolons);
+                    let is_delimiter = |c: char| {
+                        c.is_whitespace()
+                            || "{}\"".contains(c)
+                            || (c == ';' && syntax == StatementSyntax::Semicolons)
+                    };
                     let length = rest.find(is_delimiter).unwrap_or(rest.len());
                     tokens.push(rest[..length].to_owned());
                     length
@@ -86,8 +93,14 @@ fn parse_statements(text: &str, syntax: StatementSyntax) -> Vec<ConfigStatement>
         }
         if syntax == StatementSyntax::Lines {
             // `vrrp_instance x` with its brace on the next line.
-            const BLOCKS: [&str; 6] =
-                ["global_defs", "vrrp_script", "vrrp_sync_group", "vrrp_instance", "virtual_ipaddress", "virtual_ipaddress_excluded"];
+            const BLOCKS: [&str; 6] = [
+                "global_defs",
+                "vrrp_script",
+                "vrrp_sync_group",
+                "vrrp_instance",
+                "virtual_ipaddress",
+                "virtual_ipaddress_excluded",
+            ];
             let opens_block = tokens.first().is_some_and(|w| BLOCKS.contains(&w.as_str()));
             if !opens_block || tokens.len() > 2 {
                 end_statement(&mut tokens, &mut open);
@@ -134,19 +147,25 @@ pub struct DrbdHostConfig {
 }
 
 impl DrbdResourceConfig {
-    /// Copies the settings in `statements` and in their nested option blocks to this resource, and the per-machine ones to `host`. `on`
-    /// sections are skipped.
+    /// Copies the settings in `statements` and in their nested option blocks to this resource, and
+    /// the per-machine ones to `host`. `on` sections are skipped.
     fn apply_statements(&mut self, host: &mut DrbdHostConfig, statements: &[ConfigStatement]) {
         for statement in statements {
             let value = statement.token(1).map(str::to_owned);
             match statement.token(0).unwrap_or_default() {
                 "net" | "volume" | "syncer" => self.apply_statements(host, &statement.body),
-                "disk" if !statement.body.is_empty() => self.apply_statements(host, &statement.body),
-                "protocol" => self.protocol = value.and_then(|v| v.chars().next()).or(self.protocol),
+                "disk" if !statement.body.is_empty() => {
+                    self.apply_statements(host, &statement.body)
+                }
+                "protocol" => {
+                    self.protocol = value.and_then(|v| v.chars().next()).or(self.protocol)
+                }
                 "cram-hmac-alg" => self.algorithm = value.or(self.algorithm.take()),
                 "shared-secret" => self.secret = value.map(Secret::new).or(self.secret.take()),
                 "device" => match value.as_deref() {
-                    Some("minor") => self.device = statement.token(2).map(|minor| format!("/dev/drbd{minor}")),
+                    Some("minor") => {
+                        self.device = statement.token(2).map(|minor| format!("/dev/drbd{minor}"))
+                    }
                     Some(path) if path.starts_with('/') => self.device = Some(path.to_owned()),
                     _ => {}
                 },
@@ -156,7 +175,9 @@ impl DrbdResourceConfig {
                 "node-id" => host.node_id = value.and_then(|id| id.parse().ok()),
                 "address" => {
                     let text = statement.tokens.last().map(String::as_str).unwrap_or_default();
-                    host.address = text.split_once(':').and_then(|(a, port)| Some((a.parse().ok()?, port.parse().ok()?)));
+                    host.address = text
+                        .split_once(':')
+                        .and_then(|(a, port)| Some((a.parse().ok()?, port.parse().ok()?)));
                 }
                 _ => {}
             }
@@ -164,17 +185,27 @@ impl DrbdResourceConfig {
     }
 }
 
-/// Parses the resources that DRBD configuration text defines. Settings in `common` apply to all of them.
+/// Parses the resources that DRBD configuration text defines. Settings in `common` apply to all of
+/// them.
 pub fn parse_drbd_resources(text: &str) -> Vec<DrbdResourceConfig> {
     let statements = parse_statements(text, StatementSyntax::Semicolons);
     let mut common = DrbdResourceConfig::default();
-    statements.iter().filter(|s| s.has_keyword("common")).for_each(|s| common.apply_statements(&mut DrbdHostConfig::default(), &s.body));
+    statements
+        .iter()
+        .filter(|s| s.has_keyword("common"))
+        .for_each(|s| common.apply_statements(&mut DrbdHostConfig::default(), &s.body));
     let resource = |statement: &ConfigStatement| {
-        let mut resource = DrbdResourceConfig { name: statement.token(1).unwrap_or_default().to_owned(), ..common.clone() };
+        let mut resource = DrbdResourceConfig {
+            name: statement.token(1).unwrap_or_default().to_owned(),
+            ..common.clone()
+        };
         let mut shared = DrbdHostConfig::default();
         resource.apply_statements(&mut shared, &statement.body);
         for host in statement.body.iter().filter(|s| s.has_keyword("on")) {
-            let mut host_config = DrbdHostConfig { name: host.token(1).unwrap_or_default().to_owned(), ..shared.clone() };
+            let mut host_config = DrbdHostConfig {
+                name: host.token(1).unwrap_or_default().to_owned(),
+                ..shared.clone()
+            };
             resource.apply_statements(&mut host_config, &host.body);
             resource.hosts.push(host_config);
         }
@@ -183,8 +214,8 @@ pub fn parse_drbd_resources(text: &str) -> Vec<DrbdResourceConfig> {
     statements.iter().filter(|s| s.has_keyword("resource")).map(resource).collect()
 }
 
-/// Returns the volume group and logical volume in `/dev/VG/LV` or in `/dev/mapper/VG-LV`, where hyphens within the names are doubled.
-/// Returns `None` for any other path.
+/// Returns the volume group and logical volume in `/dev/VG/LV` or in `/dev/mapper/VG-LV`, where
+/// hyphens within the names are doubled. Returns `None` for any other path.
 pub fn parse_lv_path(path: &str) -> Option<(String, String)> {
     if let Some(mapped) = path.strip_prefix("/dev/mapper/") {
         let plain = mapped.replace("--", "\0");
@@ -195,38 +226,54 @@ pub fn parse_lv_path(path: &str) -> Option<(String, String)> {
     (!lv.contains('/') && !["disk", "block"].contains(&vg)).then(|| (vg.to_owned(), lv.to_owned()))
 }
 
-/// Searches DRBD configuration text for a resource that already uses the device `minor` or the `address` (with port) on `machine`. Returns
-/// the resource's name and the conflicting device or address.
-pub fn find_conflicting_resource(config: &str, machine: &str, minor: u32, address: &str) -> Option<(String, String)> {
+/// Searches DRBD configuration text for a resource that already uses the device `minor` or the
+/// `address` (with port) on `machine`. Returns the resource's name and the conflicting device or
+/// address.
+pub fn find_conflicting_resource(
+    config: &str,
+    machine: &str,
+    minor: u32,
+    address: &str,
+) -> Option<(String, String)> {
     let device = format!("/dev/drbd{minor}");
     let number = minor.to_string();
-    let names_machine = |statement: &ConfigStatement| statement.tokens.iter().any(|word| word == machine);
+    let names_machine =
+        |statement: &ConfigStatement| statement.tokens.iter().any(|word| word == machine);
     let conflict = |statement: &ConfigStatement| {
         let last = statement.tokens.last()?;
-        let is_device = *last == device || (*last == number && statement.tokens.iter().any(|word| word == "minor"));
-        if statement.has_keyword("device") && is_device { Some(device.clone()) } else { (last == address).then(|| address.to_owned()) }
+        let is_device = *last == device
+            || (*last == number && statement.tokens.iter().any(|word| word == "minor"));
+        if statement.has_keyword("device") && is_device {
+            Some(device.clone())
+        } else {
+            (last == address).then(|| address.to_owned())
+        }
     };
-    parse_statements(config, StatementSyntax::Semicolons).iter().filter(|s| s.has_keyword("resource")).find_map(|resource| {
-        // A resource that lists its machines, but not this one, does not exist here.
-        let machines: Vec<&ConfigStatement> = resource.body.iter().filter(|s| s.has_keyword("on")).collect();
-        if !machines.is_empty() && !machines.iter().any(|s| names_machine(s)) {
-            return None;
-        }
-        let mut pending: Vec<&ConfigStatement> = resource.body.iter().collect();
-        while let Some(statement) = pending.pop() {
-            if let Some(what) = conflict(statement) {
-                return Some((resource.token(1).unwrap_or_default().to_owned(), what));
+    parse_statements(config, StatementSyntax::Semicolons)
+        .iter()
+        .filter(|s| s.has_keyword("resource"))
+        .find_map(|resource| {
+            // A resource that lists its machines, but not this one, does not exist here.
+            let machines: Vec<&ConfigStatement> =
+                resource.body.iter().filter(|s| s.has_keyword("on")).collect();
+            if !machines.is_empty() && !machines.iter().any(|s| names_machine(s)) {
+                return None;
             }
-            if !statement.has_keyword("on") || names_machine(statement) {
-                pending.extend(statement.body.iter());
+            let mut pending: Vec<&ConfigStatement> = resource.body.iter().collect();
+            while let Some(statement) = pending.pop() {
+                if let Some(what) = conflict(statement) {
+                    return Some((resource.token(1).unwrap_or_default().to_owned(), what));
+                }
+                if !statement.has_keyword("on") || names_machine(statement) {
+                    pending.extend(statement.body.iter());
+                }
             }
-        }
-        None
-    })
+            None
+        })
 }
 
-/// Returns the DRBD settings in `text` that an inventory cannot express and mfsctl does not write, each prefixed with the name of its
-/// block.
+/// Returns the DRBD settings in `text` that an inventory cannot express and mfsctl does not write,
+/// each prefixed with the name of its block.
 pub fn unsupported_drbd_settings(text: &str) -> Vec<String> {
     const KNOWN: &[&str] = &[
         "include",
@@ -243,13 +290,21 @@ pub fn unsupported_drbd_settings(text: &str) -> Vec<String> {
         "resync-rate",
         "rate",
     ];
-    /// Appends the unsupported settings among `statements`, which belong to `block`, and those of nested blocks.
-    fn collect_unsupported(statements: &[ConfigStatement], block: &str, settings: &mut Vec<String>) {
+    /// Appends the unsupported settings among `statements`, which belong to `block`, and those of
+    /// nested blocks.
+    fn collect_unsupported(
+        statements: &[ConfigStatement],
+        block: &str,
+        settings: &mut Vec<String>,
+    ) {
         for statement in statements {
             let name = statement.token(0).unwrap_or_default();
             if !statement.body.is_empty() {
                 collect_unsupported(&statement.body, name, settings);
-            } else if statement.tokens.len() > 1 && !KNOWN.contains(&name) && !["on", "resource", "common"].contains(&name) {
+            } else if statement.tokens.len() > 1
+                && !KNOWN.contains(&name)
+                && !["on", "resource", "common"].contains(&name)
+            {
                 settings.push(format!("{block} {}", statement.tokens.join(" ")));
             }
         }
@@ -276,46 +331,81 @@ pub struct VrrpInstance {
 
 /// Returns the virtual addresses of a `vrrp_instance` statement, without their prefix lengths.
 fn virtual_addresses(instance: &ConfigStatement) -> impl Iterator<Item = &str> {
-    let lists = instance.body.iter().filter(|s| s.has_keyword("virtual_ipaddress") || s.has_keyword("virtual_ipaddress_excluded"));
-    lists.flat_map(|s| &s.body).filter_map(|s| s.token(0)).map(|word| word.split('/').next().unwrap_or(word))
+    let lists = instance.body.iter().filter(|s| {
+        s.has_keyword("virtual_ipaddress") || s.has_keyword("virtual_ipaddress_excluded")
+    });
+    lists
+        .flat_map(|s| &s.body)
+        .filter_map(|s| s.token(0))
+        .map(|word| word.split('/').next().unwrap_or(word))
 }
 
-/// Parses keepalived configuration text and returns the VRRP instances that have a virtual IPv4 address.
+/// Parses keepalived configuration text and returns the VRRP instances that have a virtual IPv4
+/// address.
 pub fn parse_vrrp_instances(text: &str) -> Vec<VrrpInstance> {
     let statements = parse_statements(text, StatementSyntax::Lines);
     let mut programs = Vec::new();
     let mut mails = Vec::new();
     for statement in &statements {
-        let lists = statement.body.iter().filter(|s| s.has_keyword("notification_email")).flat_map(|s| &s.body);
+        let lists = statement
+            .body
+            .iter()
+            .filter(|s| s.has_keyword("notification_email"))
+            .flat_map(|s| &s.body);
         mails.extend(lists.filter_map(|s| s.tokens.first().cloned()));
-        let program = |s: &&ConfigStatement| s.has_keyword("script") || s.token(0).is_some_and(|w| w.starts_with("notify"));
-        let call =
-            |s: &ConfigStatement| s.token(1).and_then(|line| line.split_whitespace().find(|w| w.starts_with('/'))).map(str::to_owned);
+        let program = |s: &&ConfigStatement| {
+            s.has_keyword("script") || s.token(0).is_some_and(|w| w.starts_with("notify"))
+        };
+        let call = |s: &ConfigStatement| {
+            s.token(1)
+                .and_then(|line| line.split_whitespace().find(|w| w.starts_with('/')))
+                .map(str::to_owned)
+        };
         programs.extend(statement.body.iter().filter(program).filter_map(call));
     }
     let instance = |statement: &ConfigStatement| {
-        let router = statement.body.iter().find(|s| s.has_keyword("virtual_router_id")).and_then(|s| s.token(1));
+        let router = statement
+            .body
+            .iter()
+            .find(|s| s.has_keyword("virtual_router_id"))
+            .and_then(|s| s.token(1));
         VrrpInstance {
             router_id: router.and_then(|v| v.parse().ok()),
-            addresses: virtual_addresses(statement).filter_map(|address| address.parse().ok()).collect(),
+            addresses: virtual_addresses(statement)
+                .filter_map(|address| address.parse().ok())
+                .collect(),
             programs: programs.clone(),
             has_password: statement.body.iter().any(|s| s.has_keyword("authentication")),
             mail_recipients: mails.clone(),
         }
     };
-    statements.iter().filter(|s| s.has_keyword("vrrp_instance")).map(instance).filter(|vrrp| !vrrp.addresses.is_empty()).collect()
+    statements
+        .iter()
+        .filter(|s| s.has_keyword("vrrp_instance"))
+        .map(instance)
+        .filter(|vrrp| !vrrp.addresses.is_empty())
+        .collect()
 }
 
-/// Describes everything that a keepalived configuration does besides holding `vip`: other addresses, instances and virtual servers.
-/// Included files are not read, so each `include` is listed too.
+/// Describes everything that a keepalived configuration does besides holding `vip`: other
+/// addresses, instances and virtual servers. Included files are not read, so each `include` is
+/// listed too.
 pub fn other_keepalived_duties(text: &str, vip: Ipv4Addr) -> Vec<String> {
     let vip = vip.to_string();
     let mut duties = Vec::new();
     for statement in &parse_statements(text, StatementSyntax::Lines) {
-        let holds_vip = statement.has_keyword("vrrp_instance") && virtual_addresses(statement).any(|address| address == vip);
+        let holds_vip = statement.has_keyword("vrrp_instance")
+            && virtual_addresses(statement).any(|address| address == vip);
         if holds_vip {
-            duties.extend(virtual_addresses(statement).filter(|address| *address != vip).map(|address| format!("virtual IP {address}")));
-        } else if ["vrrp_instance", "virtual_server", "include"].iter().any(|name| statement.has_keyword(name)) {
+            duties.extend(
+                virtual_addresses(statement)
+                    .filter(|address| *address != vip)
+                    .map(|address| format!("virtual IP {address}")),
+            );
+        } else if ["vrrp_instance", "virtual_server", "include"]
+            .iter()
+            .any(|name| statement.has_keyword(name))
+        {
             duties.push(statement.tokens.join(" "));
         }
     }

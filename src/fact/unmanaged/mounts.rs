@@ -1,5 +1,5 @@
-//! Finds the MooseFS mounts of an unmanaged machine in its boot files and in the command lines of its mfsmount processes. The entry point
-//! is [`draft_mounts`].
+//! Finds the MooseFS mounts of an unmanaged machine in its boot files and in the command lines of
+//! its mfsmount processes. The entry point is [`draft_mounts`].
 
 use std::net::Ipv4Addr;
 
@@ -12,9 +12,9 @@ use crate::inventory::model::{ClientMount, ExportRule};
 use crate::inventory::secret::Secret;
 use crate::inventory::{export, mount_option, rule};
 
-/// Returns the machine's mounts of this cluster for the inventory: those in fstab, then those in rc.local, then any others that are
-/// mounted. `exports` and `node_address` determine which mounts the master refuses. Adds remarks about mounts that are left out, change or
-/// block the adoption.
+/// Returns the machine's mounts of this cluster for the inventory: those in fstab, then those in
+/// rc.local, then any others that are mounted. `exports` and `node_address` determine which mounts
+/// the master refuses. Adds remarks about mounts that are left out, change or block the adoption.
 pub fn draft_mounts(
     machine: &UnmanagedMachine,
     vip: Ipv4Addr,
@@ -24,13 +24,23 @@ pub fn draft_mounts(
 ) -> Vec<ClientMount> {
     let mut all: Vec<DiscoveredMount> = Vec::new();
     check_trash_mounts(machine, vip, masters, remarks);
-    for (source, mut discovered) in boot_time_mounts(machine).into_iter().chain(active_mounts(machine)) {
+    for (source, mut discovered) in
+        boot_time_mounts(machine).into_iter().chain(active_mounts(machine))
+    {
         if all.iter().any(|other| other.mount.path == discovered.mount.path) {
             continue;
         }
-        let master_address = machine.discovery.names.get(&discovered.master).copied().or_else(|| discovered.master.parse().ok());
-        if master_address.is_some_and(|address| address != vip && !masters.iter().any(|master| master.network.has_address(address))) {
-            let description = format!("{source} mounts {} from {}", discovered.mount.path, discovered.master);
+        let master_address = machine
+            .discovery
+            .names
+            .get(&discovered.master)
+            .copied()
+            .or_else(|| discovered.master.parse().ok());
+        if master_address.is_some_and(|address| {
+            address != vip && !masters.iter().any(|master| master.network.has_address(address))
+        }) {
+            let description =
+                format!("{source} mounts {} from {}", discovered.mount.path, discovered.master);
             remarks.add_for_machine(
                 RemarkSeverity::Change,
                 machine,
@@ -48,37 +58,55 @@ pub fn draft_mounts(
             );
             continue;
         }
-        let mounted = machine.mounts.mounted_at(&discovered.mount.path).is_some_and(|m| m.is_moosefs());
+        let mounted =
+            machine.mounts.mounted_at(&discovered.mount.path).is_some_and(|m| m.is_moosefs());
         let mut passwords: Vec<Option<&Secret>> = exports
             .iter()
             .filter(|e| export::allows_mount(e, node_address, &discovered.mount.folder))
             .map(|e| e.password.as_ref())
             .collect();
-        // A client that presents a password gets the rights of that export (`exports_check` in mfsmaster/exports.c), not those of an export
-        // without one.
-        let is_hidden_password = |option: &String| option.starts_with("mfsmd5pass=") || option.starts_with("mfspassfile=");
+        // A client that presents a password gets the rights of that export (`exports_check` in
+        // mfsmaster/exports.c), not those of an export without one.
+        let is_hidden_password = |option: &String| {
+            option.starts_with("mfsmd5pass=") || option.starts_with("mfspassfile=")
+        };
         if discovered.mount.password.is_some() {
             discovered.mount.options.retain(|option| !is_hidden_password(option));
         }
-        if mounted && discovered.mount.options.iter().any(is_hidden_password) && passwords.iter().any(Option::is_some) {
+        if mounted
+            && discovered.mount.options.iter().any(is_hidden_password)
+            && passwords.iter().any(Option::is_some)
+        {
             passwords.retain(Option::is_some);
         }
-        let allowed = passwords.iter().any(|password| password.is_none() || *password == discovered.mount.password.as_ref());
-        // A mount that is active got its password from elsewhere. For any other refused mount, `mfsctl provision` would fail every time.
+        let allowed = passwords
+            .iter()
+            .any(|password| password.is_none() || *password == discovered.mount.password.as_ref());
+        // A mount that is active got its password from elsewhere. For any other refused mount,
+        // `mfsctl provision` would fail every time.
         if !allowed && !mounted {
-            let description = format!("{source} has {}, which the master refuses and which is not mounted", discovered.mount.path);
-            let advice = "the mount is left unchanged: mfsexports.cfg has another password for it, or does not export the directory";
+            let description = format!(
+                "{source} has {}, which the master refuses and which is not mounted",
+                discovered.mount.path
+            );
+            let advice = "the mount is left unchanged: mfsexports.cfg has another password for it, \
+                          or does not export the directory";
             remarks.add_for_machine(RemarkSeverity::Change, machine, description, advice);
             continue;
         }
         // Without the password, the new line in fstab would fail at the next boot.
         match passwords.as_slice() {
-            [Some(sole_password), others @ ..] if !allowed && others.iter().all(|other| *other == Some(*sole_password)) => {
+            [Some(sole_password), others @ ..]
+                if !allowed && others.iter().all(|other| *other == Some(*sole_password)) =>
+            {
                 discovered.mount.password = Some((*sole_password).clone());
                 discovered.mount.options.retain(|option| !is_hidden_password(option));
             }
             [_, ..] if !allowed => {
-                let description = format!("{source} mounts {} with a password that mfsctl cannot read", discovered.mount.path);
+                let description = format!(
+                    "{source} mounts {} with a password that mfsctl cannot read",
+                    discovered.mount.path
+                );
                 remarks.add_for_machine(
                     RemarkSeverity::Blocker,
                     machine,
@@ -89,7 +117,10 @@ pub fn draft_mounts(
             _ => {}
         }
         if master_address.is_some_and(|address| address != vip) {
-            let description = format!("{source} mounts {} from {}, not from the virtual IP", discovered.mount.path, discovered.master);
+            let description = format!(
+                "{source} mounts {} from {}, not from the virtual IP",
+                discovered.mount.path, discovered.master
+            );
             remarks.add_for_machine(
                 RemarkSeverity::Blocker,
                 machine,
@@ -98,7 +129,12 @@ pub fn draft_mounts(
             );
         } else if discovered.master.parse::<Ipv4Addr>().is_ok() {
             let description = format!("{source} mounts {} by address", discovered.mount.path);
-            remarks.add_for_machine(RemarkSeverity::Change, machine, description, "it stays mounted; its line in /etc/fstab gets the name");
+            remarks.add_for_machine(
+                RemarkSeverity::Change,
+                machine,
+                description,
+                "it stays mounted; its line in /etc/fstab gets the name",
+            );
         }
         if source != FSTAB {
             let description = format!("{} is mounted by {source}", discovered.mount.path);
@@ -110,16 +146,18 @@ pub fn draft_mounts(
             );
         }
         let form = discovered.mount.form;
-        discovered.mount.options.retain(|option| match mount_option::check_mount_option(option, form) {
-            Ok(()) => true,
-            Err(fault) => {
-                remarks.add_for_machine(
-                    RemarkSeverity::Change,
-                    machine,
-                    format!("{}: {}", discovered.mount.path, fault.message),
-                    "the option is left out",
-                );
-                false
+        discovered.mount.options.retain(|option| {
+            match mount_option::check_mount_option(option, form) {
+                Ok(()) => true,
+                Err(fault) => {
+                    remarks.add_for_machine(
+                        RemarkSeverity::Change,
+                        machine,
+                        format!("{}: {}", discovered.mount.path, fault.message),
+                        "the option is left out",
+                    );
+                    false
+                }
             }
         });
         all.push(discovered);
@@ -135,13 +173,35 @@ fn check_can_be_managed(mount: &ClientMount) -> rule::ValidationResult {
     rule::validate_client_mount_path(&mount.path).and_then(|()| rule::validate_path(&mount.folder))
 }
 
-/// Adds a blocker for each mount of the trash that uses a master's own address. Such mounts are not part of the inventory.
-fn check_trash_mounts(machine: &UnmanagedMachine, vip: Ipv4Addr, masters: [&UnmanagedMachine; 2], remarks: &mut AdoptionRemarks) {
-    for mount in machine.mounts.mounted.iter().filter(|mount| mount.fs == "fuse.mfsmeta" || mount.source.starts_with("mfsmeta#")) {
-        let host = mount.source.trim_start_matches("mfsmeta#").split(':').next().unwrap_or_default();
-        let address = machine.discovery.names.get(host).copied().or_else(|| host.parse().ok()).filter(|address| *address != vip);
-        if masters.iter().any(|master| master.name() == host || address.is_some_and(|address| master.network.has_address(address))) {
-            let advice = "unmount it, or mount it from the virtual IP: it would hang after a failover or switchover";
+/// Adds a blocker for each mount of the trash that uses a master's own address. Such mounts are not
+/// part of the inventory.
+fn check_trash_mounts(
+    machine: &UnmanagedMachine,
+    vip: Ipv4Addr,
+    masters: [&UnmanagedMachine; 2],
+    remarks: &mut AdoptionRemarks,
+) {
+    for mount in machine
+        .mounts
+        .mounted
+        .iter()
+        .filter(|mount| mount.fs == "fuse.mfsmeta" || mount.source.starts_with("mfsmeta#"))
+    {
+        let host =
+            mount.source.trim_start_matches("mfsmeta#").split(':').next().unwrap_or_default();
+        let address = machine
+            .discovery
+            .names
+            .get(host)
+            .copied()
+            .or_else(|| host.parse().ok())
+            .filter(|address| *address != vip);
+        if masters.iter().any(|master| {
+            master.name() == host
+                || address.is_some_and(|address| master.network.has_address(address))
+        }) {
+            let advice = "unmount it, or mount it from the virtual IP: it would hang after a \
+                          failover or switchover";
             remarks.add_for_machine(
                 RemarkSeverity::Blocker,
                 machine,
@@ -154,33 +214,48 @@ fn check_trash_mounts(machine: &UnmanagedMachine, vip: Ipv4Addr, masters: [&Unma
 
 /// Returns the mounts that /etc/fstab and rc.local create at boot, each with the path of its file.
 pub fn boot_time_mounts(machine: &UnmanagedMachine) -> Vec<(&'static str, DiscoveredMount)> {
-    let fstab = config::parse_fstab_mounts(machine.file_text(FSTAB)).into_iter().map(|discovered| (FSTAB, discovered));
+    let fstab = config::parse_fstab_mounts(machine.file_text(FSTAB))
+        .into_iter()
+        .map(|discovered| (FSTAB, discovered));
     let rc_local_paths = ["/etc/rc.local", "/etc/rc.d/rc.local"].into_iter();
-    let all = fstab.chain(
-        rc_local_paths
-            .flat_map(|path| config::parse_rc_local_mounts(machine.file_text(path)).into_iter().map(move |discovered| (path, discovered))),
-    );
+    let all = fstab.chain(rc_local_paths.flat_map(|path| {
+        config::parse_rc_local_mounts(machine.file_text(path))
+            .into_iter()
+            .map(move |discovered| (path, discovered))
+    }));
     all.map(|(path, discovered)| (path, with_config_file_options(machine, discovered))).collect()
 }
 
-/// Returns the mount with the options from its configuration file (`mfscfgfile`, or else mfsmount.cfg) merged in. This is needed because a
-/// mount with a password gets its own file, and mfsmount then reads no other.
-fn with_config_file_options(machine: &UnmanagedMachine, mut discovered: DiscoveredMount) -> DiscoveredMount {
+/// Returns the mount with the options from its configuration file (`mfscfgfile`, or else
+/// mfsmount.cfg) merged in. This is needed because a mount with a password gets its own file, and
+/// mfsmount then reads no other.
+fn with_config_file_options(
+    machine: &UnmanagedMachine,
+    mut discovered: DiscoveredMount,
+) -> DiscoveredMount {
     let config_path = |option: &String| option.strip_prefix("mfscfgfile=").map(str::to_owned);
     let path = discovered.mount.options.iter().find_map(config_path);
     let text = machine.file_text(path.as_deref().unwrap_or(MOUNT_CFG));
     if !text.is_empty() {
         discovered.mount.options.retain(|option| config_path(option).is_none());
-        config::merge_mount_config(&mut discovered, text, !machine.packages.mount_options_override_config());
+        config::merge_mount_config(
+            &mut discovered,
+            text,
+            !machine.packages.mount_options_override_config(),
+        );
     }
     discovered
 }
 
-/// Returns the active mounts, derived from the command lines of their mfsmount processes. Each has the source `hand`.
+/// Returns the active mounts, derived from the command lines of their mfsmount processes. Each has
+/// the source `hand`.
 fn active_mounts(machine: &UnmanagedMachine) -> Vec<(&'static str, DiscoveredMount)> {
     let mounts = machine.discovery.daemons.iter().filter(|d| d.name == "mfsmount");
-    let discovered =
-        mounts.filter_map(|d| config::parse_mfsmount_args(&d.arguments.iter().skip(1).map(String::as_str).collect::<Vec<_>>()));
+    let discovered = mounts.filter_map(|d| {
+        config::parse_mfsmount_args(
+            &d.arguments.iter().skip(1).map(String::as_str).collect::<Vec<_>>(),
+        )
+    });
     let mounted = |mut discovered: DiscoveredMount| {
         let at = machine.mounts.mounted_at(&discovered.mount.path).filter(|m| m.is_moosefs())?;
         let read_only = "ro".to_owned();

@@ -1,4 +1,5 @@
-//! Remarks for the operator about an unmanaged cluster that is to be adopted. Start with [`AdoptionRemarks`].
+//! Remarks for the operator about an unmanaged cluster that is to be adopted. Start with
+//! [`AdoptionRemarks`].
 
 use super::UnmanagedMachine;
 
@@ -46,7 +47,17 @@ impl AdoptionRemarks {
     }
 
     /// Adds a remark about the whole cluster.
-    pub fn add_for_cluster(&mut self, severity: RemarkSeverity, observation: impl Into<String>, advice: impl Into<String>) {
-        self.0.push(AdoptionRemark { severity, node: None, observation: observation.into(), advice: advice.into() });
+    pub fn add_for_cluster(
+        &mut self,
+        severity: RemarkSeverity,
+        observation: impl Into<String>,
+        advice: impl Into<String>,
+    ) {
+        self.0.push(AdoptionRemark {
+            severity,
+            node: None,
+            observation: observation.into(),
+            advice: advice.into(),
+        });
     }
 }

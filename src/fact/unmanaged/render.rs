@@ -4,7 +4,9 @@ use std::fmt::Write;
 
 use super::draft::{DraftNode, InventoryDraft};
 use crate::inventory::layout::moosefs::CLIENT_PORT;
-use crate::inventory::model::{ChunkDisk, ClientMount, DaemonSettings, ExportRule, MountForm, NodeRole};
+use crate::inventory::model::{
+    ChunkDisk, ClientMount, DaemonSettings, ExportRule, MountForm, NodeRole,
+};
 use crate::inventory::secret::Secret;
 
 /// Formats `text` as a YAML scalar, quoted if YAML would otherwise read it differently.
@@ -12,9 +14,14 @@ fn yaml_string(text: &str) -> String {
     let plain = text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '/')
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-+=@".contains(c));
     // Unquoted, a number or a YAML keyword would not be read as a string.
-    let is_other_type =
-        text.parse::<f64>().is_ok() || ["true", "false", "yes", "no", "on", "off", "null"].contains(&text.to_ascii_lowercase().as_str());
-    if plain && !is_other_type { text.to_owned() } else { serde_json::Value::from(text).to_string() }
+    let is_other_type = text.parse::<f64>().is_ok()
+        || ["true", "false", "yes", "no", "on", "off", "null"]
+            .contains(&text.to_ascii_lowercase().as_str());
+    if plain && !is_other_type {
+        text.to_owned()
+    } else {
+        serde_json::Value::from(text).to_string()
+    }
 }
 
 /// Formats a secret in clear text as a YAML scalar.
@@ -32,15 +39,22 @@ fn yaml_map(items: &[String]) -> String {
     format!("{{{}}}", items.join(", "))
 }
 
-/// Renders a daemon's settings as a YAML block under `key`, one per line. Returns an empty string if there are none.
+/// Renders a daemon's settings as a YAML block under `key`, one per line. Returns an empty string
+/// if there are none.
 fn render_settings(indent: &str, key: &str, settings: &DaemonSettings) -> String {
     if settings.is_empty() {
         return String::new();
     }
     // An integer needs no quotes, because it is read back exactly as written.
-    let value =
-        |value: &String| if value.parse::<i64>().is_ok_and(|n| n.to_string() == *value) { value.clone() } else { yaml_string(value) };
-    let lines: String = settings.iter().map(|(key, text)| format!("{indent}  {key}: {}\n", value(text))).collect();
+    let value = |value: &String| {
+        if value.parse::<i64>().is_ok_and(|n| n.to_string() == *value) {
+            value.clone()
+        } else {
+            yaml_string(value)
+        }
+    };
+    let lines: String =
+        settings.iter().map(|(key, text)| format!("{indent}  {key}: {}\n", value(text))).collect();
     format!("{indent}{key}:\n{lines}")
 }
 
@@ -56,15 +70,21 @@ fn render_export(export: &ExportRule) -> String {
     yaml_map(&keys)
 }
 
-/// Renders a chunkserver's data directory as its path, or as a YAML flow mapping if it has a limit or a mark.
+/// Renders a chunkserver's data directory as its path, or as a YAML flow mapping if it has a limit
+/// or a mark.
 fn render_chunk_disk(disk: &ChunkDisk) -> String {
     let limit = disk.limit.as_ref().map(|limit| format!("limit: {}", yaml_string(limit)));
     let mark = disk.mark.map(|mark| format!("mark: {}", yaml_string(&mark.to_string())));
     let more: Vec<String> = limit.into_iter().chain(mark).collect();
-    if more.is_empty() { yaml_string(&disk.path) } else { yaml_map(&[vec![format!("path: {}", yaml_string(&disk.path))], more].concat()) }
+    if more.is_empty() {
+        yaml_string(&disk.path)
+    } else {
+        yaml_map(&[vec![format!("path: {}", yaml_string(&disk.path))], more].concat())
+    }
 }
 
-/// Renders a mount as its path, or as a YAML flow mapping if anything else differs from the defaults.
+/// Renders a mount as its path, or as a YAML flow mapping if anything else differs from the
+/// defaults.
 fn render_mount(mount: &ClientMount) -> String {
     let mut keys = vec![format!("path: {}", yaml_string(&mount.path))];
     if mount.folder != "/" {
@@ -74,7 +94,10 @@ fn render_mount(mount: &ClientMount) -> String {
         keys.push(format!("port: {}", mount.port));
     }
     if !mount.options.is_empty() {
-        keys.push(format!("options: {}", yaml_list(&mount.options.iter().map(|o| yaml_string(o)).collect::<Vec<_>>())));
+        keys.push(format!(
+            "options: {}",
+            yaml_list(&mount.options.iter().map(|o| yaml_string(o)).collect::<Vec<_>>())
+        ));
     }
     keys.extend(mount.password.as_ref().map(|p| format!("password: {}", yaml_secret(p))));
     if mount.form == MountForm::Nfs {
@@ -83,24 +106,38 @@ fn render_mount(mount: &ClientMount) -> String {
     if keys.len() == 1 { yaml_string(&mount.path) } else { yaml_map(&keys) }
 }
 
-/// Renders a node's entry under `nodes:`. Its chunkserver and metalogger settings are included only if they differ from the cluster-wide
-/// ones in `shared`.
+/// Renders a node's entry under `nodes:`. Its chunkserver and metalogger settings are included only
+/// if they differ from the cluster-wide ones in `shared`.
 fn render_node(node: &DraftNode, shared: [&DaemonSettings; 2]) -> String {
     let roles: Vec<String> = node.roles.iter().map(|r| r.as_str().to_owned()).collect();
-    let mut text = format!("  {}:\n    address: {}\n    roles: {}\n", node.name, node.address, yaml_list(&roles));
+    let mut text = format!(
+        "  {}:\n    address: {}\n    roles: {}\n",
+        node.name,
+        node.address,
+        yaml_list(&roles)
+    );
     let mut line = |key: &str, value: Option<String>| {
         if let Some(value) = value {
             let _ = writeln!(text, "    {key}: {value}");
         }
     };
-    let unless_empty = |items: &[String], render: fn(&[String]) -> String| (!items.is_empty()).then(|| render(items));
+    let unless_empty = |items: &[String], render: fn(&[String]) -> String| {
+        (!items.is_empty()).then(|| render(items))
+    };
     line("ssh", unless_empty(&node.ssh, yaml_map));
     line("storage", unless_empty(&node.storage, yaml_map));
-    line("disks", unless_empty(&node.disks.iter().map(render_chunk_disk).collect::<Vec<_>>(), yaml_list));
+    line(
+        "disks",
+        unless_empty(&node.disks.iter().map(render_chunk_disk).collect::<Vec<_>>(), yaml_list),
+    );
     let mounts: Vec<String> = node.mounts.iter().map(render_mount).collect();
     // Without this key, a client would get the default mount.
     line("mounts", node.roles.contains(&NodeRole::Client).then(|| yaml_list(&mounts)));
-    for ((key, node_settings), shared) in [("chunkserver", &node.chunkserver), ("metalogger", &node.metalogger)].into_iter().zip(shared) {
+    for ((key, node_settings), shared) in
+        [("chunkserver", &node.chunkserver), ("metalogger", &node.metalogger)]
+            .into_iter()
+            .zip(shared)
+    {
         if node_settings != shared {
             text.push_str(&render_settings("    ", key, node_settings));
         }
@@ -108,7 +145,8 @@ fn render_node(node: &DraftNode, shared: [&DaemonSettings; 2]) -> String {
     text
 }
 
-/// Returns the settings of the nodes with `role` if they are identical on all of them, or else `empty`.
+/// Returns the settings of the nodes with `role` if they are identical on all of them, or else
+/// `empty`.
 fn shared_settings<'a>(
     nodes: &'a [DraftNode],
     role: NodeRole,
@@ -120,20 +158,28 @@ fn shared_settings<'a>(
     if all.all(|other| other == first) { first } else { empty }
 }
 
-/// Renders the draft as the YAML text of an inventory. The two secrets are newly generated; the one for DRBD is used only if the resource
-/// has none yet.
-pub fn render_inventory(draft: &InventoryDraft, [drbd_secret, witness_secret]: [&str; 2]) -> String {
+/// Renders the draft as the YAML text of an inventory. The two secrets are newly generated; the one
+/// for DRBD is used only if the resource has none yet.
+pub fn render_inventory(
+    draft: &InventoryDraft,
+    [drbd_secret, witness_secret]: [&str; 2],
+) -> String {
     let InventoryDraft { name, vip, volume, mount_point, data_dir, resource, .. } = draft;
     let port = resource.hosts.iter().find_map(|h| h.address).map_or(7788, |(_, port)| port);
     let empty = DaemonSettings::new();
-    let chunkserver = shared_settings(&draft.nodes, NodeRole::Chunkserver, |n| &n.chunkserver, &empty);
+    let chunkserver =
+        shared_settings(&draft.nodes, NodeRole::Chunkserver, |n| &n.chunkserver, &empty);
     let metalogger = shared_settings(&draft.nodes, NodeRole::Metalogger, |n| &n.metalogger, &empty);
     let mut text = format!(
         "# A MooseFS cluster that was built by hand, as `mfsctl adopt` found it.\n\
-         # This file has secrets: keep its mode 0600, or keep them elsewhere with !env, !file, !command or !age.\n\
-         name: {}\nvip: {{address: {}, prefix: {}, name: {}}}\n\n\
+         # This file has secrets: keep its mode 0600, or keep them elsewhere with !env, !file, \
+         !command or !age.\n\
+         name: {}\n\
+         vip: {{address: {}, prefix: {}, name: {}}}\n\n\
          masters:\n  vg: {}\n  lv: {}\n  mount_point: {mount_point}\n\n\
-         drbd:\n  resource: {}\n  device: {}\n  port: {port}\n  protocol: {}\n  cram_hmac_alg: {}\n  secret: {}\n{}\n\
+         drbd:\n  resource: {}\n  device: {}\n  port: {port}\n  protocol: {}\n  cram_hmac_alg: \
+         {}\n  secret: {}\n\
+         {}\n\
          moosefs:\n  version: \"{}\"\n  auth: {}\n  data_dir: {}\n",
         yaml_string(name),
         vip.0,
@@ -146,7 +192,10 @@ pub fn render_inventory(draft: &InventoryDraft, [drbd_secret, witness_secret]: [
         resource.protocol.unwrap_or('C'),
         resource.algorithm.as_deref().unwrap_or("sha1"),
         resource.secret.as_ref().map_or_else(|| yaml_string(drbd_secret), yaml_secret),
-        resource.rate.as_ref().map_or_else(String::new, |rate| format!("  resync_rate: {}\n", yaml_string(rate))),
+        resource
+            .rate
+            .as_ref()
+            .map_or_else(String::new, |rate| format!("  resync_rate: {}\n", yaml_string(rate))),
         draft.version.as_str(),
         yaml_secret(&draft.auth),
         yaml_string(data_dir),
@@ -162,7 +211,9 @@ pub fn render_inventory(draft: &InventoryDraft, [drbd_secret, witness_secret]: [
     }
     let _ = write!(
         text,
-        "\n# Chunkservers vote which master may serve when the masters lose each other.\nha:\n  witness_secret: {}\n",
+        "\n\
+         # Chunkservers vote which master may serve when the masters lose each other.\n\
+         ha:\n  witness_secret: {}\n",
         yaml_string(witness_secret)
     );
     let _ = write!(text, "\nrepositories:\n  moosefs: {}\n\nexports:\n", draft.package_source);
@@ -170,10 +221,18 @@ pub fn render_inventory(draft: &InventoryDraft, [drbd_secret, witness_secret]: [
     if !draft.topology.is_empty() {
         text.push_str("\ntopology:\n");
         for line in &draft.topology {
-            let _ = writeln!(text, "  - {{network: {}, switch: {}}}", yaml_string(&line.network), line.switch);
+            let _ = writeln!(
+                text,
+                "  - {{network: {}, switch: {}}}",
+                yaml_string(&line.network),
+                line.switch
+            );
         }
     }
     text.push_str("\nnodes:\n");
-    draft.nodes.iter().for_each(|draft_node| text.push_str(&render_node(draft_node, [chunkserver, metalogger])));
+    draft
+        .nodes
+        .iter()
+        .for_each(|draft_node| text.push_str(&render_node(draft_node, [chunkserver, metalogger])));
     text
 }

@@ -1,4 +1,5 @@
-//! Determines the roles, names and storage layout of an unmanaged cluster's machines. Start with [`find_master_pair`] and [`detect_roles`].
+//! Determines the roles, names and storage layout of an unmanaged cluster's machines. Start with
+//! [`find_master_pair`] and [`detect_roles`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -24,86 +25,153 @@ pub struct UnmanagedMasterPair<'a> {
     pub volume: (String, String),
 }
 
-/// Finds the active master by its running mfsmaster, and the standby through DRBD's configuration. Fails with advice for the operator
-/// unless there are exactly two masters with internal DRBD metadata on logical volumes of the same name.
+/// Finds the active master by its running mfsmaster, and the standby through DRBD's configuration.
+/// Fails with advice for the operator unless there are exactly two masters with internal DRBD
+/// metadata on logical volumes of the same name.
 pub fn find_master_pair(machines: &[UnmanagedMachine]) -> Result<UnmanagedMasterPair<'_>, String> {
-    let running: Vec<&UnmanagedMachine> = machines.iter().filter(|m| m.daemon("mfsmaster").is_some()).collect();
+    let running: Vec<&UnmanagedMachine> =
+        machines.iter().filter(|m| m.daemon("mfsmaster").is_some()).collect();
     let active = match running.as_slice() {
         [one] => *one,
-        [] => return Err("mfsmaster runs on none of these machines: name both masters, and start the one that has the volume".to_owned()),
+        [] => {
+            return Err(
+                "mfsmaster runs on none of these machines: name both masters, and start the one \
+                 that has the volume"
+                    .to_owned(),
+            );
+        }
         several => {
             let names: Vec<&str> = several.iter().map(|m| m.name()).collect();
-            return Err(format!("mfsmaster runs on {}: stop the one that clients do not use", names.join(" and ")));
+            return Err(format!(
+                "mfsmaster runs on {}: stop the one that clients do not use",
+                names.join(" and ")
+            ));
         }
     };
     let resources = ha_config::parse_drbd_resources(&drbd_config_text(active));
     let includes_active = |r: &&DrbdResourceConfig| r.hosts.iter().any(|h| h.name == active.name());
-    let is_mounted =
-        |r: &&DrbdResourceConfig| r.device.as_deref().is_some_and(|device| active.mounts.mounts_of_source(device).next().is_some());
-    let resource = resources.iter().filter(includes_active).find(is_mounted).or(resources.iter().find(includes_active));
-    let resource = resource.ok_or_else(|| format!("{} has no DRBD resource: mfsctl adopts clusters with two masters", active.name()))?;
+    let is_mounted = |r: &&DrbdResourceConfig| {
+        r.device
+            .as_deref()
+            .is_some_and(|device| active.mounts.mounts_of_source(device).next().is_some())
+    };
+    let resource = resources
+        .iter()
+        .filter(includes_active)
+        .find(is_mounted)
+        .or(resources.iter().find(includes_active));
+    let resource = resource.ok_or_else(|| {
+        format!("{} has no DRBD resource: mfsctl adopts clusters with two masters", active.name())
+    })?;
     if resource.hosts.len() > 2 {
         let names: Vec<&str> = resource.hosts.iter().map(|h| h.name.as_str()).collect();
         return Err(format!(
-            "the DRBD resource {} has {} machines ({}), but mfsctl supports two masters: remove the others from the resource",
+            "the DRBD resource {} has {} machines ({}), but mfsctl supports two masters: remove \
+             the others from the resource",
             resource.name,
             names.len(),
             names.join(", ")
         ));
     }
-    let other = resource.hosts.iter().find(|h| h.name != active.name()).map(|h| h.name.as_str()).unwrap_or_default();
+    let other = resource
+        .hosts
+        .iter()
+        .find(|h| h.name != active.name())
+        .map(|h| h.name.as_str())
+        .unwrap_or_default();
     let standby = machines.iter().find(|m| m.name() == other);
-    let standby = standby.ok_or_else(|| format!("the DRBD peer {other:?} is not among the machines that you named: name it too"))?;
-    let device = resource.device.clone().ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
-    if let Some(meta_disk) = resource.hosts.iter().filter_map(|h| h.meta_disk.as_deref()).find(|meta_disk| *meta_disk != "internal") {
+    let standby = standby.ok_or_else(|| {
+        format!("the DRBD peer {other:?} is not among the machines that you named: name it too")
+    })?;
+    let device = resource
+        .device
+        .clone()
+        .ok_or_else(|| format!("the DRBD resource {} names no device", resource.name))?;
+    if let Some(meta_disk) = resource
+        .hosts
+        .iter()
+        .filter_map(|h| h.meta_disk.as_deref())
+        .find(|meta_disk| *meta_disk != "internal")
+    {
         return Err(format!(
-            "DRBD keeps its own metadata on {meta_disk}, and mfsctl needs `meta-disk internal`: extend both logical volumes, then change one \
-             master after the other, with `drbdadm create-md` and a full synchronisation"
+            "DRBD keeps its own metadata on {meta_disk}, and mfsctl needs `meta-disk internal`: \
+             extend both logical volumes, then change one master after the other, with `drbdadm \
+             create-md` and a full synchronisation"
         ));
     }
-    let backing_disk = |name: &str| resource.hosts.iter().find(|h| h.name == name).and_then(|h| h.disk.as_deref()).unwrap_or_default();
+    let backing_disk = |name: &str| {
+        resource
+            .hosts
+            .iter()
+            .find(|h| h.name == name)
+            .and_then(|h| h.disk.as_deref())
+            .unwrap_or_default()
+    };
     let volumes = [active, standby].map(|m| ha_config::parse_lv_path(backing_disk(m.name())));
     match volumes {
-        [Some(one), Some(two)] if one == two => {
-            Ok(UnmanagedMasterPair { active, standby, resource: resource.clone(), device, volume: one })
-        }
+        [Some(one), Some(two)] if one == two => Ok(UnmanagedMasterPair {
+            active,
+            standby,
+            resource: resource.clone(),
+            device,
+            volume: one,
+        }),
         [Some(one), Some(two)] => Err(format!(
-            "the volumes under DRBD have different names ({}/{} and {}/{}): rename one with lvrename",
+            "the volumes under DRBD have different names ({}/{} and {}/{}): rename one with \
+             lvrename",
             one.0, one.1, two.0, two.1
         )),
-        _ => Err(format!("DRBD uses {} directly: mfsctl needs a logical volume (LVM) as the backing device", backing_disk(active.name()))),
+        _ => Err(format!(
+            "DRBD uses {} directly: mfsctl needs a logical volume (LVM) as the backing device",
+            backing_disk(active.name())
+        )),
     }
 }
 
-/// Returns the concatenated configuration files that DRBD reads on a machine, without backup copies next to them.
+/// Returns the concatenated configuration files that DRBD reads on a machine, without backup copies
+/// next to them.
 pub fn drbd_config_text(machine: &UnmanagedMachine) -> String {
-    let included = |path: &str| path.starts_with("/etc/drbd.d/") && (path.ends_with(".res") || path.ends_with(".conf"));
+    let included = |path: &str| {
+        path.starts_with("/etc/drbd.d/") && (path.ends_with(".res") || path.ends_with(".conf"))
+    };
     machine.concat_files(|path| path == "/etc/drbd.conf" || included(path))
 }
 
-/// Returns the path of the file that keepalived reads: the default, unless its service options name another with `-f FILE` or
-/// `--use-file=FILE`.
+/// Returns the path of the file that keepalived reads: the default, unless its service options name
+/// another with `-f FILE` or `--use-file=FILE`.
 pub fn keepalived_config_path(machine: &UnmanagedMachine) -> &str {
-    let lines = ["/etc/sysconfig/keepalived", "/etc/default/keepalived"].into_iter().flat_map(|path| machine.file_text(path).lines());
+    let lines = ["/etc/sysconfig/keepalived", "/etc/default/keepalived"]
+        .into_iter()
+        .flat_map(|path| machine.file_text(path).lines());
     let options = lines.filter(|line| !line.trim_start().starts_with('#'));
-    let words = options.flat_map(|line| line.split([' ', '=', '"', '\''])).filter(|word| !word.is_empty());
+    let words =
+        options.flat_map(|line| line.split([' ', '=', '"', '\''])).filter(|word| !word.is_empty());
     words.skip_while(|word| !["-f", "--use-file"].contains(word)).nth(1).unwrap_or(KEEPALIVED_CONF)
 }
 
-/// Returns keepalived's configuration, whatever its file is called, without samples and backup copies. A configuration written by mfsctl
-/// holds an otherwise unused election address, because the HA agent moves the virtual IP; that address is replaced by the virtual IP.
+/// Returns keepalived's configuration, whatever its file is called, without samples and backup
+/// copies. A configuration written by mfsctl holds an otherwise unused election address, because
+/// the HA agent moves the virtual IP; that address is replaced by the virtual IP.
 pub fn keepalived_config_text(machine: &UnmanagedMachine) -> String {
     let main = machine.file_text(keepalived_config_path(machine));
     if !main.is_empty() {
-        let setting = |key: &str| machine.file_text(HA_CONF).lines().find_map(|line| line.strip_prefix(key));
-        return setting("ELECTED=").zip(setting("VIP=")).map_or_else(|| main.to_owned(), |(elected, vip)| main.replace(elected, vip));
+        let setting =
+            |key: &str| machine.file_text(HA_CONF).lines().find_map(|line| line.strip_prefix(key));
+        return setting("ELECTED=")
+            .zip(setting("VIP="))
+            .map_or_else(|| main.to_owned(), |(elected, vip)| main.replace(elected, vip));
     }
-    machine.concat_files(|path| path.strip_prefix("/etc/keepalived/").is_some_and(|name| name.contains('/') || name.ends_with(".conf")))
+    machine.concat_files(|path| {
+        path.strip_prefix("/etc/keepalived/")
+            .is_some_and(|name| name.contains('/') || name.ends_with(".conf"))
+    })
 }
 
 /// Returns the machine's VRRP instance that has the address `vip`.
 pub fn find_vrrp_instance(machine: &UnmanagedMachine, vip: Ipv4Addr) -> Option<VrrpInstance> {
-    ha_config::parse_vrrp_instances(&keepalived_config_text(machine)).into_iter().find(|vrrp| vrrp.addresses.contains(&vip))
+    ha_config::parse_vrrp_instances(&keepalived_config_text(machine))
+        .into_iter()
+        .find(|vrrp| vrrp.addresses.contains(&vip))
 }
 
 /// The location of the metadata directory on the replicated volume.
@@ -113,23 +181,38 @@ pub struct MetadataLocation {
     pub directory: String,
 }
 
-/// Locates the metadata on the DRBD `device`, using the working directory of the running mfsmaster, because its configuration file may have
-/// changed since it started.
+/// Locates the metadata on the DRBD `device`, using the working directory of the running mfsmaster,
+/// because its configuration file may have changed since it started.
 ///
-/// Adds a remark if the file disagrees, or if the metadata must move out of the mount point itself. Fails if the metadata is not on the
-/// device, or if the volume is mounted over the metalogger's directory.
-pub fn locate_metadata(active: &UnmanagedMachine, device: &str, remarks: &mut AdoptionRemarks) -> Result<MetadataLocation, String> {
-    let directory = active.daemon("mfsmaster").map(|d| d.directory.trim_end_matches('/').to_owned()).unwrap_or_default();
-    let (settings, _) = config::parse_daemon_settings(active.file_text(active.config_path("mfsmaster", moosefs_layout::MASTER_CFG)));
-    let configured = config::setting_value(&settings, "DATA_PATH").unwrap_or(moosefs_layout::DATA_DIR).trim_end_matches('/');
+/// Adds a remark if the file disagrees, or if the metadata must move out of the mount point itself.
+/// Fails if the metadata is not on the device, or if the volume is mounted over the metalogger's
+/// directory.
+pub fn locate_metadata(
+    active: &UnmanagedMachine,
+    device: &str,
+    remarks: &mut AdoptionRemarks,
+) -> Result<MetadataLocation, String> {
+    let directory = active
+        .daemon("mfsmaster")
+        .map(|d| d.directory.trim_end_matches('/').to_owned())
+        .unwrap_or_default();
+    let (settings, _) = config::parse_daemon_settings(
+        active.file_text(active.config_path("mfsmaster", moosefs_layout::MASTER_CFG)),
+    );
+    let configured = config::setting_value(&settings, "DATA_PATH")
+        .unwrap_or(moosefs_layout::DATA_DIR)
+        .trim_end_matches('/');
     if configured != directory {
         // The packages' directory may be a link, which a metalogger would follow.
         let advice = match configured {
             moosefs_layout::DATA_DIR => format!(
-                "set DATA_PATH = {directory} in mfsmaster.cfg; if {configured} is a link to it, replace the link with a directory owned \
-                 by user mfs, on both masters"
+                "set DATA_PATH = {directory} in mfsmaster.cfg; if {configured} is a link to it, \
+                 replace the link with a directory owned by user mfs, on both masters"
             ),
-            _ => format!("set DATA_PATH = {directory} in mfsmaster.cfg: at its next start mfsmaster would use another directory"),
+            _ => format!(
+                "set DATA_PATH = {directory} in mfsmaster.cfg: at its next start mfsmaster would \
+                 use another directory"
+            ),
         };
         remarks.add_for_machine(
             RemarkSeverity::Blocker,
@@ -138,20 +221,26 @@ pub fn locate_metadata(active: &UnmanagedMachine, device: &str, remarks: &mut Ad
             advice,
         );
     }
-    let mounted = active.mounts.mounts_of_source(device).map(|m| m.target.clone()).find(|point| relative_path(&directory, point).is_some());
+    let mounted = active
+        .mounts
+        .mounts_of_source(device)
+        .map(|m| m.target.clone())
+        .find(|point| relative_path(&directory, point).is_some());
     let mount_point = mounted.ok_or_else(|| {
         format!(
-            "{}: the metadata is in {directory}, which is not on {device}: it is not replicated. Stop mfsmaster, copy that directory to \
-             the mounted volume, set DATA_PATH to it, and start mfsmaster",
+            "{}: the metadata is in {directory}, which is not on {device}: it is not replicated. \
+             Stop mfsmaster, copy that directory to the mounted volume, set DATA_PATH to it, and \
+             start mfsmaster",
             active.name()
         )
     })?;
     let rest = relative_path(&directory, &mount_point).unwrap_or_default().to_owned();
     if relative_path(moosefs_layout::DATA_DIR, &mount_point).is_some() {
         return Err(format!(
-            "{}: the volume is mounted at {mount_point}, which hides the metaloggers' copies. Stop keepalived on both masters, the \
-             standby first, then mfsmaster and moosefs-metalogger; unmount {device} and mount it at /data/drbd, set DATA_PATH = {} on \
-             both masters, correct the path in keepalived's scripts, and start everything again",
+            "{}: the volume is mounted at {mount_point}, which hides the metaloggers' copies. Stop \
+             keepalived on both masters, the standby first, then mfsmaster and moosefs-metalogger; \
+             unmount {device} and mount it at /data/drbd, set DATA_PATH = {} on both masters, \
+             correct the path in keepalived's scripts, and start everything again",
             active.name(),
             format!("/data/drbd/{rest}").trim_end_matches('/')
         ));
@@ -159,14 +248,18 @@ pub fn locate_metadata(active: &UnmanagedMachine, device: &str, remarks: &mut Ad
     if !rest.is_empty() {
         return Ok(MetadataLocation { mount_point, directory: rest });
     }
-    let observation = format!("the metadata is in {mount_point} itself, next to the volume's own files");
-    let advice =
-        format!("`mfsctl adopt` moves it to {mount_point}/mfs while no mfsmaster runs; your backups must read it there from then on");
+    let observation =
+        format!("the metadata is in {mount_point} itself, next to the volume's own files");
+    let advice = format!(
+        "`mfsctl adopt` moves it to {mount_point}/mfs while no mfsmaster runs; your backups must \
+         read it there from then on"
+    );
     remarks.add_for_machine(RemarkSeverity::Change, active, observation, advice);
     Ok(MetadataLocation { mount_point, directory: "mfs".to_owned() })
 }
 
-/// Returns a machine's roles, based on its daemons, units and mounts. A master always gets the metalogger role too.
+/// Returns a machine's roles, based on its daemons, units and mounts. A master always gets the
+/// metalogger role too.
 pub fn detect_roles(machine: &UnmanagedMachine, is_master: bool) -> BTreeSet<NodeRole> {
     let mut roles = BTreeSet::new();
     let is_in_use = |daemon: &str, unit: &str| {
@@ -189,62 +282,102 @@ pub fn detect_roles(machine: &UnmanagedMachine, is_master: bool) -> BTreeSet<Nod
     roles
 }
 
-/// Returns an inventory name for each machine, in order. It is the host name if that is valid and unique, else the host by which the
-/// operator named the machine, else `node-` and its address.
+/// Returns an inventory name for each machine, in order. It is the host name if that is valid and
+/// unique, else the host by which the operator named the machine, else `node-` and its address.
 pub fn choose_node_names(machines: &[UnmanagedMachine]) -> Vec<String> {
     let mut count: BTreeMap<String, usize> = BTreeMap::new();
     machines.iter().for_each(|m| *count.entry(m.name().to_lowercase()).or_default() += 1);
-    let usable = |name: &str| rule::validate_node_name(name).is_ok() && !name.starts_with("localhost");
+    let usable =
+        |name: &str| rule::validate_node_name(name).is_ok() && !name.starts_with("localhost");
     let name = |machine: &UnmanagedMachine| {
         let hostname = machine.name();
         if usable(hostname) && count.get(&hostname.to_lowercase()) == Some(&1) {
             return hostname.to_owned();
         }
         let ssh_host = machine.ssh_host();
-        if usable(ssh_host) { ssh_host.to_owned() } else { format!("node-{}", ssh_host.replace('.', "-")) }
+        if usable(ssh_host) {
+            ssh_host.to_owned()
+        } else {
+            format!("node-{}", ssh_host.replace('.', "-"))
+        }
     };
     machines.iter().map(name).collect()
 }
 
-/// Returns the virtual IP through which daemons and mounts reach the master, or else keepalived's first one. keepalived may hold others for
-/// other services.
-pub fn find_virtual_ip(machines: &[UnmanagedMachine], masters: [&UnmanagedMachine; 2]) -> Option<Ipv4Addr> {
-    let virtuals: Vec<Ipv4Addr> =
-        masters.iter().flat_map(|m| ha_config::parse_vrrp_instances(&keepalived_config_text(m))).flat_map(|vrrp| vrrp.addresses).collect();
-    let default_name_addresses = masters.iter().filter_map(|m| m.discovery.names.get(config::DEFAULT_MASTER_HOST));
-    let named = default_name_addresses.chain(machines.iter().flat_map(|m| m.discovery.names.values())).copied();
-    let mounted = machines.iter().flat_map(boot_time_mounts).filter_map(|(_, found)| found.master.parse().ok());
+/// Returns the virtual IP through which daemons and mounts reach the master, or else keepalived's
+/// first one. keepalived may hold others for other services.
+pub fn find_virtual_ip(
+    machines: &[UnmanagedMachine],
+    masters: [&UnmanagedMachine; 2],
+) -> Option<Ipv4Addr> {
+    let virtuals: Vec<Ipv4Addr> = masters
+        .iter()
+        .flat_map(|m| ha_config::parse_vrrp_instances(&keepalived_config_text(m)))
+        .flat_map(|vrrp| vrrp.addresses)
+        .collect();
+    let default_name_addresses =
+        masters.iter().filter_map(|m| m.discovery.names.get(config::DEFAULT_MASTER_HOST));
+    let named = default_name_addresses
+        .chain(machines.iter().flat_map(|m| m.discovery.names.values()))
+        .copied();
+    let mounted = machines
+        .iter()
+        .flat_map(boot_time_mounts)
+        .filter_map(|(_, found)| found.master.parse().ok());
     named.chain(mounted).find(|address| virtuals.contains(address)).or(virtuals.first().copied())
 }
 
-/// Returns the host name for `vip` that daemons and mounts use, preferring and defaulting to `mfsmaster`.
+/// Returns the host name for `vip` that daemons and mounts use, preferring and defaulting to
+/// `mfsmaster`.
 pub fn find_master_host_name(machines: &[UnmanagedMachine], vip: Ipv4Addr) -> String {
     let names = machines.iter().flat_map(|machine| &machine.discovery.names);
-    let used = names.filter(|(name, address)| **address == vip && rule::validate_host_name(name).is_ok()).map(|(name, _)| name.as_str());
-    used.max_by_key(|name| usize::from(*name == config::DEFAULT_MASTER_HOST)).unwrap_or(config::DEFAULT_MASTER_HOST).to_owned()
+    let used = names
+        .filter(|(name, address)| **address == vip && rule::validate_host_name(name).is_ok())
+        .map(|(name, _)| name.as_str());
+    used.max_by_key(|name| usize::from(*name == config::DEFAULT_MASTER_HOST))
+        .unwrap_or(config::DEFAULT_MASTER_HOST)
+        .to_owned()
 }
 
-/// Returns the YAML entries of a master's `storage`. They name the disk if the volume group `vg` occupies exactly one disk alone, and are
-/// `layout: existing-vg` otherwise.
+/// Returns the YAML entries of a master's `storage`. They name the disk if the volume group `vg`
+/// occupies exactly one disk alone, and are `layout: existing-vg` otherwise.
 pub fn storage_entries(machine: &UnmanagedMachine, vg: &str) -> Vec<String> {
-    let pvs: Vec<&str> = machine.blocks.pvs.iter().filter(|pv| pv.vg == vg).map(|pv| pv.path.as_str()).collect();
+    let pvs: Vec<&str> =
+        machine.blocks.pvs.iter().filter(|pv| pv.vg == vg).map(|pv| pv.path.as_str()).collect();
     let [pv] = pvs.as_slice() else { return vec!["layout: existing-vg".to_owned()] };
     let whole = machine.disks.iter().find(|disk| machine.blocks.is_same_device(&disk.path, pv));
     if let Some(disk) = whole {
         return vec![format!("disk: {}", disk.stable_path()), "layout: whole-disk".to_owned()];
     }
-    let parent = machine.blocks.device(pv).filter(|d| d.kind == "part" && d.kname.ends_with('1')).map(|d| format!("/dev/{}", d.parent));
+    let parent = machine
+        .blocks
+        .device(pv)
+        .filter(|d| d.kind == "part" && d.kname.ends_with('1'))
+        .map(|d| format!("/dev/{}", d.parent));
     match parent.and_then(|parent| machine.disks.iter().find(|disk| disk.path == parent)) {
-        Some(disk) if machine.blocks.devices.iter().filter(|d| format!("/dev/{}", d.parent) == disk.path).count() == 1 => {
+        Some(disk)
+            if machine
+                .blocks
+                .devices
+                .iter()
+                .filter(|d| format!("/dev/{}", d.parent) == disk.path)
+                .count()
+                == 1 =>
+        {
             vec![format!("disk: {}", disk.stable_path())]
         }
         _ => vec!["layout: existing-vg".to_owned()],
     }
 }
 
-/// Returns `official` if the machine's apt or yum sources include moosefs.com, and `distribution` otherwise.
+/// Returns `official` if the machine's apt or yum sources include moosefs.com, and `distribution`
+/// otherwise.
 pub fn detect_package_source(machine: &UnmanagedMachine) -> &'static str {
-    let lists = machine.concat_files(|path| path.starts_with("/etc/apt/") || path.starts_with("/etc/yum.repos.d/"));
-    let official = lists.lines().any(|line| !line.trim_start().starts_with('#') && line.contains("moosefs.com"));
+    let lists = machine.concat_files(|path| {
+        path.starts_with("/etc/apt/") || path.starts_with("/etc/yum.repos.d/")
+    });
+    let official = lists
+        .lines()
+        .any(|line| !line.trim_start().starts_with('#') && line.contains("moosefs.com"));
     if official { "official" } else { "distribution" }
 }

@@ -1,5 +1,5 @@
-//! Checks a stop of chunkservers: bounds for the effect on chunks, and whether the master replicates meanwhile. The entry point is
-//! [`check_chunkserver_stop`].
+//! Checks a stop of chunkservers: bounds for the effect on chunks, and whether the master
+//! replicates meanwhile. The entry point is [`check_chunkserver_stop`].
 
 use moosefs::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport, ReleaseVersion};
 use serde::Serialize;
@@ -11,7 +11,8 @@ use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::NodeRole;
 
-/// How long the master does not replace the copies of a chunkserver that was stopped cleanly (3.0.117 and 4.59.2).
+/// How long the master does not replace the copies of a chunkserver that was stopped cleanly
+/// (3.0.117 and 4.59.2).
 const CLEAN_STOP_REPLICATION_DELAY_SECS: u32 = 1800;
 /// The first version that delays replication after a clean stop.
 const REPLICATION_DELAY_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 75);
@@ -42,17 +43,29 @@ pub struct ChunksAtRisk {
     pub max_undergoal: u64,
 }
 
-/// Evaluates the checks for the chunkservers that `request` stops, and records the effect on chunks in `impact`. Returns no results if no
-/// chunkserver stops.
-pub(super) fn check_chunkserver_stop(report: &ClusterReport, request: &StopRequest, impact: &mut StopImpact) -> Vec<CheckResult> {
-    let stopping_nodes: Vec<&NodeView> = report.nodes.iter().filter(|n| request.stops_role(n, NodeRole::Chunkserver)).collect();
+/// Evaluates the checks for the chunkservers that `request` stops, and records the effect on chunks
+/// in `impact`. Returns no results if no chunkserver stops.
+pub(super) fn check_chunkserver_stop(
+    report: &ClusterReport,
+    request: &StopRequest,
+    impact: &mut StopImpact,
+) -> Vec<CheckResult> {
+    let stopping_nodes: Vec<&NodeView> =
+        report.nodes.iter().filter(|n| request.stops_role(n, NodeRole::Chunkserver)).collect();
     let Some(master_report) = report.master_report() else {
-        let fix = "see `mfsctl status`: while the master does not answer, it is not known which chunks the chunkservers have";
-        let silent = CheckResult::inconclusive("the MooseFS master does not answer", "0 missing, endangered or under goal", fix)
-            .with_name(CheckName::Chunks);
+        let fix = "see `mfsctl status`: while the master does not answer, it is not known which \
+                   chunks the chunkservers have";
+        let silent = CheckResult::inconclusive(
+            "the MooseFS master does not answer",
+            "0 missing, endangered or under goal",
+            fix,
+        )
+        .with_name(CheckName::Chunks);
         return if stopping_nodes.is_empty() { Vec::new() } else { vec![silent] };
     };
-    let is_stopped = |server: &ChunkserverInfo| stopping_nodes.iter().any(|n| report.is_source_address(n, server.address));
+    let is_stopped = |server: &ChunkserverInfo| {
+        stopping_nodes.iter().any(|n| report.is_source_address(n, server.address))
+    };
     let (affected, staying): (Vec<ChunkserverInfo>, Vec<ChunkserverInfo>) =
         master_report.chunkservers.iter().cloned().partition(is_stopped);
     impact.chunkservers_left = staying.iter().filter(|s| s.connected).count();
@@ -61,15 +74,20 @@ pub(super) fn check_chunkserver_stop(report: &ClusterReport, request: &StopReque
     }
     let stopping: Vec<&ChunkserverInfo> = affected.iter().filter(|s| s.connected).collect();
     // The copies of a chunkserver that is not running are already unavailable.
-    let is_down = stopping_nodes.iter().all(|n| n.chunkserver_running == Some(false)) && stopping.is_empty();
+    let is_down =
+        stopping_nodes.iter().all(|n| n.chunkserver_running == Some(false)) && stopping.is_empty();
     let risk = estimate_chunks_at_risk(master_report, &stopping);
     impact.chunks = Some(risk);
-    // The master delays replication while every disconnected server is in maintenance mode (`csdb_replicate_undergoals`). A clean stop
-    // starts that mode.
-    let other_is_disconnected = staying.iter().any(|s| !s.connected && s.maintenance == MaintenanceMode::Off);
-    impact.replication_held_seconds =
-        (!other_is_disconnected && master_report.version >= REPLICATION_DELAY_SINCE).then_some(CLEAN_STOP_REPLICATION_DELAY_SECS);
-    impact.in_maintenance = !other_is_disconnected && affected.iter().all(|s| s.maintenance == MaintenanceMode::On) && !stopping.is_empty();
+    // The master delays replication while every disconnected server is in maintenance mode
+    // (`csdb_replicate_undergoals`). A clean stop starts that mode.
+    let other_is_disconnected =
+        staying.iter().any(|s| !s.connected && s.maintenance == MaintenanceMode::Off);
+    impact.replication_held_seconds = (!other_is_disconnected
+        && master_report.version >= REPLICATION_DELAY_SINCE)
+        .then_some(CLEAN_STOP_REPLICATION_DELAY_SECS);
+    impact.in_maintenance = !other_is_disconnected
+        && affected.iter().all(|s| s.maintenance == MaintenanceMode::On)
+        && !stopping.is_empty();
 
     let mut results = vec![
         check_chunks_before_stop(master_report, is_down).with_name(CheckName::Chunks),
@@ -77,16 +95,19 @@ pub(super) fn check_chunkserver_stop(report: &ClusterReport, request: &StopReque
     ];
     // A chunkserver that an operator has put into maintenance mode may be stopped at any moment.
     let maintenance_check =
-        CheckResult::check_none_in_maintenance(report, staying.iter().filter(|s| s.connected)).with_name(CheckName::Maintenance);
+        CheckResult::check_none_in_maintenance(report, staying.iter().filter(|s| s.connected))
+            .with_name(CheckName::Maintenance);
     results.extend((!maintenance_check.passed).then_some(maintenance_check));
     results.push(check_no_chunk_unreadable(master_report, risk).with_name(CheckName::ChunksLost));
-    results.push(check_chunkservers_remain(master_report, &staying).with_name(CheckName::ChunkserversLeft));
+    results.push(
+        check_chunkservers_remain(master_report, &staying).with_name(CheckName::ChunkserversLeft),
+    );
     results.push(check_no_disk_being_emptied(report, master_report).with_name(CheckName::Removal));
     results
 }
 
-/// Checks that no chunk is missing, endangered or below its goal before the stop. If the affected chunkservers are already down
-/// (`is_down`), only missing chunks count.
+/// Checks that no chunk is missing, endangered or below its goal before the stop. If the affected
+/// chunkservers are already down (`is_down`), only missing chunks count.
 fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> CheckResult {
     let totals = &master_report.chunks.all;
     let expected = "0 missing, endangered or under goal";
@@ -97,51 +118,84 @@ fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> Chec
     let at_risk = format!("{} missing, {} endangered", totals.missing, totals.endangered);
     let measured = format!("{at_risk}, {} under goal", totals.undergoal);
     if is_down && totals.missing == 0 {
-        return CheckResult::new(true, format!("{measured}; its chunkserver does not run"), "0 missing", "");
+        return CheckResult::new(
+            true,
+            format!("{measured}; its chunkserver does not run"),
+            "0 missing",
+            "",
+        );
     }
     CheckResult {
         stable_measurement: Some(at_risk),
-        ..CheckResult::new(totals.below_goal() == 0, measured, expected, incomplete_chunks_fix(&master_report.chunks))
+        ..CheckResult::new(
+            totals.below_goal() == 0,
+            measured,
+            expected,
+            incomplete_chunks_fix(&master_report.chunks),
+        )
     }
 }
 
 /// Checks that all chunkservers that are not to be stopped are connected.
-fn check_other_chunkservers_connected(report: &ClusterReport, request: &StopRequest) -> CheckResult {
+fn check_other_chunkservers_connected(
+    report: &ClusterReport,
+    request: &StopRequest,
+) -> CheckResult {
     let stays = |n: &&NodeView| !request.stops_role(n, NodeRole::Chunkserver);
     let count = report.with_role(NodeRole::Chunkserver).filter(stays).count();
-    let mut disconnected: Vec<String> = report.disconnected_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
+    let mut disconnected: Vec<String> =
+        report.disconnected_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
     // Chunkservers that only the master knows count too, because their chunks are unavailable.
-    disconnected.extend(report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()));
-    let fix = "bring it back first (`mfsctl start NODE`); if it is permanently lost, remove it (`mfsctl node remove NODE`)";
-    CheckResult::fail_if_any("not connected", &disconnected, format!("all {count} others"), "every other chunkserver connected", fix)
+    disconnected.extend(
+        report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()),
+    );
+    let fix = "bring it back first (`mfsctl start NODE`); if it is permanently lost, remove it \
+               (`mfsctl node remove NODE`)";
+    CheckResult::fail_if_any(
+        "not connected",
+        &disconnected,
+        format!("all {count} others"),
+        "every other chunkserver connected",
+        fix,
+    )
 }
 
-/// Passes if the estimate `risk` shows that no chunk can have all its copies on the chunkservers to be stopped. `master_report` only
-/// supplies a count for the message.
+/// Passes if the estimate `risk` shows that no chunk can have all its copies on the chunkservers to
+/// be stopped. `master_report` only supplies a count for the message.
 fn check_no_chunk_unreadable(master_report: &MasterReport, risk: ChunksAtRisk) -> CheckResult {
     let single = master_report.chunks.all.single_copy;
-    let format_bounds = |b: CountBounds| if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) };
+    let format_bounds = |b: CountBounds| {
+        if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) }
+    };
     let measured = match (risk.missing.max, risk.single_copy.max) {
         (0, _) if single > 0 => format!("none; the {single} chunks with goal 1 are elsewhere"),
         (0, _) => "none: every chunk has a replica elsewhere".to_owned(),
-        (_, 0) => format!("{} chunks may have all their replicas on the chunkservers to be stopped", format_bounds(risk.missing)),
+        (_, 0) => format!(
+            "{} chunks may have all their replicas on the chunkservers to be stopped",
+            format_bounds(risk.missing)
+        ),
         _ => format!(
-            "{} chunks, {} of them with goal 1 (the master does not report on which server these are)",
+            "{} chunks, {} of them with goal 1 (the master does not report on which server these \
+             are)",
             format_bounds(risk.missing),
             format_bounds(risk.single_copy)
         ),
     };
     let fix = if risk.single_copy.max > 0 {
-        "give files with goal 1 a second replica (`mfsctl goal set 2 PATH --recursive --wait`), or accept that they cannot be read \
-         meanwhile"
+        "give files with goal 1 a second replica (`mfsctl goal set 2 PATH --recursive --wait`), or \
+         accept that they cannot be read meanwhile"
     } else {
         "stop fewer chunkservers at once"
     };
     CheckResult::new(risk.missing.max == 0, measured, "every chunk has a replica elsewhere", fix)
 }
 
-/// Checks that clients can still write: a chunkserver must remain, with the labels that strict storage classes require for new files.
-fn check_chunkservers_remain(master_report: &MasterReport, remaining: &[ChunkserverInfo]) -> CheckResult {
+/// Checks that clients can still write: a chunkserver must remain, with the labels that strict
+/// storage classes require for new files.
+fn check_chunkservers_remain(
+    master_report: &MasterReport,
+    remaining: &[ChunkserverInfo],
+) -> CheckResult {
     let count = remaining.iter().filter(|s| s.connected).count();
     let losses = copy_loss::losses_from_chunkserver_change(
         master_report.optional_stats.classes.as_deref().unwrap_or_default(),
@@ -151,7 +205,9 @@ fn check_chunkservers_remain(master_report: &MasterReport, remaining: &[Chunkser
     let first = losses.iter().find(|loss| loss.leaves_no_copies()).or(losses.first());
     let measured = match first {
         _ if count == 0 => "no chunkserver would be left".to_owned(),
-        Some(loss) => format!("{count} are left: until the others are back, new chunks get fewer replicas: {loss}"),
+        Some(loss) => format!(
+            "{count} are left: until the others are back, new chunks get fewer replicas: {loss}"
+        ),
         None => format!("{count} remain"),
     };
     CheckResult::new(
@@ -163,57 +219,99 @@ fn check_chunkservers_remain(master_report: &MasterReport, remaining: &[Chunkser
 }
 
 /// Checks that no disk that is marked for removal is still being emptied.
-fn check_no_disk_being_emptied(report: &ClusterReport, master_report: &MasterReport) -> CheckResult {
+fn check_no_disk_being_emptied(
+    report: &ClusterReport,
+    master_report: &MasterReport,
+) -> CheckResult {
     let marked: Vec<String> = master_report
         .chunkservers
         .iter()
         .filter(|s| master_report.is_draining(s))
         .map(|s| format!("{} ({} chunks)", report.name_of(s.address), s.removal_chunks))
         .collect();
-    let fix = "wait until its marked disks are empty (`mfsctl status`), or cancel the removal (`mfsctl disk add`, `mfsctl node add`)";
-    CheckResult::new(marked.is_empty(), format!("being emptied: {}", join_or_none(&marked)), "no disk being emptied", fix)
+    let fix = "wait until its marked disks are empty (`mfsctl status`), or cancel the removal \
+               (`mfsctl disk add`, `mfsctl node add`)";
+    CheckResult::new(
+        marked.is_empty(),
+        format!("being emptied: {}", join_or_none(&marked)),
+        "no disk being emptied",
+        fix,
+    )
 }
 
-/// Computes bounds for the chunks that are affected if these connected chunkservers stop. It relies on the copies of a chunk being on
-/// different servers.
-fn estimate_chunks_at_risk(master_report: &MasterReport, stopping: &[&ChunkserverInfo]) -> ChunksAtRisk {
+/// Computes bounds for the chunks that are affected if these connected chunkservers stop. It relies
+/// on the copies of a chunk being on different servers.
+fn estimate_chunks_at_risk(
+    master_report: &MasterReport,
+    stopping: &[&ChunkserverInfo],
+) -> ChunksAtRisk {
     let table = &master_report.chunks.table;
     let stopped_count = stopping.len();
     let copies: u64 = stopping.iter().map(|s| u64::from(s.chunks)).sum();
-    let counted: u64 = master_report.chunkservers.iter().filter(|s| s.connected).map(|s| u64::from(s.chunks)).sum();
-    let in_table: u64 = chunk_matrix_cells(table).map(|(_, present, count)| present as u64 * count).sum();
-    // A server that has just connected reports no chunks for a while, so its count cannot be trusted.
+    let counted: u64 = master_report
+        .chunkservers
+        .iter()
+        .filter(|s| s.connected)
+        .map(|s| u64::from(s.chunks))
+        .sum();
+    let in_table: u64 =
+        chunk_matrix_cells(table).map(|(_, present, count)| present as u64 * count).sum();
+    // A server that has just connected reports no chunks for a while, so its count cannot be
+    // trusted.
     let counts_are_current = master_report.chunks.progress.is_settled() && counted >= in_table;
     let budget = if counts_are_current { copies } else { u64::MAX };
     if stopped_count == 0 {
         return ChunksAtRisk::default();
     }
     let is_in_use = |goal: usize| goal > 0;
-    // Copies on the stopping servers that cannot belong to other chunks must be the only copies of their chunks.
-    let elsewhere: u64 = chunk_matrix_cells(table).map(|(_, present, count)| present.min(stopped_count) as u64 * count).sum();
+    // Copies on the stopping servers that cannot belong to other chunks must be the only copies of
+    // their chunks.
+    let elsewhere: u64 = chunk_matrix_cells(table)
+        .map(|(_, present, count)| present.min(stopped_count) as u64 * count)
+        .sum();
     let lower_bound = |goal_one: bool| {
-        let single_copy_chunks: u64 =
-            chunk_matrix_cells(table).filter(|(w, p, _)| is_in_use(*w) && *p == 1 && (!goal_one || *w == 1)).map(|(_, _, n)| n).sum();
-        if counts_are_current { copies.saturating_sub(elsewhere - single_copy_chunks).min(single_copy_chunks) } else { 0 }
+        let single_copy_chunks: u64 = chunk_matrix_cells(table)
+            .filter(|(w, p, _)| is_in_use(*w) && *p == 1 && (!goal_one || *w == 1))
+            .map(|(_, _, n)| n)
+            .sum();
+        if counts_are_current {
+            copies.saturating_sub(elsewhere - single_copy_chunks).min(single_copy_chunks)
+        } else {
+            0
+        }
     };
-    let upper_bound = |losses: &dyn Fn(usize, usize) -> Option<usize>| max_affected_chunks(table, stopped_count, budget, losses);
+    let upper_bound = |losses: &dyn Fn(usize, usize) -> Option<usize>| {
+        max_affected_chunks(table, stopped_count, budget, losses)
+    };
     ChunksAtRisk {
-        missing: CountBounds { min: lower_bound(false), max: upper_bound(&|w, p| (is_in_use(w) && p > 0).then_some(p)) },
-        single_copy: CountBounds { min: lower_bound(true), max: upper_bound(&|w, p| (w == 1 && p == 1).then_some(1)) },
+        missing: CountBounds {
+            min: lower_bound(false),
+            max: upper_bound(&|w, p| (is_in_use(w) && p > 0).then_some(p)),
+        },
+        single_copy: CountBounds {
+            min: lower_bound(true),
+            max: upper_bound(&|w, p| (w == 1 && p == 1).then_some(1)),
+        },
         max_endangered: upper_bound(&|w, p| (w > 1 && p > 1).then(|| p - 1)),
-        max_undergoal: upper_bound(&|w, p| (w > 1 && p > 1).then(|| (p + 1).saturating_sub(w).max(1))),
+        max_undergoal: upper_bound(&|w, p| {
+            (w > 1 && p > 1).then(|| (p + 1).saturating_sub(w).max(1))
+        }),
     }
 }
 
 /// Iterates over the master's chunk matrix as (goal, copies present, number of chunks).
 fn chunk_matrix_cells(table: &[[u32; 11]; 11]) -> impl Iterator<Item = (usize, usize, u64)> + '_ {
-    table.iter().enumerate().flat_map(|(goal, row)| row.iter().enumerate().map(move |(present, n)| (goal, present, u64::from(*n))))
+    table.iter().enumerate().flat_map(|(goal, row)| {
+        row.iter().enumerate().map(move |(present, n)| (goal, present, u64::from(*n)))
+    })
 }
 
-/// Returns the largest number of chunks that can be affected if `stopped_count` servers with `budget` copies in total stop.
+/// Returns the largest number of chunks that can be affected if `stopped_count` servers with
+/// `budget` copies in total stop.
 ///
-/// `copies_to_lose` maps a chunk's goal and present copies to the number of copies that it must lose to be affected, or to `None` if it
-/// cannot be. The chunks that need the fewest losses are counted first.
+/// `copies_to_lose` maps a chunk's goal and present copies to the number of copies that it must
+/// lose to be affected, or to `None` if it cannot be. The chunks that need the fewest losses are
+/// counted first.
 fn max_affected_chunks(
     table: &[[u32; 11]; 11],
     stopped_count: usize,
@@ -221,7 +319,9 @@ fn max_affected_chunks(
     copies_to_lose: &dyn Fn(usize, usize) -> Option<usize>,
 ) -> u64 {
     let mut needs: Vec<(usize, u64)> = chunk_matrix_cells(table)
-        .filter_map(|(w, p, n)| copies_to_lose(w, p).filter(|l| *l <= stopped_count && n > 0).map(|l| (l, n)))
+        .filter_map(|(w, p, n)| {
+            copies_to_lose(w, p).filter(|l| *l <= stopped_count && n > 0).map(|l| (l, n))
+        })
         .collect();
     needs.sort_unstable();
     let mut remaining = budget;

@@ -1,5 +1,5 @@
-//! Checks a stop of masters and witnesses: which master serves afterwards, and whether it keeps a quorum. The entry point is
-//! [`check_master_and_witness_stop`].
+//! Checks a stop of masters and witnesses: which master serves afterwards, and whether it keeps a
+//! quorum. The entry point is [`check_master_and_witness_stop`].
 
 use serde::Serialize;
 
@@ -22,7 +22,8 @@ pub struct RemainingVotes {
     pub total: usize,
 }
 
-/// Evaluates the checks for the masters and witnesses that `request` stops, and records the remaining votes in `impact`.
+/// Evaluates the checks for the masters and witnesses that `request` stops, and records the
+/// remaining votes in `impact`.
 pub(super) fn check_master_and_witness_stop(
     cluster: &Cluster,
     report: &ClusterReport,
@@ -34,25 +35,40 @@ pub(super) fn check_master_and_witness_stop(
         report.with_role(NodeRole::Master).partition(|n| request.stops_role(n, NodeRole::Master));
     let witness_stops = cluster.ha.witnesses.iter().any(|w| request.stops_machine(w));
     let needs_votes = witness_stops || (!stopping.is_empty() && !staying.is_empty());
-    let master = (!stopping.is_empty()).then(|| check_active_master_remains(&stopping, &staying).with_name(CheckName::Master));
+    let master = (!stopping.is_empty())
+        .then(|| check_active_master_remains(&stopping, &staying).with_name(CheckName::Master));
     let quorum = needs_votes.then(|| {
-        let is_redundant_pair = stopping.is_empty() && staying.iter().all(|master| needs_no_votes(master));
-        let is_only_absent_witness = request.nodes.iter().filter(|name| cluster.ha.witnesses.contains(name)).count() == 1
-            && impact.votes.remaining + 1 == impact.votes.total;
-        check_quorum_remains(impact.votes, stopping.is_empty(), is_redundant_pair && is_only_absent_witness).with_name(CheckName::Witnesses)
+        let is_redundant_pair =
+            stopping.is_empty() && staying.iter().all(|master| needs_no_votes(master));
+        let is_only_absent_witness =
+            request.nodes.iter().filter(|name| cluster.ha.witnesses.contains(name)).count() == 1
+                && impact.votes.remaining + 1 == impact.votes.total;
+        check_quorum_remains(
+            impact.votes,
+            stopping.is_empty(),
+            is_redundant_pair && is_only_absent_witness,
+        )
+        .with_name(CheckName::Witnesses)
     });
     master.into_iter().chain(quorum).collect()
 }
 
 /// Returns whether a master is known to be in sync with its peer and to hold no votes.
 fn needs_no_votes(master: &NodeView) -> bool {
-    master.reachable && master.drbd.as_ref().is_some_and(DrbdResource::is_in_sync) && !master.facts.ha_agent.holds_votes
+    master.reachable
+        && master.drbd.as_ref().is_some_and(DrbdResource::is_in_sync)
+        && !master.facts.ha_agent.holds_votes
 }
 
 /// Counts the witnesses that can still vote after the stop.
-fn count_remaining_votes(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> RemainingVotes {
+fn count_remaining_votes(
+    cluster: &Cluster,
+    report: &ClusterReport,
+    request: &StopRequest,
+) -> RemainingVotes {
     let can_vote = |n: &NodeView| n.reachable && !is_vote_service_stopped(n);
-    let remains = |name: &&String| !request.stops_machine(name) && report.node(name).is_some_and(can_vote);
+    let remains =
+        |name: &&String| !request.stops_machine(name) && report.node(name).is_some_and(can_vote);
     let total = cluster.ha.witnesses.len();
     RemainingVotes {
         remaining: cluster.ha.witnesses.iter().filter(remains).count(),
@@ -67,15 +83,31 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
     let Some(remaining) = staying.first() else {
         let names: Vec<&str> = stopping.iter().map(|n| n.name.as_str()).collect();
         let fix = "leave one master running, or stop the whole cluster with `mfsctl stop`";
-        return CheckResult::new(false, format!("no master would be left ({})", join_or_none(&names)), expected, fix);
+        return CheckResult::new(
+            false,
+            format!("no master would be left ({})", join_or_none(&names)),
+            expected,
+            fix,
+        );
     };
-    let serves = |n: &NodeView| n.is_primary() == Some(true) || n.vip_present == Some(true) || n.master_running == Some(true);
+    let serves = |n: &NodeView| {
+        n.is_primary() == Some(true)
+            || n.vip_present == Some(true)
+            || n.master_running == Some(true)
+    };
     if let Some(active) = stopping.iter().find(|n| serves(n)) {
         let ready = remaining.agent.as_ref().is_some_and(HaAgentView::is_ready);
         let measured = match (remaining.reachable, ready) {
-            (true, true) => format!("{} is active; {} is ready to take over", active.name, remaining.name),
-            (true, false) => format!("{} is active, but {} is not ready to take over", active.name, remaining.name),
-            (false, _) => format!("{} is active, but {} cannot be reached", active.name, remaining.name),
+            (true, true) => {
+                format!("{} is active; {} is ready to take over", active.name, remaining.name)
+            }
+            (true, false) => format!(
+                "{} is active, but {} is not ready to take over",
+                active.name, remaining.name
+            ),
+            (false, _) => {
+                format!("{} is active, but {} cannot be reached", active.name, remaining.name)
+            }
         };
         let fix = format!("switch over first: `mfsctl switchover --to {}`", remaining.name);
         return CheckResult::new(false, measured, expected, fix);
@@ -90,38 +122,63 @@ fn check_active_master_remains(stopping: &[&NodeView], staying: &[&NodeView]) ->
     }
     let disk = remaining.drbd.as_ref().map(|d| &d.disk);
     let safe = serves(remaining) && disk == Some(&DrbdDataState::UpToDate);
-    let disk = disk.map_or_else(|| "its volume is not up".to_owned(), |d| format!("its volume is {d}"));
+    let disk =
+        disk.map_or_else(|| "its volume is not up".to_owned(), |d| format!("its volume is {d}"));
     let measured = match serves(remaining) {
         true => format!("{} is active, {disk}; no standby can take over meanwhile", remaining.name),
         false => format!("{} is not active, {disk}", remaining.name),
     };
-    CheckResult::new(safe, measured, expected, "see `mfsctl status`: wait for the resync, or bring the volume up on that node first")
+    CheckResult::new(
+        safe,
+        measured,
+        expected,
+        "see `mfsctl status`: wait for the resync, or bring the volume up on that node first",
+    )
 }
 
 /// Checks that a majority of the witnesses remains. It passes if the cluster has no witnesses.
 ///
-/// A master continues without its peer only with a majority of the votes. So even if the peer keeps running, losing it later would stop the
-/// service. With one or two witnesses, no majority remains without any one of them. Such a stop passes if `is_single_failure` is set, which
-/// means that the masters stay in sync and no other witness is away.
-fn check_quorum_remains(votes: RemainingVotes, peer_stays: bool, is_single_failure: bool) -> CheckResult {
+/// A master continues without its peer only with a majority of the votes. So even if the peer keeps
+/// running, losing it later would stop the service. With one or two witnesses, no majority remains
+/// without any one of them. Such a stop passes if `is_single_failure` is set, which means that the
+/// masters stay in sync and no other witness is away.
+fn check_quorum_remains(
+    votes: RemainingVotes,
+    peer_stays: bool,
+    is_single_failure: bool,
+) -> CheckResult {
     let RemainingVotes { remaining, needed, total } = votes;
     let expected = format!("{needed} of {total}");
     if total == 0 {
-        let measured = "no witnesses: an active master continues alone, a standby never takes over alone";
+        let measured = "no witnesses: an active master continues alone, a standby never takes over \
+                        alone";
         return CheckResult::new(true, measured, "1 or more witnesses", "");
     }
     if remaining < needed && is_single_failure {
-        let measured =
-            format!("{remaining} of {total} are left: the masters are in sync, but if one fails meanwhile, the other may stop too");
-        return CheckResult::new(true, measured, "both masters in sync, and no other witness offline", "");
+        let measured = format!(
+            "{remaining} of {total} are left: the masters are in sync, but if one fails meanwhile, \
+             the other may stop too"
+        );
+        return CheckResult::new(
+            true,
+            measured,
+            "both masters in sync, and no other witness offline",
+            "",
+        );
     }
     let measured = match (remaining >= needed, peer_stays) {
         (true, _) => format!("{remaining} of {total} reachable witnesses are left"),
-        (false, true) => format!("{remaining} of {total} are left: a master that loses its peer then would reboot itself"),
-        (false, false) => format!("{remaining} of {total} are left: the remaining master would reboot itself"),
+        (false, true) => format!(
+            "{remaining} of {total} are left: a master that loses its peer then would reboot itself"
+        ),
+        (false, false) => {
+            format!("{remaining} of {total} are left: the remaining master would reboot itself")
+        }
     };
     let fix = match total {
-        1 | 2 => "stop one machine at a time, while both masters are in sync and the other machines run",
+        1 | 2 => {
+            "stop one machine at a time, while both masters are in sync and the other machines run"
+        }
         _ => "stop fewer at once, or bring other witnesses back first",
     };
     CheckResult::new(remaining >= needed, measured, expected, fix)

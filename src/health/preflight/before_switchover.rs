@@ -20,9 +20,17 @@ use crate::step::facts_of;
 use crate::step::ha_agent::installation::script_generation;
 use crate::step::storage::disk::format_size;
 
-/// The packages whose versions are compared between the masters. An adoption requires them to be equal.
-const COMPARED_PACKAGES: &[&str] =
-    &["moosefs-master", "moosefs-metalogger", "drbd-utils", "drbd84-utils", "drbd90-utils", "drbd9x-utils", "keepalived"];
+/// The packages whose versions are compared between the masters. An adoption requires them to be
+/// equal.
+const COMPARED_PACKAGES: &[&str] = &[
+    "moosefs-master",
+    "moosefs-metalogger",
+    "drbd-utils",
+    "drbd84-utils",
+    "drbd90-utils",
+    "drbd9x-utils",
+    "keepalived",
+];
 
 /// Checks that the MooseFS master answers.
 pub(super) fn check_master_answers(context: &CheckContext) -> CheckResult {
@@ -30,33 +38,45 @@ pub(super) fn check_master_answers(context: &CheckContext) -> CheckResult {
     match &context.report.master {
         MasterQueryResult::Answered { report, .. } => CheckResult::new(
             true,
-            format!("MooseFS {}, metadata version {}", report.version_text, report.info.metadata_version),
+            format!(
+                "MooseFS {}, metadata version {}",
+                report.version_text, report.info.metadata_version
+            ),
             expected,
             "",
         ),
         MasterQueryResult::Silent { reason } => {
-            let fix = outage_recovery_fix(context.report).unwrap_or_else(|| "see `mfsctl status`".to_owned());
+            let fix = outage_recovery_fix(context.report)
+                .unwrap_or_else(|| "see `mfsctl status`".to_owned());
             CheckResult::new(false, format!("no answer: {reason}"), expected, fix)
         }
     }
 }
 
-/// Checks that both masters are reachable, and that only the switchover's source is Primary, holds the virtual IP and runs mfsmaster.
+/// Checks that both masters are reachable, and that only the switchover's source is Primary, holds
+/// the virtual IP and runs mfsmaster.
 pub(super) fn check_single_active_master(context: &CheckContext) -> CheckResult {
-    let expected = format!("{} alone is Primary, holds {} and serves", context.from.name, context.report.vip);
+    let expected =
+        format!("{} alone is Primary, holds {} and serves", context.from.name, context.report.vip);
     let masters: Vec<_> = context.report.with_role(NodeRole::Master).collect();
-    let names_where = |test: &dyn Fn(&&&NodeView) -> bool| -> Vec<&str> { masters.iter().filter(test).map(|n| n.name.as_str()).collect() };
+    let names_where = |test: &dyn Fn(&&&NodeView) -> bool| -> Vec<&str> {
+        masters.iter().filter(test).map(|n| n.name.as_str()).collect()
+    };
     let primary = names_where(&|n| n.is_primary() == Some(true));
     let vip = names_where(&|n| n.vip_present == Some(true));
     let running = names_where(&|n| n.master_running == Some(true));
     let from = [context.from.name.as_str()];
-    let measured =
-        format!("Primary: {}; virtual IP: {}; mfsmaster: {}", join_or_nobody(&primary), join_or_nobody(&vip), join_or_nobody(&running));
-    let passed = primary == from && vip == from && running == from && masters.iter().all(|n| n.reachable);
-    let fix = context
-        .report
-        .pending_vip_change_fix()
-        .unwrap_or_else(|| "see `mfsctl status`; all three must first be on the same node".to_owned());
+    let measured = format!(
+        "Primary: {}; virtual IP: {}; mfsmaster: {}",
+        join_or_nobody(&primary),
+        join_or_nobody(&vip),
+        join_or_nobody(&running)
+    );
+    let passed =
+        primary == from && vip == from && running == from && masters.iter().all(|n| n.reachable);
+    let fix = context.report.pending_vip_change_fix().unwrap_or_else(|| {
+        "see `mfsctl status`; all three must first be on the same node".to_owned()
+    });
     CheckResult::new(passed, measured, expected, fix)
 }
 
@@ -65,18 +85,36 @@ fn join_or_nobody(names: &[&str]) -> String {
     if names.is_empty() { "nobody".to_owned() } else { names.join(" and ") }
 }
 
-/// Checks that the standby is reachable, that its HA agent is healthy, and that nothing prevents a planned promotion.
+/// Checks that the standby is reachable, that its HA agent is healthy, and that nothing prevents a
+/// planned promotion.
 pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
     let name = &context.to.name;
     let expected = "ready to take over";
-    let Some(view) = context.node_view(context.to) else { return CheckResult::unknown(name, expected, "see `mfsctl status`") };
+    let Some(view) = context.node_view(context.to) else {
+        return CheckResult::unknown(name, expected, "see `mfsctl status`");
+    };
     if !view.reachable {
         let reason = view.unreachable_reason.as_deref().unwrap_or_default();
-        return CheckResult::new(false, format!("{name} cannot be reached: {reason}"), expected, "fix the connection to it first");
+        return CheckResult::new(
+            false,
+            format!("{name} cannot be reached: {reason}"),
+            expected,
+            "fix the connection to it first",
+        );
     }
     let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
-    let mut obstacles: Vec<_> = view.agent.iter().flat_map(|a| &a.obstacles).filter(|l| l.blocks_switchover()).cloned().collect();
-    obstacles.extend(context.node_view(context.from).and_then(|from| standby_firewall_obstacle(context.report, from, view)));
+    let mut obstacles: Vec<_> = view
+        .agent
+        .iter()
+        .flat_map(|a| &a.obstacles)
+        .filter(|l| l.blocks_switchover())
+        .cloned()
+        .collect();
+    obstacles.extend(
+        context
+            .node_view(context.from)
+            .and_then(|from| standby_firewall_obstacle(context.report, from, view)),
+    );
     if healthy && !obstacles.is_empty() {
         return CheckResult::new(
             false,
@@ -90,35 +128,53 @@ pub(super) fn check_standby_ready(context: &CheckContext) -> CheckResult {
     CheckResult::new(healthy, format!("{name}: {note}"), expected, fix)
 }
 
-/// Checks that both masters report DRBD as connected and up to date, without a resync or suspended I/O.
+/// Checks that both masters report DRBD as connected and up to date, without a resync or suspended
+/// I/O.
 pub(super) fn check_replication_in_sync(context: &CheckContext) -> CheckResult {
     let expected = "Connected, UpToDate on both, no resync";
     let describe = |node: &Node| {
         let drbd = context.node_view(node)?.drbd.as_ref()?;
-        let in_sync = drbd.connection == DrbdConnectionState::Connected && drbd.is_in_sync() && drbd.sync.is_none() && !drbd.suspended;
-        let sync = drbd.sync.as_ref().map(|s| format!(", resync at {:.0} %", s.percent)).unwrap_or_default();
-        Some((in_sync, format!("{}: {} {}/{}{sync}", node.name, drbd.connection, drbd.disk, drbd.peer_disk)))
+        let in_sync = drbd.connection == DrbdConnectionState::Connected
+            && drbd.is_in_sync()
+            && drbd.sync.is_none()
+            && !drbd.suspended;
+        let sync = drbd
+            .sync
+            .as_ref()
+            .map(|s| format!(", resync at {:.0} %", s.percent))
+            .unwrap_or_default();
+        Some((
+            in_sync,
+            format!("{}: {} {}/{}{sync}", node.name, drbd.connection, drbd.disk, drbd.peer_disk),
+        ))
     };
     match (describe(context.from), describe(context.to)) {
         (Some((from_in_sync, from)), Some((to_in_sync, to))) => CheckResult::new(
             from_in_sync && to_in_sync,
             format!("{from}; {to}"),
             expected,
-            "wait for the resync (`mfsctl status` shows it), then run this again; or see `mfsctl docs drbd states`",
+            "wait for the resync (`mfsctl status` shows it), then run this again; or see `mfsctl \
+             docs drbd states`",
         ),
         _ => CheckResult::unknown("replication", expected, "see `mfsctl status`"),
     }
 }
 
-/// Checks that keepalived, the HA agent and its worker run on both masters, and that failover is not paused.
+/// Checks that keepalived, the HA agent and its worker run on both masters, and that failover is
+/// not paused.
 pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
     let expected = "running on both, not paused";
     let mut missing = Vec::new();
     for node in [context.from, context.to] {
-        let Some(facts) = context.facts(node) else { return CheckResult::unreachable(&node.name, expected) };
-        // A keepalived that was started by hand takes part in elections like the unit's, and it can only be replaced after a switchover.
+        let Some(facts) = context.facts(node) else {
+            return CheckResult::unreachable(&node.name, expected);
+        };
+        // A keepalived that was started by hand takes part in elections like the unit's, and it can
+        // only be replaced after a switchover.
         let runs = |unit: &str, fact: &UnitFacts| {
-            fact.is_active() || (unit == ha_layout::KEEPALIVED_UNIT && facts.moosefs.process_blocking_unit(unit, fact).is_some())
+            fact.is_active()
+                || (unit == ha_layout::KEEPALIVED_UNIT
+                    && facts.moosefs.process_blocking_unit(unit, fact).is_some())
         };
         let stopped = [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT]
             .into_iter()
@@ -127,7 +183,10 @@ pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
         if let Some(hold) = &facts.ha_agent.hold {
             return CheckResult::new(
                 false,
-                format!("automatic failover on {} is paused for another {} s ({})", node.name, hold.seconds_left, hold.reason),
+                format!(
+                    "automatic failover on {} is paused for another {} s ({})",
+                    node.name, hold.seconds_left, hold.reason
+                ),
                 expected,
                 "`mfsctl ha resume` ends the pause; first check why it was set",
             );
@@ -142,10 +201,13 @@ pub(super) fn check_ha_agents_running(context: &CheckContext) -> CheckResult {
     )
 }
 
-/// Checks that the standby's mount point for the metadata volume is an empty directory with nothing mounted on it.
+/// Checks that the standby's mount point for the metadata volume is an empty directory with nothing
+/// mounted on it.
 pub(super) fn check_standby_mount_point_empty(context: &CheckContext) -> CheckResult {
     let expected = "an empty directory, nothing mounted";
-    let Some(facts) = context.facts(context.to) else { return CheckResult::unreachable(&context.to.name, expected) };
+    let Some(facts) = context.facts(context.to) else {
+        return CheckResult::unreachable(&context.to.name, expected);
+    };
     let mount_point = &context.cluster.mount_point;
     if let Some(mount) = facts.mounts.mounted_at(mount_point) {
         return CheckResult::new(
@@ -165,34 +227,53 @@ pub(super) fn check_standby_mount_point_empty(context: &CheckContext) -> CheckRe
         entries.is_empty(),
         measured,
         expected,
-        format!("on {}: check these files, then move them away: a master that is started there by mistake would use them", context.to.name),
+        format!(
+            "on {}: check these files, then move them away: a master that is started there by \
+             mistake would use them",
+            context.to.name
+        ),
     )
 }
 
-/// Describes each relevant package whose version differs between two masters, as `PACKAGE FIRST and SECOND`.
+/// Describes each relevant package whose version differs between two masters, as
+/// `PACKAGE FIRST and SECOND`.
 pub fn version_differences(first: &PackageFacts, second: &PackageFacts) -> Vec<String> {
-    let differ = COMPARED_PACKAGES.iter().filter(|name| first.version(name) != second.version(name));
-    differ.map(|name| format!("{name} {} and {}", first.version(name).unwrap_or("none"), second.version(name).unwrap_or("none"))).collect()
+    let differ =
+        COMPARED_PACKAGES.iter().filter(|name| first.version(name) != second.version(name));
+    differ
+        .map(|name| {
+            format!(
+                "{name} {} and {}",
+                first.version(name).unwrap_or("none"),
+                second.version(name).unwrap_or("none")
+            )
+        })
+        .collect()
 }
 
-/// Returns whether a master with the `successor` packages can take over from one with the `predecessor` packages, or `None` if a MooseFS
-/// version is unknown.
+/// Returns whether a master with the `successor` packages can take over from one with the
+/// `predecessor` packages, or `None` if a MooseFS version is unknown.
 fn packages_allow_takeover(successor: &PackageFacts, predecessor: &PackageFacts) -> Option<bool> {
-    let version = |packages: &PackageFacts| packages.version("moosefs-master").and_then(parse_package_version);
+    let version = |packages: &PackageFacts| {
+        packages.version("moosefs-master").and_then(parse_package_version)
+    };
     Some(can_take_over_from(version(successor)?, version(predecessor)?))
 }
 
-/// Returns whether the MooseFS version on the switchover's target is known to read the metadata that the active master leaves.
+/// Returns whether the MooseFS version on the switchover's target is known to read the metadata
+/// that the active master leaves.
 pub fn target_can_take_over(context: &CheckContext) -> bool {
     let packages = |node: &Node| context.facts(node).map(|facts| &facts.packages);
     let both = packages(context.to).zip(packages(context.from));
-    both.and_then(|(successor, predecessor)| packages_allow_takeover(successor, predecessor)) == Some(true)
+    both.and_then(|(successor, predecessor)| packages_allow_takeover(successor, predecessor))
+        == Some(true)
 }
 
-/// Checks that the masters' package versions are equal or mutually compatible, and that the switchover can be reversed.
+/// Checks that the masters' package versions are equal or mutually compatible, and that the
+/// switchover can be reversed.
 ///
-/// A system update is applied to the standby first and to the other master after a switchover. So the versions may differ, as long as each
-/// master can take over from the other.
+/// A system update is applied to the standby first and to the other master after a switchover. So
+/// the versions may differ, as long as each master can take over from the other.
 pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     let expected = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
@@ -213,7 +294,10 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     if differences.is_empty() {
         return CheckResult::new(
             true,
-            format!("moosefs-master {}", from_packages.version("moosefs-master").unwrap_or("not installed")),
+            format!(
+                "moosefs-master {}",
+                from_packages.version("moosefs-master").unwrap_or("not installed")
+            ),
             expected,
             "",
         );
@@ -225,24 +309,33 @@ pub(super) fn check_compatible_versions(context: &CheckContext) -> CheckResult {
     let fix = if forward == Some(true) && backward == Some(false) {
         let from = &context.from.name;
         let to = &context.to.name;
-        // Without `--to` the upgrade stays in the inventory's release line, which the standby's version may have left.
+        // Without `--to` the upgrade stays in the inventory's release line, which the standby's
+        // version may have left.
         let version = to_packages.version("moosefs-master").map_or("", upstream_version);
         format!(
-            "`mfsctl upgrade masters --to {version}` switches over and upgrades {from} too: it cannot read what {to} will save, so there \
-             is no way back, and no standby until then. Before a switchover without that command, run `mfsctl backup-meta`"
+            "`mfsctl upgrade masters --to {version}` switches over and upgrades {from} too: it \
+             cannot read what {to} will save, so there is no way back, and no standby until then. \
+             Before a switchover without that command, run `mfsctl backup-meta`"
         )
     } else {
         let version = from_packages.version("moosefs-master").map_or("VERSION", upstream_version);
-        format!("`mfsctl upgrade masters --to {version}` upgrades {} first: it cannot read all that a newer master writes", context.to.name)
+        format!(
+            "`mfsctl upgrade masters --to {version}` upgrades {} first: it cannot read all that a \
+             newer master writes",
+            context.to.name
+        )
     };
     CheckResult::new(false, measured, expected, fix)
 }
 
-/// Returns a failed result if mfsmaster, when started on `node`, would save metadata that the running version cannot read. Returns `None`
-/// if it would not, or if a version is unknown.
+/// Returns a failed result if mfsmaster, when started on `node`, would save metadata that the
+/// running version cannot read. Returns `None` if it would not, or if a version is unknown.
 ///
 /// This happens when a system update has replaced the packages while the old process keeps running.
-pub fn check_metadata_format_reversible(context: &CheckContext, node: &Node) -> Option<CheckResult> {
+pub fn check_metadata_format_reversible(
+    context: &CheckContext,
+    node: &Node,
+) -> Option<CheckResult> {
     let running_version = context.master_report()?.version;
     let installed = context.facts(node)?.packages.version("moosefs-master")?;
     if can_read_metadata_of(running_version, parse_package_version(installed)?) {
@@ -251,28 +344,43 @@ pub fn check_metadata_format_reversible(context: &CheckContext, node: &Node) -> 
     let name = &node.name;
     let version = upstream_version(installed);
     let fix = format!(
-        "`mfsctl upgrade masters --to {version}` backs up the metadata, then switches over: MooseFS {running_version} cannot read what \
-         {name} will save, so there is no way back"
+        "`mfsctl upgrade masters --to {version}` backs up the metadata, then switches over: \
+         MooseFS {running_version} cannot read what {name} will save, so there is no way back"
     );
     let measured = format!("MooseFS {running_version} runs, {name} would start {version}");
-    Some(CheckResult::new(false, measured, "a version whose metadata the running version can read", fix).with_name(CheckName::SameVersions))
+    Some(
+        CheckResult::new(
+            false,
+            measured,
+            "a version whose metadata the running version can read",
+            fix,
+        )
+        .with_name(CheckName::SameVersions),
+    )
 }
 
-/// Returns DRBD's common configuration without comments and without the authentication settings of other resources. Those resources may
-/// exist on one master only, or connect each master to a different machine.
+/// Returns DRBD's common configuration without comments and without the authentication settings of
+/// other resources. Those resources may exist on one master only, or connect each master to a
+/// different machine.
 fn strip_other_resources_secret(common_conf: &str) -> String {
-    let is_ignored = |line: &&str| ["#", "cram-hmac-alg", "shared-secret"].iter().any(|start| line.trim_start().starts_with(start));
+    let is_ignored = |line: &&str| {
+        ["#", "cram-hmac-alg", "shared-secret"]
+            .iter()
+            .any(|start| line.trim_start().starts_with(start))
+    };
     common_conf.lines().filter(|line| !is_ignored(line)).collect::<Vec<_>>().join("\n")
 }
 
-/// Checks that both masters have the same mfsmaster and DRBD configuration, HA script and virtual IP.
+/// Checks that both masters have the same mfsmaster and DRBD configuration, HA script and virtual
+/// IP.
 pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
     let expectation = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return CheckResult::unreachable("a master", expectation);
     };
     let resource = ha_layout::drbd_resource_file(context.cluster);
-    // A master's configuration as a chunkserver or metalogger is specific to that node and is not compared.
+    // A master's configuration as a chunkserver or metalogger is specific to that node and is not
+    // compared.
     let shared = [
         moosefs_layout::MASTER_CFG,
         moosefs_layout::EXPORTS_CFG,
@@ -282,63 +390,109 @@ pub(super) fn check_same_configuration(context: &CheckContext) -> CheckResult {
         resource.as_str(),
     ];
     let content = |facts: &HostFacts, path: &str| {
-        facts
-            .files
-            .content(path)
-            .map(|text| if path == ha_layout::DRBD_COMMON { strip_other_resources_secret(text) } else { text.to_owned() })
+        facts.files.content(path).map(|text| {
+            if path == ha_layout::DRBD_COMMON {
+                strip_other_resources_secret(text)
+            } else {
+                text.to_owned()
+            }
+        })
     };
     // If `provision` has updated only one master so far, each can still take over from the other.
     let versions = content(from, ha_layout::HA_SCRIPT).zip(content(to, ha_layout::HA_SCRIPT));
-    let other_version = versions.is_some_and(|(one, two)| script_generation(&one) != script_generation(&two));
-    // DRBD 8.4 and 9 need different resource files. The state of the replication shows whether the two are compatible.
-    let other_drbd = from.drbd.is_drbd9().zip(to.drbd.is_drbd9()).is_some_and(|(one, two)| one != two);
-    let may_differ = |path: &str| (other_version && path == ha_layout::HA_SCRIPT) || (other_drbd && path == resource);
+    let other_version =
+        versions.is_some_and(|(one, two)| script_generation(&one) != script_generation(&two));
+    // DRBD 8.4 and 9 need different resource files. The state of the replication shows whether the
+    // two are compatible.
+    let other_drbd =
+        from.drbd.is_drbd9().zip(to.drbd.is_drbd9()).is_some_and(|(one, two)| one != two);
+    let may_differ = |path: &str| {
+        (other_version && path == ha_layout::HA_SCRIPT) || (other_drbd && path == resource)
+    };
     let differs = |path: &&str| content(from, path) != content(to, path) && !may_differ(path);
     let mut differing: Vec<&str> = shared.into_iter().filter(differs).collect();
     // If the next master had another virtual IP than the nodes know, they would not find it.
-    differing.extend(configured_vip(from).zip(configured_vip(to)).filter(|(one, other)| one != other).map(|_| ha_layout::HA_CONF));
-    let ok_message = if other_version { "only the version of the HA agent differs" } else { "no difference" };
+    differing.extend(
+        configured_vip(from)
+            .zip(configured_vip(to))
+            .filter(|(one, other)| one != other)
+            .map(|_| ha_layout::HA_CONF),
+    );
+    let ok_message =
+        if other_version { "only the version of the HA agent differs" } else { "no difference" };
     let fix = "`mfsctl provision --diff --dry-run` shows it, `mfsctl provision` corrects it";
     CheckResult::fail_if_any("different", &differing, ok_message, expectation, fix)
 }
 
-/// Checks that mfsmaster on the standby did not reject its configuration in the last trial start. It also passes if there was no trial, or
-/// the trial could not run.
+/// Checks that mfsmaster on the standby did not reject its configuration in the last trial start.
+/// It also passes if there was no trial, or the trial could not run.
 pub(super) fn check_standby_configuration_accepted(context: &CheckContext) -> CheckResult {
     let expected = "mfsmaster starts and accepts its whole configuration";
-    let Some(to) = context.facts(context.to) else { return CheckResult::unreachable(&context.to.name, expected) };
+    let Some(to) = context.facts(context.to) else {
+        return CheckResult::unreachable(&context.to.name, expected);
+    };
     let name = &context.to.name;
     match &to.ha_agent.trial {
         Some(tried) if !tried.rejections.is_empty() => {
             let other = context.facts(context.from).map(|from| &from.ha_agent.accounts);
-            let mut fixes: Vec<String> =
-                tried.rejections.iter().map(|refused| rejected_config::rejected_config_fix(refused, name, other)).collect();
+            let mut fixes: Vec<String> = tried
+                .rejections
+                .iter()
+                .map(|refused| rejected_config::rejected_config_fix(refused, name, other))
+                .collect();
             fixes.dedup();
-            CheckResult::new(false, format!("{name}: {}", tried.rejections.join("; ")), expected, fixes.join("; "))
+            CheckResult::new(
+                false,
+                format!("{name}: {}", tried.rejections.join("; ")),
+                expected,
+                fixes.join("; "),
+            )
         }
         Some(MasterTrialResult { skipped_reason: Some(reason), .. }) => {
-            CheckResult::passed_with_caveat(format!("{name} could not test the configuration: {reason}"), expected)
+            CheckResult::passed_with_caveat(
+                format!("{name} could not test the configuration: {reason}"),
+                expected,
+            )
         }
-        Some(_) => CheckResult::new(true, format!("{name} accepts the configuration"), expected, ""),
-        None => CheckResult::passed_with_caveat(format!("{name} has not tested the configuration yet"), expected),
+        Some(_) => {
+            CheckResult::new(true, format!("{name} accepts the configuration"), expected, "")
+        }
+        None => CheckResult::passed_with_caveat(
+            format!("{name} has not tested the configuration yet"),
+            expected,
+        ),
     }
 }
 
-/// Checks that the metadata volume is not full and has free space for twice the size of the metadata.
+/// Checks that the metadata volume is not full and has free space for twice the size of the
+/// metadata.
 pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
     let Some(facts) = context.facts(context.from) else {
         return CheckResult::unreachable(&context.from.name, "twice the size of the metadata");
     };
     // The next master writes a whole new file while it keeps the old one.
     let files = &facts.moosefs.data.files;
-    let metadata_size = files.iter().filter(|(name, _)| name.starts_with("metadata.mfs")).map(|(_, f)| f.size).max().unwrap_or(0);
-    // The file that mfsmaster is saving soon replaces an older one, so its size counts as free. With large metadata, saving takes many
-    // minutes of each hour.
+    let metadata_size = files
+        .iter()
+        .filter(|(name, _)| name.starts_with("metadata.mfs"))
+        .map(|(_, f)| f.size)
+        .max()
+        .unwrap_or(0);
+    // The file that mfsmaster is saving soon replaces an older one, so its size counts as free.
+    // With large metadata, saving takes many minutes of each hour.
     let partial_save_size = files.get("metadata.mfs.back.tmp").map_or(0, |file| file.size);
     let expected = format!("at least {} free", format_size(metadata_size * 2));
     if let Some(space) = facts.ha_agent.space.as_ref().filter(|s| s.state == SpaceState::Full) {
-        let fix = format!("free or add space on {} first (`mfsctl grow --size all`): the reserve is used up", context.cluster.mount_point);
-        return CheckResult::new(false, format!("the volume is full: {}", space.describe()), expected, fix);
+        let fix = format!(
+            "free or add space on {} first (`mfsctl grow --size all`): the reserve is used up",
+            context.cluster.mount_point
+        );
+        return CheckResult::new(
+            false,
+            format!("the volume is full: {}", space.describe()),
+            expected,
+            fix,
+        );
     }
     match facts.system.free.get(&context.cluster.mount_point).map(|free| free + partial_save_size) {
         Some(free) => CheckResult::new(
@@ -346,14 +500,18 @@ pub(super) fn check_volume_space(context: &CheckContext) -> CheckResult {
             format!("{} free, metadata {}", format_size(free), format_size(metadata_size)),
             expected,
             format!(
-                "`mfsctl grow --size all` adds space to {0}; or delete old directories {0}/{1}/RUN and {0}/{2}/TIME, and backups that are \
-                 stored there",
+                "`mfsctl grow --size all` adds space to {0}; or delete old directories {0}/{1}/RUN \
+                 and {0}/{2}/TIME, and backups that are stored there",
                 context.cluster.mount_point,
                 moosefs_layout::VOLUME_REPLACED_DIR,
                 moosefs_layout::VOLUME_STATE_DIR
             ),
         ),
-        None => CheckResult::unknown("free space of the volume", expected, "check whether it is mounted (`mfsctl status`)"),
+        None => CheckResult::unknown(
+            "free space of the volume",
+            expected,
+            "check whether it is mounted (`mfsctl status`)",
+        ),
     }
 }
 
@@ -373,7 +531,8 @@ pub(super) fn check_last_metadata_save(context: &CheckContext) -> CheckResult {
         !failed,
         measured,
         expected,
-        "check for a full disk or too little memory on the active node (journalctl -u moosefs-master)",
+        "check for a full disk or too little memory on the active node (journalctl -u \
+         moosefs-master)",
     )
 }
 
@@ -384,8 +543,15 @@ pub(super) fn check_chunkservers_connected(context: &CheckContext) -> CheckResul
         return CheckResult::unknown("the chunkservers' state", expected, "see master-answers");
     }
     let count = context.report.with_role(NodeRole::Chunkserver).count();
-    let disconnected: Vec<&str> = context.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
-    CheckResult::fail_if_any("not connected", &disconnected, format!("{count} of {count}"), expected, "bring them back first")
+    let disconnected: Vec<&str> =
+        context.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
+    CheckResult::fail_if_any(
+        "not connected",
+        &disconnected,
+        format!("{count} of {count}"),
+        expected,
+        "bring them back first",
+    )
 }
 
 /// Checks that every metalogger is connected and has a full copy of this file system's metadata.
@@ -400,16 +566,20 @@ pub(super) fn check_metaloggers_current(context: &CheckContext) -> CheckResult {
         if context.report.metalogger(view).is_none() {
             faults.push(format!("{} is not connected", view.name));
         }
-        let copy = facts_of(context.state, &view.name).and_then(|f| f.moosefs.metalogger.headers.get("metadata_ml.mfs.back"));
+        let copy = facts_of(context.state, &view.name)
+            .and_then(|f| f.moosefs.metalogger.headers.get("metadata_ml.mfs.back"));
         match (copy, id) {
-            (Some(MetadataHeader::Saved { id: copy_id, .. }), Some(id)) if *copy_id != id => {
-                faults.push(format!("{} has metadata of another file system ({copy_id:016X})", view.name))
-            }
+            (Some(MetadataHeader::Saved { id: copy_id, .. }), Some(id)) if *copy_id != id => faults
+                .push(format!(
+                    "{} has metadata of another file system ({copy_id:016X})",
+                    view.name
+                )),
             (Some(MetadataHeader::Saved { .. }), _) => {}
             _ => faults.push(format!("{} has no full copy yet", view.name)),
         }
     }
     let count = context.report.with_role(NodeRole::Metalogger).count();
-    let fix = "restart the metalogger (`systemctl restart moosefs-metalogger`): it downloads a full copy when it starts";
+    let fix = "restart the metalogger (`systemctl restart moosefs-metalogger`): it downloads a \
+               full copy when it starts";
     CheckResult::from_faults(&faults, format!("{count} of {count}"), expected, fix)
 }

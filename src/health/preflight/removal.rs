@@ -1,5 +1,5 @@
-//! The preflight checks for removing a node or a disk, and the progress of moving its chunks elsewhere. The entry points are
-//! [`run_removal_checks`] and [`RemovalContext::drain_progress`].
+//! The preflight checks for removing a node or a disk, and the progress of moving its chunks
+//! elsewhere. The entry points are [`run_removal_checks`] and [`RemovalContext::drain_progress`].
 
 use moosefs::protocol::{ChunkserverInfo, MasterReport};
 
@@ -16,7 +16,8 @@ use crate::step::moosefs::departure;
 use crate::step::storage::disk::format_size;
 use crate::step::{self, ClusterState};
 
-/// A vote needs a majority of the witnesses. With fewer than three, a single absent witness prevents a majority.
+/// A vote needs a majority of the witnesses. With fewer than three, a single absent witness
+/// prevents a majority.
 const MIN_WITNESSES: usize = 3;
 
 /// The node or disk that is to be removed, and a snapshot of the cluster.
@@ -45,7 +46,13 @@ pub enum DrainProgress {
 
 /// Evaluates the preflight checks that apply to the removal of this node or disk.
 pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
-    let silent = || CheckResult::unknown("an answer from the master", "an answer", "see `mfsctl status`: the master must be active");
+    let silent = || {
+        CheckResult::unknown(
+            "an answer from the master",
+            "an answer",
+            "see `mfsctl status`: the master must be active",
+        )
+    };
     let by_master = |check: fn(&RemovalContext, &MasterReport) -> CheckResult| {
         context.master_report().map_or_else(silent, |master_report| check(context, master_report))
     };
@@ -55,22 +62,56 @@ pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
     // A dead or empty disk has no chunks that other chunkservers must take.
     let moves_chunks = is_chunkserver && (whole_node || context.bytes_to_move() != Some(0));
     let checks = [
-        (CheckName::ChunkserversConnected, is_chunkserver, by_master(check_other_chunkservers_connected)),
+        (
+            CheckName::ChunkserversConnected,
+            is_chunkserver,
+            by_master(check_other_chunkservers_connected),
+        ),
         (CheckName::ChunksWhole, is_chunkserver, by_master(check_chunks_fully_replicated)),
-        (CheckName::DisksListed, is_chunkserver && !context.is_disconnected(), check_disks_in_inventory(context)),
-        (CheckName::NoMaintenance, moves_chunks && !context.is_disconnected(), by_master(check_others_not_in_maintenance)),
+        (
+            CheckName::DisksListed,
+            is_chunkserver && !context.is_disconnected(),
+            check_disks_in_inventory(context),
+        ),
+        (
+            CheckName::NoMaintenance,
+            moves_chunks && !context.is_disconnected(),
+            by_master(check_others_not_in_maintenance),
+        ),
         (CheckName::EnoughChunkservers, moves_chunks, by_master(check_enough_chunkservers)),
-        (classes::STORAGE_CLASSES_CHECK, is_chunkserver && whole_node, by_master(check_labels_remain)),
+        (
+            classes::STORAGE_CLASSES_CHECK,
+            is_chunkserver && whole_node,
+            by_master(check_labels_remain),
+        ),
         (CheckName::SpaceElsewhere, is_chunkserver, by_master(check_space_elsewhere)),
-        (CheckName::AnotherDisk, is_chunkserver && !whole_node, check_another_disk_remains(context)),
-        (CheckName::Witnesses, whole_node && context.cluster.ha.witnesses.contains(&node.name), check_enough_witnesses_remain(context)),
-        (CheckName::MetaloggersLeft, whole_node && node.has_role(NodeRole::Metalogger), by_master(check_another_metalogger_runs)),
+        (
+            CheckName::AnotherDisk,
+            is_chunkserver && !whole_node,
+            check_another_disk_remains(context),
+        ),
+        (
+            CheckName::Witnesses,
+            whole_node && context.cluster.ha.witnesses.contains(&node.name),
+            check_enough_witnesses_remain(context),
+        ),
+        (
+            CheckName::MetaloggersLeft,
+            whole_node && node.has_role(NodeRole::Metalogger),
+            by_master(check_another_metalogger_runs),
+        ),
     ];
-    checks.into_iter().filter(|(_, applies, _)| *applies).map(|(name, _, result)| result.with_name(name)).collect()
+    checks
+        .into_iter()
+        .filter(|(_, applies, _)| *applies)
+        .map(|(name, _, result)| result.with_name(name))
+        .collect()
 }
 
-/// The checks whose failure the operator may override with `--accept`, because no chunk loses a copy as a result.
-pub const ACCEPTABLE_CHECKS: &[CheckName] = &[classes::STORAGE_CLASSES_CHECK, CheckName::Witnesses, CheckName::MetaloggersLeft];
+/// The checks whose failure the operator may override with `--accept`, because no chunk loses a
+/// copy as a result.
+pub const ACCEPTABLE_CHECKS: &[CheckName] =
+    &[classes::STORAGE_CLASSES_CHECK, CheckName::Witnesses, CheckName::MetaloggersLeft];
 
 impl<'a> RemovalContext<'a> {
     /// Returns the MooseFS master's report, or `None` if it did not answer.
@@ -88,34 +129,43 @@ impl<'a> RemovalContext<'a> {
         self.report.chunkserver(self.node_view()?)
     }
 
-    /// Returns whether the whole node is being removed and the master reports its chunkserver as not connected. None of its copies count in
-    /// that case.
+    /// Returns whether the whole node is being removed and the master reports its chunkserver as
+    /// not connected. None of its copies count in that case.
     pub fn is_disconnected(&self) -> bool {
-        self.disk.is_none() && self.master_report().is_some() && !self.chunkserver().is_some_and(|s| s.connected)
+        self.disk.is_none()
+            && self.master_report().is_some()
+            && !self.chunkserver().is_some_and(|s| s.connected)
     }
 
     /// Returns whether the node or disk may still be serving chunks.
     ///
-    /// A chunkserver that is being stopped may stay connected for a while. A running chunkserver counts as serving until the master or its
-    /// own list of disks shows otherwise.
+    /// A chunkserver that is being stopped may stay connected for a while. A running chunkserver
+    /// counts as serving until the master or its own list of disks shows otherwise.
     pub fn may_serve_chunks(&self) -> bool {
         let runs = |facts: &HostFacts| facts.units.get(CHUNKSERVER_UNIT).is_active();
-        let may_be_connected = self.master_report().is_none() || self.chunkserver().is_some_and(|s| s.connected);
+        let may_be_connected =
+            self.master_report().is_none() || self.chunkserver().is_some_and(|s| s.connected);
         match self.disk.zip(self.node_view().and_then(|v| v.disks.as_ref())) {
             Some((path, disks)) => disks.iter().any(|d| d.is_at(path)),
-            None => may_be_connected && step::facts_of(self.state, &self.node.name).is_some_and(runs),
+            None => {
+                may_be_connected && step::facts_of(self.state, &self.node.name).is_some_and(runs)
+            }
         }
     }
 
     /// Returns all chunkservers that the master knows, except the affected one.
-    fn other_chunkservers(&self, master_report: &'a MasterReport) -> impl Iterator<Item = &'a ChunkserverInfo> + use<'a> {
+    fn other_chunkservers(
+        &self,
+        master_report: &'a MasterReport,
+    ) -> impl Iterator<Item = &'a ChunkserverInfo> + use<'a> {
         let own = self.chunkserver().map(|s| (s.address, s.port));
         master_report.chunkservers.iter().filter(move |s| Some((s.address, s.port)) != own)
     }
 
     /// Returns what the storage classes would lose without this chunkserver.
     fn copy_losses(&self, master_report: &'a MasterReport) -> Vec<CopyLoss> {
-        let remaining: Vec<ChunkserverInfo> = self.other_chunkservers(master_report).cloned().collect();
+        let remaining: Vec<ChunkserverInfo> =
+            self.other_chunkservers(master_report).cloned().collect();
         copy_loss::losses_from_chunkserver_change(
             master_report.optional_stats.classes.as_deref().unwrap_or_default(),
             &master_report.chunkservers,
@@ -126,7 +176,9 @@ impl<'a> RemovalContext<'a> {
     /// Returns the size of the chunks that must move elsewhere, or `None` if it is unknown.
     pub fn bytes_to_move(&self) -> Option<u64> {
         match self.disk {
-            None => self.master_report().map(|_| self.chunkserver().map_or(0, |s| s.used + s.removal_used)),
+            None => self
+                .master_report()
+                .map(|_| self.chunkserver().map_or(0, |s| s.used + s.removal_used)),
             // A dead disk has no chunks, whatever usage its file system still reports.
             Some(path) => {
                 let disks = self.node_view()?.disks.as_ref()?;
@@ -135,47 +187,69 @@ impl<'a> RemovalContext<'a> {
         }
     }
 
-    /// Returns the bytes of free space that this removal and all other running removals need elsewhere, or `None` if the disks are unknown.
+    /// Returns the bytes of free space that this removal and all other running removals need
+    /// elsewhere, or `None` if the disks are unknown.
     ///
-    /// Copies stay on a marked disk after they have been replicated (mfsmaster/chunks.c, `chunk_do_jobs`). So only the number of chunks
-    /// that lack other copies shows how much still has to move.
+    /// Copies stay on a marked disk after they have been replicated (mfsmaster/chunks.c,
+    /// `chunk_do_jobs`). So only the number of chunks that lack other copies shows how much still
+    /// has to move.
     fn space_needed(&self, master_report: &MasterReport) -> Option<u64> {
         let unmarked = match self.disk {
             None => self.chunkserver().map_or(0, |s| s.used),
             Some(path) => {
-                let is_marked = self.node_view()?.disks.as_ref()?.iter().any(|d| d.is_at(path) && d.marked_for_removal);
+                let is_marked = self
+                    .node_view()?
+                    .disks
+                    .as_ref()?
+                    .iter()
+                    .any(|d| d.is_at(path) && d.marked_for_removal);
                 if is_marked { 0 } else { self.bytes_to_move()? }
             }
         };
         let marked = || master_report.chunkservers.iter().filter(|s| master_report.is_draining(s));
         let bytes: u64 = marked().map(|s| s.removal_used).sum();
         let chunks: u64 = marked().map(|s| u64::from(s.removal_chunks)).sum();
-        Some(unmarked + bytes / chunks.max(1) * master_report.chunks.regular.below_goal().min(chunks))
+        Some(
+            unmarked
+                + bytes / chunks.max(1) * master_report.chunks.regular.below_goal().min(chunks),
+        )
     }
 
     /// Returns whether the node with this name was removed or is being removed.
     fn is_also_removed(&self, name: &str) -> bool {
-        step::facts_of(self.state, name).is_some_and(|facts| departure::recorded_departures(facts).stage(None).is_some())
+        step::facts_of(self.state, name)
+            .is_some_and(|facts| departure::recorded_departures(facts).stage(None).is_some())
     }
 
     /// Returns how far the chunks of the node or disk have been copied elsewhere.
     pub fn drain_progress(&self) -> DrainProgress {
-        let (Some(master_report), Some(server)) = (self.master_report(), self.chunkserver().filter(|s| s.connected)) else {
+        let (Some(master_report), Some(server)) =
+            (self.master_report(), self.chunkserver().filter(|s| s.connected))
+        else {
             return DrainProgress::Unmarked;
         };
-        let Some(disks) = self.node_view().and_then(|v| v.disks.as_ref()) else { return DrainProgress::Unmarked };
-        // A dead disk never gets the removal mark: at the reload, 3.0.97 drops it from its list and later versions report it as invalid
-        // (mfschunkserver/hddspacemgr.c, `hdd_parseline`). Its copies count as gone.
-        let affected_disks: Vec<_> = disks.iter().filter(|d| !d.invalid && self.disk.is_none_or(|path| d.is_at(path))).collect();
+        let Some(disks) = self.node_view().and_then(|v| v.disks.as_ref()) else {
+            return DrainProgress::Unmarked;
+        };
+        // A dead disk never gets the removal mark: at the reload, 3.0.97 drops it from its list and
+        // later versions report it as invalid (mfschunkserver/hddspacemgr.c, `hdd_parseline`). Its
+        // copies count as gone.
+        let affected_disks: Vec<_> = disks
+            .iter()
+            .filter(|d| !d.invalid && self.disk.is_none_or(|path| d.is_at(path)))
+            .collect();
         if !affected_disks.iter().all(|d| d.marked_for_removal && !d.scanning) {
             return DrainProgress::Unmarked;
         }
-        // The chunkserver notifies the master some seconds after it has applied the mark. Until then it looks as if no chunks remained.
+        // The chunkserver notifies the master some seconds after it has applied the mark. Until
+        // then it looks as if no chunks remained.
         if server.removal_chunks == 0 && affected_disks.iter().any(|d| d.chunks > 0) {
             return DrainProgress::Counting;
         }
         match master_report.chunks.regular.below_goal() {
-            0 if master_report.chunks.progress.is_settled() && !server.removal.is_pending() => DrainProgress::Done,
+            0 if master_report.chunks.progress.is_settled() && !server.removal.is_pending() => {
+                DrainProgress::Done
+            }
             0 => DrainProgress::Counting,
             remaining => DrainProgress::Remaining(remaining),
         }
@@ -186,7 +260,12 @@ impl<'a> RemovalContext<'a> {
 fn check_other_chunkservers_connected(context: &RemovalContext, _: &MasterReport) -> CheckResult {
     let is_other = |n: &&NodeView| n.name != context.node.name;
     let count = context.report.with_role(NodeRole::Chunkserver).filter(is_other).count();
-    let disconnected: Vec<&str> = context.report.disconnected_chunkservers().filter(is_other).map(|n| n.name.as_str()).collect();
+    let disconnected: Vec<&str> = context
+        .report
+        .disconnected_chunkservers()
+        .filter(is_other)
+        .map(|n| n.name.as_str())
+        .collect();
     let ok_message = format!("all {count} others connected");
     CheckResult::fail_if_any(
         "not connected",
@@ -199,29 +278,42 @@ fn check_other_chunkservers_connected(context: &RemovalContext, _: &MasterReport
 
 /// Checks that no other chunkserver is in maintenance mode.
 ///
-/// Such a chunkserver receives no copies from marked disks, even while it is connected (mfsmaster/matocsserv.c,
-/// `matocsserv_get_server_groups`). While it is disconnected, no copies are made anywhere.
-fn check_others_not_in_maintenance(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
-    CheckResult::check_none_in_maintenance(context.report, context.other_chunkservers(master_report))
+/// Such a chunkserver receives no copies from marked disks, even while it is connected
+/// (mfsmaster/matocsserv.c, `matocsserv_get_server_groups`). While it is disconnected, no copies
+/// are made anywhere.
+fn check_others_not_in_maintenance(
+    context: &RemovalContext,
+    master_report: &MasterReport,
+) -> CheckResult {
+    CheckResult::check_none_in_maintenance(
+        context.report,
+        context.other_chunkservers(master_report),
+    )
 }
 
-/// Checks that the master has finished counting, and that no chunk is missing, endangered or below its goal.
+/// Checks that the master has finished counting, and that no chunk is missing, endangered or below
+/// its goal.
 fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterReport) -> CheckResult {
     let all = &master_report.chunks.all;
     let settled = master_report.chunks.progress.is_settled();
-    let measured = format!("missing {}, endangered {}, under goal {}", all.missing, all.endangered, all.undergoal);
+    let measured = format!(
+        "missing {}, endangered {}, under goal {}",
+        all.missing, all.endangered, all.undergoal
+    );
     let measured = if settled { measured } else { format!("{measured}, still counting") };
     let passed = settled && all.below_goal() == 0;
     CheckResult::new(passed, measured, "0, 0, 0", incomplete_chunks_fix(&master_report.chunks))
 }
 
-/// Checks that every directory in the node's mfshdd.cfg is in the inventory. Setting the removal marks rewrites the whole file, so an
-/// unlisted directory and its chunks would disappear at once.
+/// Checks that every directory in the node's mfshdd.cfg is in the inventory. Setting the removal
+/// marks rewrites the whole file, so an unlisted directory and its chunks would disappear at once.
 fn check_disks_in_inventory(context: &RemovalContext) -> CheckResult {
     let node = context.node;
     let facts = step::facts_of(context.state, &context.node.name);
     let used = facts.into_iter().flat_map(configured_disk_paths);
-    let unknown: Vec<&str> = used.filter(|path| !node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path))).collect();
+    let unknown: Vec<&str> = used
+        .filter(|path| !node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path)))
+        .collect();
     let fix = format!("get the latest inventory, or add them to the disks of {}", node.name);
     CheckResult::fail_if_any(
         "not in the inventory",
@@ -232,34 +324,59 @@ fn check_disks_in_inventory(context: &RemovalContext) -> CheckResult {
     )
 }
 
-/// Checks that enough other chunkservers accept chunks for the highest goal, for erasure coding and for strict storage classes.
+/// Checks that enough other chunkservers accept chunks for the highest goal, for erasure coding and
+/// for strict storage classes.
 ///
-/// With fewer servers than parts, mfsmaster turns erasure-coded chunks into full copies again, which may fill all disks
-/// (mfsmaster/chunks.c, `chunk_check_forcekeep_condidiotns_for_ec`), and parts on a single marked disk would stay there. So would the
-/// copies of a strict class, which are made nowhere else; new files of that class could not even be written (`chunk_creation_servers`).
-fn check_enough_chunkservers(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+/// With fewer servers than parts, mfsmaster turns erasure-coded chunks into full copies again,
+/// which may fill all disks (mfsmaster/chunks.c, `chunk_check_forcekeep_condidiotns_for_ec`), and
+/// parts on a single marked disk would stay there. So would the copies of a strict class, which are
+/// made nowhere else; new files of that class could not even be written (`chunk_creation_servers`).
+fn check_enough_chunkservers(
+    context: &RemovalContext,
+    master_report: &MasterReport,
+) -> CheckResult {
     let goal = master_report.chunks.highest_goal().max(1);
     let parts = master_report.chunks.max_erasure_parts;
     let (needed, reason, alternative) = match parts > goal {
-        true => (parts, "the parts of erasure-coded chunks", "give these files a class without erasure coding"),
+        true => (
+            parts,
+            "the parts of erasure-coded chunks",
+            "give these files a class without erasure coding",
+        ),
         false => (goal, "the highest goal in use", "lower the goal"),
     };
     let others = context.other_chunkservers(master_report).filter(|s| s.accepts_copies()).count();
-    let losses: Vec<CopyLoss> =
-        context.copy_losses(master_report).into_iter().filter(|loss| context.disk.is_none() && loss.reduces_copy_count()).collect();
+    let losses: Vec<CopyLoss> = context
+        .copy_losses(master_report)
+        .into_iter()
+        .filter(|loss| context.disk.is_none() && loss.reduces_copy_count())
+        .collect();
     if others >= needed && !losses.is_empty() {
-        return CheckResult { fix: copy_loss::remedy_for_losses(&losses).to_owned(), ..classes::check_no_copy_loss(&losses) };
+        return CheckResult {
+            fix: copy_loss::remedy_for_losses(&losses).to_owned(),
+            ..classes::check_no_copy_loss(&losses)
+        };
     }
     let fix = format!(
-        "add a chunkserver first, or {alternative} (`mfsctl goal set`); to move data between the disks of one server use `mark: '<'`"
+        "add a chunkserver first, or {alternative} (`mfsctl goal set`); to move data between the \
+         disks of one server use `mark: '<'`"
     );
-    CheckResult::new(others >= needed, format!("{others} others accept chunks"), format!("{needed}, {reason}"), fix)
+    CheckResult::new(
+        others >= needed,
+        format!("{others} others accept chunks"),
+        format!("{needed}, {reason}"),
+        fix,
+    )
 }
 
-/// Checks that no copies would end up on chunkservers without the labels of their class. The operator may accept this, because the number
-/// of copies stays the same.
+/// Checks that no copies would end up on chunkservers without the labels of their class. The
+/// operator may accept this, because the number of copies stays the same.
 fn check_labels_remain(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
-    let losses: Vec<CopyLoss> = context.copy_losses(master_report).into_iter().filter(|loss| !loss.reduces_copy_count()).collect();
+    let losses: Vec<CopyLoss> = context
+        .copy_losses(master_report)
+        .into_iter()
+        .filter(|loss| !loss.reduces_copy_count())
+        .collect();
     classes::check_no_copy_loss(&losses)
 }
 
@@ -267,10 +384,20 @@ fn check_labels_remain(context: &RemovalContext, master_report: &MasterReport) -
 fn check_space_elsewhere(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
     let Some(need) = context.space_needed(master_report) else {
         let name = &context.node.name;
-        let fix = format!("start it: `mfsctl start {name}`; if a dead disk prevents that: `mfsctl doctor --fix`");
-        return CheckResult::unknown(&format!("what is on the disks of {name}"), "an answer from its chunkserver", fix);
+        let fix = format!(
+            "start it: `mfsctl start {name}`; if a dead disk prevents that: `mfsctl doctor --fix`"
+        );
+        return CheckResult::unknown(
+            &format!("what is on the disks of {name}"),
+            "an answer from its chunkserver",
+            fix,
+        );
     };
-    let free: u64 = context.other_chunkservers(master_report).filter(|s| s.accepts_copies()).map(|s| s.total.saturating_sub(s.used)).sum();
+    let free: u64 = context
+        .other_chunkservers(master_report)
+        .filter(|s| s.accepts_copies())
+        .map(|s| s.total.saturating_sub(s.used))
+        .sum();
     // A tenth stays free, because chunks differ in size and copies must be on different servers.
     let usable = free / 10 * 9;
     CheckResult::new(
@@ -283,14 +410,23 @@ fn check_space_elsewhere(context: &RemovalContext, master_report: &MasterReport)
 
 /// Checks that the chunkserver keeps at least one data directory that is not being removed.
 fn check_another_disk_remains(context: &RemovalContext) -> CheckResult {
-    let departure = step::facts_of(context.state, &context.node.name).map(departure::recorded_departures).unwrap_or_default();
+    let departure = step::facts_of(context.state, &context.node.name)
+        .map(departure::recorded_departures)
+        .unwrap_or_default();
     let stays = |path: &str| Some(path) != context.disk && departure.stage(Some(path)).is_none();
-    let others: Vec<&str> = context.node.disks.iter().map(|d| d.path.as_str()).filter(|p| stays(p)).collect();
+    let others: Vec<&str> =
+        context.node.disks.iter().map(|d| d.path.as_str()).filter(|p| stays(p)).collect();
     let fix = format!("to remove the whole chunkserver: mfsctl node remove {}", context.node.name);
-    CheckResult::new(!others.is_empty(), join_or_none(&others), "another data directory that stays", fix)
+    CheckResult::new(
+        !others.is_empty(),
+        join_or_none(&others),
+        "another data directory that stays",
+        fix,
+    )
 }
 
-/// Checks that at least [`MIN_WITNESSES`] witnesses remain, not counting nodes that are being removed.
+/// Checks that at least [`MIN_WITNESSES`] witnesses remain, not counting nodes that are being
+/// removed.
 fn check_enough_witnesses_remain(context: &RemovalContext) -> CheckResult {
     let stays = context.cluster.ha.witnesses.iter().filter(|name| **name != context.node.name);
     let count = stays.filter(|name| !context.is_also_removed(name)).count();
@@ -298,16 +434,20 @@ fn check_enough_witnesses_remain(context: &RemovalContext) -> CheckResult {
         count >= MIN_WITNESSES,
         format!("{count} witnesses remain"),
         format!("{MIN_WITNESSES} or more, so that one may be offline"),
-        "first add another node to ha.witnesses and run `mfsctl provision`; or --accept witnesses: automatic failover is then less safe",
+        "first add another node to ha.witnesses and run `mfsctl provision`; or --accept witnesses: \
+         automatic failover is then less safe",
     )
 }
 
 /// Checks that another metalogger is running and is not being removed.
 fn check_another_metalogger_runs(context: &RemovalContext, _: &MasterReport) -> CheckResult {
-    let others =
-        context.report.with_role(NodeRole::Metalogger).filter(|n| n.name != context.node.name && !context.is_also_removed(&n.name));
+    let others = context
+        .report
+        .with_role(NodeRole::Metalogger)
+        .filter(|n| n.name != context.node.name && !context.is_also_removed(&n.name));
     let count = others.filter(|n| n.metalogger_running == Some(true)).count();
-    let fix = "start another metalogger first; or --accept metaloggers-left: then there is no second copy of the metadata";
+    let fix = "start another metalogger first; or --accept metaloggers-left: then there is no \
+               second copy of the metadata";
     CheckResult::new(count >= 1, format!("{count} others run"), "1 or more", fix)
 }
 
@@ -315,7 +455,9 @@ fn check_another_metalogger_runs(context: &RemovalContext, _: &MasterReport) -> 
 mod tests {
     //! Tests the preflight checks and the drain progress of removing a node or a disk.
 
-    use moosefs::protocol::{ChunkPlacement, ChunkserverDisk, DiskRemovalState, LabelMode, MaintenanceMode};
+    use moosefs::protocol::{
+        ChunkPlacement, ChunkserverDisk, DiskRemovalState, LabelMode, MaintenanceMode,
+    };
 
     use super::*;
     use crate::health::testing;
@@ -343,18 +485,35 @@ mod tests {
         }
 
         fn add_second_disk(&mut self) {
-            let second = ChunkDisk { path: "/mnt/mfs2".into(), limit: None, mark: None, device: None, lvm: None, fs: "xfs".into() };
+            let second = ChunkDisk {
+                path: "/mnt/mfs2".into(),
+                limit: None,
+                mark: None,
+                device: None,
+                lvm: None,
+                fs: "xfs".into(),
+            };
             self.world.node_mut("node3").disks.push(second);
         }
 
         fn context<'a>(&'a self, node: &str, disk: Option<&'a str>) -> RemovalContext<'a> {
             let node = self.world.cluster.node(node).unwrap();
-            RemovalContext { cluster: &self.world.cluster, report: &self.report, state: &self.world.state, node, disk }
+            RemovalContext {
+                cluster: &self.world.cluster,
+                report: &self.report,
+                state: &self.world.state,
+                node,
+                disk,
+            }
         }
 
         /// Returns the names of the checks that fail for the removal of this node or disk.
         fn failed_checks(&self, node: &str, disk: Option<&str>) -> Vec<&'static str> {
-            run_removal_checks(&self.context(node, disk)).into_iter().filter(|a| !a.passed).map(|a| a.name.as_str()).collect()
+            run_removal_checks(&self.context(node, disk))
+                .into_iter()
+                .filter(|a| !a.passed)
+                .map(|a| a.name.as_str())
+                .collect()
         }
     }
 
@@ -373,7 +532,9 @@ mod tests {
         fixture.world.cluster.ha.witnesses.push("node6".to_owned());
         fixture.world.node_mut("node7").roles.insert(NodeRole::Metalogger);
         fixture.report.node_mut("node1").metalogger_running = Some(false);
-        let failed = |fixture: &RemovalFixture| (fixture.failed_checks("node3", None), fixture.failed_checks("node7", None));
+        let failed = |fixture: &RemovalFixture| {
+            (fixture.failed_checks("node3", None), fixture.failed_checks("node7", None))
+        };
         assert_eq!(failed(&fixture), (vec![], vec![]));
         for node in ["node2", "node6"] {
             fixture.world.set_file(node, LEAVING_FILE, "leaving node\n", 0o644);
@@ -384,7 +545,10 @@ mod tests {
     #[test]
     fn directory_missing_from_inventory_blocks_removal() {
         let mut fixture = RemovalFixture::without_witnesses();
-        for (lines, failed) in [("# /mnt/mfs9\n/mnt/mfs1/ -5GiB\n", vec![]), ("*/mnt/mfs1\n\n/mnt/mfs2\n", vec!["disks-listed"])] {
+        for (lines, failed) in [
+            ("# /mnt/mfs9\n/mnt/mfs1/ -5GiB\n", vec![]),
+            ("*/mnt/mfs1\n\n/mnt/mfs2\n", vec!["disks-listed"]),
+        ] {
             fixture.world.set_file("node3", HDD_CFG, lines, 0o640);
             assert_eq!(fixture.failed_checks("node3", None), failed);
         }
@@ -396,10 +560,18 @@ mod tests {
     fn removal_checks_chunkservers_chunks_goals_and_space() {
         let mut fixture = RemovalFixture::without_witnesses();
         fixture.report.master_report_mut().chunks.table[3][3] = 1;
-        assert_eq!(fixture.failed_checks("node3", None), ["enough-chunkservers"], "two stay, one chunk wants three");
+        assert_eq!(
+            fixture.failed_checks("node3", None),
+            ["enough-chunkservers"],
+            "two stay, one chunk wants three"
+        );
         fixture.report.master_report_mut().chunks.table[3][3] = 0;
         fixture.report.master_report_mut().chunks.max_erasure_parts = 5;
-        assert_eq!(fixture.failed_checks("node3", None), ["enough-chunkservers"], "two stay, and the parts of a chunk need five");
+        assert_eq!(
+            fixture.failed_checks("node3", None),
+            ["enough-chunkservers"],
+            "two stay, and the parts of a chunk need five"
+        );
         fixture.report.master_report_mut().chunks.max_erasure_parts = 0;
         fixture.report.master_report_mut().chunks.all.undergoal = 1;
         assert_eq!(fixture.failed_checks("node3", None), ["chunks-whole"]);
@@ -414,7 +586,10 @@ mod tests {
         let away = &mut fixture.report.master_report_mut().chunkservers[1];
         away.connected = false;
         away.used = 0;
-        assert_eq!(fixture.failed_checks("node3", None), ["chunkservers-connected", "enough-chunkservers", "space-elsewhere"]);
+        assert_eq!(
+            fixture.failed_checks("node3", None),
+            ["chunkservers-connected", "enough-chunkservers", "space-elsewhere"]
+        );
     }
 
     /// Two removals at the same time would fill all disks.
@@ -437,13 +612,18 @@ mod tests {
         server.removal_used = 600_000_000;
         server.removal_chunks = 9;
         for (marked_for_removal, failed) in [(true, vec![]), (false, vec!["space-elsewhere"])] {
-            let disk = ChunkserverDisk { marked_for_removal, used: 600_000_000, ..testing::healthy_disk("/mnt/mfs1/") };
+            let disk = ChunkserverDisk {
+                marked_for_removal,
+                used: 600_000_000,
+                ..testing::healthy_disk("/mnt/mfs1/")
+            };
             fixture.report.node_mut("node3").disks = Some(vec![disk]);
             assert_eq!(fixture.failed_checks("node3", Some("/mnt/mfs1")), failed);
         }
     }
 
-    /// Chunks that were already copied use space on the other chunkservers and are still on the marked disks.
+    /// Chunks that were already copied use space on the other chunkservers and are still on the
+    /// marked disks.
     #[test]
     fn resumed_removal_needs_space_only_for_remaining_chunks() {
         let mut fixture = RemovalFixture::without_witnesses();
@@ -478,12 +658,21 @@ mod tests {
         let mut fixture = RemovalFixture::without_witnesses();
         let master_report = fixture.report.master_report_mut();
         master_report.chunkservers[0].labels = "AS".to_owned();
-        master_report.optional_stats.classes.as_mut().unwrap()[0].keep_on = ChunkPlacement::parse("A,S").unwrap();
+        master_report.optional_stats.classes.as_mut().unwrap()[0].keep_on =
+            ChunkPlacement::parse("A,S").unwrap();
         assert_eq!(fixture.failed_checks("node3", None), ["storage-classes"]);
-        assert!(ACCEPTABLE_CHECKS.contains(&CheckName::StorageClasses) && !ACCEPTABLE_CHECKS.contains(&CheckName::EnoughChunkservers));
+        assert!(
+            ACCEPTABLE_CHECKS.contains(&CheckName::StorageClasses)
+                && !ACCEPTABLE_CHECKS.contains(&CheckName::EnoughChunkservers)
+        );
         assert!(fixture.failed_checks("node4", None).is_empty());
-        fixture.report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes = [LabelMode::Strict; 4];
-        assert_eq!(fixture.failed_checks("node3", None), ["enough-chunkservers"], "its copies would stay there for ever");
+        fixture.report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes =
+            [LabelMode::Strict; 4];
+        assert_eq!(
+            fixture.failed_checks("node3", None),
+            ["enough-chunkservers"],
+            "its copies would stay there for ever"
+        );
         fixture.report.master_report_mut().chunkservers[0].connected = false;
         assert!(fixture.failed_checks("node3", None).is_empty(), "it is gone already");
     }
@@ -492,8 +681,14 @@ mod tests {
     fn silent_master_fails_each_dependent_check_by_name() {
         let mut fixture = RemovalFixture::without_witnesses();
         fixture.report.master = crate::health::MasterQueryResult::silent("refused");
-        let failed =
-            ["chunkservers-connected", "chunks-whole", "no-maintenance", "enough-chunkservers", "storage-classes", "space-elsewhere"];
+        let failed = [
+            "chunkservers-connected",
+            "chunks-whole",
+            "no-maintenance",
+            "enough-chunkservers",
+            "storage-classes",
+            "space-elsewhere",
+        ];
         assert_eq!(fixture.failed_checks("node3", None), failed);
     }
 
@@ -510,7 +705,8 @@ mod tests {
     fn removed_node_or_disk_may_still_serve_chunks() {
         let mut fixture = RemovalFixture::new();
         let served = |fixture: &RemovalFixture| {
-            [None, Some("/mnt/mfs1"), Some("/mnt/mfs2")].map(|disk| fixture.context("node3", disk).may_serve_chunks())
+            [None, Some("/mnt/mfs1"), Some("/mnt/mfs2")]
+                .map(|disk| fixture.context("node3", disk).may_serve_chunks())
         };
         assert_eq!(served(&fixture), [false, true, false], "it is being stopped");
         fixture.world.set_unit("node3", CHUNKSERVER_UNIT, "active", "");
@@ -520,7 +716,8 @@ mod tests {
         assert_eq!(served(&fixture), [false; 3]);
     }
 
-    /// A removal that was interrupted skips its preflight checks only for what is known to be out of use.
+    /// A removal that was interrupted skips its preflight checks only for what is known to be out
+    /// of use.
     #[test]
     fn running_chunkserver_counts_as_serving_while_state_is_unknown() {
         let mut fixture = RemovalFixture::new();
@@ -547,7 +744,11 @@ mod tests {
         let drain = |fixture: &RemovalFixture| fixture.context("node3", None).drain_progress();
         assert_eq!(drain(&fixture), DrainProgress::Unmarked);
         fixture.report.node_mut("node3").disks.as_mut().unwrap()[0].marked_for_removal = true;
-        assert_eq!(drain(&fixture), DrainProgress::Counting, "five chunks are there, and the master was not told of the mark");
+        assert_eq!(
+            drain(&fixture),
+            DrainProgress::Counting,
+            "five chunks are there, and the master was not told of the mark"
+        );
         fixture.report.master_report_mut().chunkservers[0].removal_chunks = 5;
         fixture.report.master_report_mut().chunks.regular.undergoal = 4;
         fixture.report.master_report_mut().chunks.regular.endangered = 1;
@@ -566,17 +767,26 @@ mod tests {
     fn a_dead_disk_is_not_waited_for() {
         let mut fixture = RemovalFixture::new();
         fixture.add_second_disk();
-        let drain = |fixture: &RemovalFixture| fixture.context("node3", Some("/mnt/mfs2")).drain_progress();
-        let damaged = ChunkserverDisk { damaged: true, chunks: 0, ..testing::healthy_disk("/mnt/mfs2/") };
+        let drain =
+            |fixture: &RemovalFixture| fixture.context("node3", Some("/mnt/mfs2")).drain_progress();
+        let damaged =
+            ChunkserverDisk { damaged: true, chunks: 0, ..testing::healthy_disk("/mnt/mfs2/") };
         fixture.report.node_mut("node3").disks.as_mut().unwrap().push(damaged);
         assert_eq!(fixture.context("node3", Some("/mnt/mfs2")).bytes_to_move(), Some(0));
-        assert_eq!(drain(&fixture), DrainProgress::Unmarked, "the chunkserver has not read the mark");
+        assert_eq!(
+            drain(&fixture),
+            DrainProgress::Unmarked,
+            "the chunkserver has not read the mark"
+        );
         fixture.report.node_mut("node3").disks.as_mut().unwrap()[1].invalid = true;
         assert_eq!(drain(&fixture), DrainProgress::Done);
         fixture.report.node_mut("node3").disks.as_mut().unwrap().pop();
         assert_eq!(drain(&fixture), DrainProgress::Done, "3.0.97 does not list it");
         fixture.report.master_report_mut().chunks.table[3][3] = 1;
-        assert!(fixture.failed_checks("node3", Some("/mnt/mfs2")).is_empty(), "nothing moves, however few others there are");
+        assert!(
+            fixture.failed_checks("node3", Some("/mnt/mfs2")).is_empty(),
+            "nothing moves, however few others there are"
+        );
         assert_eq!(fixture.failed_checks("node3", Some("/mnt/mfs1")), ["enough-chunkservers"]);
         fixture.report.master_report_mut().chunks.table[3][3] = 0;
         fixture.report.master_report_mut().chunks.regular.missing = 1;
@@ -591,11 +801,15 @@ mod tests {
         let mut fixture = RemovalFixture::without_witnesses();
         assert!(!fixture.context("node3", None).is_disconnected());
         fixture.report.master_report_mut().chunkservers[0].connected = false;
-        assert!(fixture.context("node3", None).is_disconnected() && !fixture.context("node3", Some("/mnt/mfs1")).is_disconnected());
+        assert!(
+            fixture.context("node3", None).is_disconnected()
+                && !fixture.context("node3", Some("/mnt/mfs1")).is_disconnected()
+        );
         assert!(fixture.failed_checks("node3", None).is_empty());
         fixture.report.master_report_mut().chunkservers.remove(0);
         assert!(
-            fixture.context("node3", None).is_disconnected() && fixture.failed_checks("node3", None).is_empty(),
+            fixture.context("node3", None).is_disconnected()
+                && fixture.failed_checks("node3", None).is_empty(),
             "the master does not know it"
         );
     }

@@ -1,5 +1,5 @@
-//! The preflight and post-change checks of a metadata restore. They are called through [`super::run_preflight_checks`] and
-//! [`super::run_post_change_checks`].
+//! The preflight and post-change checks of a metadata restore. They are called through
+//! [`super::run_preflight_checks`] and [`super::run_post_change_checks`].
 
 use super::{CheckContext, CheckResult};
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
@@ -7,33 +7,48 @@ use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
 use crate::step::rollback;
 
-/// Checks that the restore target's DRBD disk is UpToDate and was not rolled back, and that its peer is not a Primary that mfsctl cannot
-/// reach.
+/// Checks that the restore target's DRBD disk is UpToDate and was not rolled back, and that its
+/// peer is not a Primary that mfsctl cannot reach.
 pub(super) fn check_restore_target_usable(context: &CheckContext) -> CheckResult {
     let expected = "its disk UpToDate; Primary, or able to get quorum";
-    if let Some(Err(refusal)) = context.facts(context.to).map(|facts| rollback::refuse_if_rolled_back(&context.to.name, facts)) {
+    if let Some(Err(refusal)) = context
+        .facts(context.to)
+        .map(|facts| rollback::refuse_if_rolled_back(&context.to.name, facts))
+    {
         return CheckResult::new(false, refusal.found, expected, refusal.fix);
     }
-    let Some(drbd) = context.facts(context.to).and_then(|f| f.drbd.resource(context.cluster)) else {
+    let Some(drbd) = context.facts(context.to).and_then(|f| f.drbd.resource(context.cluster))
+    else {
         let fix = format!("run `mfsctl provision --limit {} --only storage,drbd`", context.to.name);
         return CheckResult::unknown(&format!("the volume on {}", context.to.name), expected, fix);
     };
     let passed = drbd.disk == DrbdDataState::UpToDate
-        && (drbd.role == DrbdResourceRole::Primary || drbd.peer_role != DrbdResourceRole::Primary || context.facts(context.from).is_some());
-    let measured = format!("{} is {}, {}, {}", context.to.name, drbd.role, drbd.connection, drbd.disk);
-    let fix = "wait for the resync, or bring the other master back; if its disk is lost: `mfsctl docs lost disk`";
+        && (drbd.role == DrbdResourceRole::Primary
+            || drbd.peer_role != DrbdResourceRole::Primary
+            || context.facts(context.from).is_some());
+    let measured =
+        format!("{} is {}, {}, {}", context.to.name, drbd.role, drbd.connection, drbd.disk);
+    let fix = "wait for the resync, or bring the other master back; if its disk is lost: `mfsctl \
+               docs lost disk`";
     CheckResult::new(passed, measured, expected, fix)
 }
 
-/// Checks that neither master is StandAlone, which may indicate a split brain, and that neither is reconnecting after DRBD has found one.
-/// It passes if the other master is unreachable.
+/// Checks that neither master is StandAlone, which may indicate a split brain, and that neither is
+/// reconnecting after DRBD has found one. It passes if the other master is unreachable.
 pub(super) fn check_no_split_brain(context: &CheckContext) -> CheckResult {
     let expected = "connected, or the peer offline";
     let is_standalone = |node| {
-        context.facts(node).and_then(|f| f.drbd.resource(context.cluster)).is_some_and(|r| r.connection == DrbdConnectionState::StandAlone)
+        context
+            .facts(node)
+            .and_then(|f| f.drbd.resource(context.cluster))
+            .is_some_and(|r| r.connection == DrbdConnectionState::StandAlone)
     };
-    let masters = [context.to, context.from].map(|node| context.facts(node).map(|facts| &facts.drbd));
-    let is_connected = masters.iter().flatten().any(|drbd| drbd.resource(context.cluster).is_some_and(|r| r.connection.is_connected()));
+    let masters =
+        [context.to, context.from].map(|node| context.facts(node).map(|facts| &facts.drbd));
+    let is_connected = masters
+        .iter()
+        .flatten()
+        .any(|drbd| drbd.resource(context.cluster).is_some_and(|r| r.connection.is_connected()));
     // A logged refusal is obsolete once one of the volumes has been replaced.
     let has_diverged = !is_connected
         && masters.iter().flatten().any(|drbd| drbd.has_refused_diverged_peer())
@@ -53,11 +68,13 @@ pub(super) fn check_no_split_brain(context: &CheckContext) -> CheckResult {
     )
 }
 
-/// Checks that the restore target was not stopped on purpose and runs keepalived, the HA agent and its worker, which start the restored
-/// master.
+/// Checks that the restore target was not stopped on purpose and runs keepalived, the HA agent and
+/// its worker, which start the restored master.
 pub(super) fn check_target_ha_agent_running(context: &CheckContext) -> CheckResult {
     let expected = "running, so that the HA agent can start the restored master";
-    let Some(facts) = context.facts(context.to) else { return CheckResult::unreachable(&context.to.name, expected) };
+    let Some(facts) = context.facts(context.to) else {
+        return CheckResult::unreachable(&context.to.name, expected);
+    };
     if let Some((_, reason)) = &facts.ha_agent.planned_stop {
         let measured = format!("{} is stopped on purpose: {reason}", context.to.name);
         return CheckResult::new(
@@ -67,10 +84,11 @@ pub(super) fn check_target_ha_agent_running(context: &CheckContext) -> CheckResu
             "run `mfsctl start` first: otherwise no master would serve the restored metadata",
         );
     }
-    let stopped: Vec<&str> = [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT]
-        .into_iter()
-        .filter(|unit| !facts.units.get(unit).is_active())
-        .collect();
+    let stopped: Vec<&str> =
+        [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT]
+            .into_iter()
+            .filter(|unit| !facts.units.get(unit).is_active())
+            .collect();
     let label = format!("not running on {}", context.to.name);
     CheckResult::fail_if_any(
         &label,
@@ -82,11 +100,19 @@ pub(super) fn check_target_ha_agent_running(context: &CheckContext) -> CheckResu
 }
 
 /// Checks that every reachable chunkserver is connected to the restored master.
-pub(super) fn check_reachable_chunkservers_connected(_: &CheckContext, now: &CheckContext) -> CheckResult {
+pub(super) fn check_reachable_chunkservers_connected(
+    _: &CheckContext,
+    now: &CheckContext,
+) -> CheckResult {
     let count = now.report.with_role(NodeRole::Chunkserver).filter(|n| n.reachable).count();
-    let disconnected: Vec<&str> = now.report.disconnected_chunkservers().filter(|n| n.reachable).map(|n| n.name.as_str()).collect();
-    let fix = "a chunkserver stops when it connects to another file system: run `systemctl start moosefs-chunkserver` on that node, and see its \
-         journal";
+    let disconnected: Vec<&str> = now
+        .report
+        .disconnected_chunkservers()
+        .filter(|n| n.reachable)
+        .map(|n| n.name.as_str())
+        .collect();
+    let fix = "a chunkserver stops when it connects to another file system: run `systemctl start \
+               moosefs-chunkserver` on that node, and see its journal";
     CheckResult::fail_if_any(
         "not connected",
         &disconnected,
@@ -102,14 +128,26 @@ pub(super) fn check_no_chunk_missing(_: &CheckContext, now: &CheckContext) -> Ch
     let Some(master_report) = now.master_report() else {
         return CheckResult::unknown("the chunks' state", expected, "see `mfsctl status`");
     };
-    let disconnected: Vec<&str> = now.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
+    let disconnected: Vec<&str> =
+        now.report.disconnected_chunkservers().map(|n| n.name.as_str()).collect();
     let fix = match disconnected.as_slice() {
         [] => {
-            "`mfsctl file check` lists the files; an older copy of the metadata may still fit the chunks (`mfsctl docs backup`)".to_owned()
+            "`mfsctl file check` lists the files; an older copy of the metadata may still fit the \
+             chunks (`mfsctl docs backup`)"
+                .to_owned()
         }
         disconnected => {
-            format!("bring {} back: until then, do not repair or delete files, or restore other metadata", disconnected.join(", "))
+            format!(
+                "bring {} back: until then, do not repair or delete files, or restore other \
+                 metadata",
+                disconnected.join(", ")
+            )
         }
     };
-    CheckResult::new(master_report.chunks.all.missing == 0, format!("{} missing", master_report.chunks.all.missing), expected, fix)
+    CheckResult::new(
+        master_report.chunks.all.missing == 0,
+        format!("{} missing", master_report.chunks.all.missing),
+        expected,
+        fix,
+    )
 }

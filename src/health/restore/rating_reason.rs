@@ -1,11 +1,16 @@
-//! Explains why a restore source is used, could be used or is unusable. The entry point is [`explain_source_rating`].
+//! Explains why a restore source is used, could be used or is unusable. The entry point is
+//! [`explain_source_rating`].
 
-use moosefs::metadata::{FileSummary, MetadataDirectory, MetadataFileKind, MetadataHeader, MetadataSummary, RestoreCandidate};
+use moosefs::metadata::{
+    FileSummary, MetadataDirectory, MetadataFileKind, MetadataHeader, MetadataSummary,
+    RestoreCandidate,
+};
 
 use super::{NewestKnownChange, RestoreSource};
 
-/// Explains why a source is used, could be used or is unusable. `is_extension` is `None` if the restore does not use the source, and
-/// otherwise tells whether it only adds changelogs to the chosen one.
+/// Explains why a source is used, could be used or is unusable. `is_extension` is `None` if the
+/// restore does not use the source, and otherwise tells whether it only adds changelogs to the
+/// chosen one.
 pub(super) fn explain_source_rating(
     source: &RestoreSource,
     reach: Option<&RestoreCandidate>,
@@ -20,7 +25,11 @@ pub(super) fn explain_source_rating(
     let extension_remark = "its changelogs add changes that the best copy lacks";
     let Some(reach) = reach else {
         let reason = explain_missing_metadata(directory, id);
-        return if is_extension == Some(true) { format!("{reason}; {extension_remark}") } else { reason };
+        return if is_extension == Some(true) {
+            format!("{reason}; {extension_remark}")
+        } else {
+            reason
+        };
     };
     let mut remarks = Vec::new();
     match is_extension {
@@ -29,22 +38,38 @@ pub(super) fn explain_source_rating(
         None => {}
     }
     if reach.next_version > newest.next {
-        remarks
-            .push("it has later changes than the current copies: they were discarded earlier, or older metadata was restored".to_owned());
+        remarks.push(
+            "it has later changes than the current copies: they were discarded earlier, or older \
+             metadata was restored"
+                .to_owned(),
+        );
     } else if !source.current && is_extension.is_none() {
-        remarks.push(if reach.next_version == newest.next { "it has the same version as the newest copy" } else { "older" }.to_owned());
+        remarks.push(
+            if reach.next_version == newest.next {
+                "it has the same version as the newest copy"
+            } else {
+                "older"
+            }
+            .to_owned(),
+        );
     }
     if !reach.torn.is_empty() {
-        remarks.push(format!("{} ends with an incomplete line, which is removed from a working copy", reach.torn.join(", ")));
+        remarks.push(format!(
+            "{} ends with an incomplete line, which is removed from a working copy",
+            reach.torn.join(", ")
+        ));
     }
     if let Some(gap) = reach.missing {
         remarks.push(format!("it lacks changes {gap}, so later changes cannot be used"));
     }
-    let mixed_history =
-        |name: &&String| matches!(directory.file(name).map(|f| &f.content), Some(FileSummary::Changelog(log)) if log.disordered > 0);
-    let (mixed_history, damaged): (Vec<&String>, Vec<&String>) = reach.doubtful.iter().partition(mixed_history);
+    let mixed_history = |name: &&String| matches!(directory.file(name).map(|f| &f.content), Some(FileSummary::Changelog(log)) if log.disordered > 0);
+    let (mixed_history, damaged): (Vec<&String>, Vec<&String>) =
+        reach.doubtful.iter().partition(mixed_history);
     for name in mixed_history {
-        remarks.push(format!("the change numbers in {name} go backwards: it mixes two histories and cannot be used from there on"));
+        remarks.push(format!(
+            "the change numbers in {name} go backwards: it mixes two histories and cannot be used \
+             from there on"
+        ));
     }
     for name in damaged {
         remarks.push(format!("{name} is damaged inside or could not be read"));
@@ -63,11 +88,19 @@ fn explain_missing_metadata(directory: &MetadataDirectory, id: Option<u64>) -> S
     if let Some(foreign) = describe_foreign_metadata(directory, id) {
         return foreign;
     }
-    let mut broken = directory.files.iter().filter(|f| f.kind.is_restore_base()).map(|f| match &f.content {
+    let mut broken = directory.files.iter().filter(|f| f.kind.is_restore_base()).map(|f| match &f
+        .content
+    {
         FileSummary::Unread(reason) => format!("{}: {reason}", f.name),
-        FileSummary::Metadata(m) if m.header == MetadataHeader::Fresh => format!("{} is an EMPTY file system", f.name),
-        FileSummary::Metadata(m) if !m.has_end_marker => format!("{} is truncated, or is not metadata", f.name),
-        FileSummary::Metadata(MetadataSummary { header: MetadataHeader::Foreign(begin), .. }) => {
+        FileSummary::Metadata(m) if m.header == MetadataHeader::Fresh => {
+            format!("{} is an EMPTY file system", f.name)
+        }
+        FileSummary::Metadata(m) if !m.has_end_marker => {
+            format!("{} is truncated, or is not metadata", f.name)
+        }
+        FileSummary::Metadata(MetadataSummary {
+            header: MetadataHeader::Foreign(begin), ..
+        }) => {
             format!("the header of {} is damaged: it begins with {begin:?}", f.name)
         }
         _ => format!("{} cannot be used", f.name),
@@ -84,9 +117,13 @@ fn explain_missing_metadata(directory: &MetadataDirectory, id: Option<u64>) -> S
     "it has no metadata".to_owned()
 }
 
-/// Describes a metadata file in `directory` that belongs to another file system than `id`, if there is one.
+/// Describes a metadata file in `directory` that belongs to another file system than `id`, if there
+/// is one.
 fn describe_foreign_metadata(directory: &MetadataDirectory, id: Option<u64>) -> Option<String> {
     let id = id?;
-    let other = directory.restore_candidates().into_iter().find_map(|c| Some((c.base, c.id.filter(|other| *other != id)?)));
+    let other = directory
+        .restore_candidates()
+        .into_iter()
+        .find_map(|c| Some((c.base, c.id.filter(|other| *other != id)?)));
     other.map(|(base, other)| format!("{base} belongs to another file system ({other:016x})"))
 }

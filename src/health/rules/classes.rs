@@ -6,25 +6,35 @@ use super::super::catalogue::moosefs;
 use super::super::{CLUSTER, ClusterReport, Findings, Severity, copy_loss};
 use crate::inventory::daemon;
 
-/// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only reports the labels of connected ones.
+/// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only
+/// reports the labels of connected ones.
 const ALL_LABELS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-/// Reports storage classes in use for which chunkservers with the required labels are missing. It is only a notice if such chunkservers
-/// exist but cannot take copies at the moment.
+/// Reports storage classes in use for which chunkservers with the required labels are missing. It
+/// is only a notice if such chunkservers exist but cannot take copies at the moment.
 pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
     let Some(master_report) = report.master_report() else { return };
     let expected = "chunkservers with the labels of each storage class";
     let current = &master_report.chunkservers;
     let all_available = chunkservers_at_best(report, false);
     let with_inventory_labels = chunkservers_at_best(report, true);
-    let used = || master_report.optional_stats.classes.iter().flatten().filter(|class| class.is_used());
+    let used =
+        || master_report.optional_stats.classes.iter().flatten().filter(|class| class.is_used());
     for class in used() {
         if let Some(loss) = copy_loss::loss_from_class_labels(class, &all_available) {
             let fix = match copy_loss::loss_from_class_labels(class, &with_inventory_labels) {
-                None => "`mfsctl provision --only chunkservers` gives the chunkservers the labels of the inventory".to_owned(),
+                None => "`mfsctl provision --only chunkservers` gives the chunkservers the labels \
+                         of the inventory"
+                    .to_owned(),
                 Some(_) => moosefs::CLASS_UNFULFILLED.fix_for_node(CLUSTER),
             };
-            findings.add_with_fix(&moosefs::CLASS_UNFULFILLED, CLUSTER, format!("storage class {loss}"), expected, fix);
+            findings.add_with_fix(
+                &moosefs::CLASS_UNFULFILLED,
+                CLUSTER,
+                format!("storage class {loss}"),
+                expected,
+                fix,
+            );
         } else if let Some(loss) = copy_loss::loss_from_class_labels(class, current) {
             let names = name_needed_chunkservers(report, class, current, &all_available);
             let message = format!("storage class {loss}, until {names} can accept replicas again");
@@ -38,19 +48,29 @@ pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
             findings.cap_last_severity(Severity::Notice);
         }
     }
-    findings.add_ok_if_none(CLUSTER, format!("{} storage classes in use have their chunkservers", used().count()), expected);
+    findings.add_ok_if_none(
+        CLUSTER,
+        format!("{} storage classes in use have their chunkservers", used().count()),
+        expected,
+    );
 }
 
-/// Returns all chunkservers as if each were connected and had free space. Disconnected ones get their labels from the inventory, and so do
-/// all others if `use_inventory_labels` is set.
-fn chunkservers_at_best(report: &ClusterReport, use_inventory_labels: bool) -> Vec<ChunkserverInfo> {
-    let servers = report.master_report().map(|servers| servers.chunkservers.as_slice()).unwrap_or_default();
+/// Returns all chunkservers as if each were connected and had free space. Disconnected ones get
+/// their labels from the inventory, and so do all others if `use_inventory_labels` is set.
+fn chunkservers_at_best(
+    report: &ClusterReport,
+    use_inventory_labels: bool,
+) -> Vec<ChunkserverInfo> {
+    let servers =
+        report.master_report().map(|servers| servers.chunkservers.as_slice()).unwrap_or_default();
     let ready = |server: &ChunkserverInfo| {
         let node = report.inventory.node(&report.name_of(server.address));
         let labels = match node {
-            Some(node) if use_inventory_labels || !server.connected => {
-                node.chunkserver.get("LABELS").map(|value| daemon::normalize_labels(value)).unwrap_or_default()
-            }
+            Some(node) if use_inventory_labels || !server.connected => node
+                .chunkserver
+                .get("LABELS")
+                .map(|value| daemon::normalize_labels(value))
+                .unwrap_or_default(),
             None if !server.connected => ALL_LABELS.to_owned(),
             _ => server.labels.clone(),
         };
@@ -59,18 +79,24 @@ fn chunkservers_at_best(report: &ClusterReport, use_inventory_labels: bool) -> V
     servers.iter().map(ready).collect()
 }
 
-/// Returns the names, joined with commas, of the chunkservers that take no copies now but would improve the placement of `class`.
+/// Returns the names, joined with commas, of the chunkservers that take no copies now but would
+/// improve the placement of `class`.
 fn name_needed_chunkservers(
     report: &ClusterReport,
     class: &StorageClass,
     current: &[ChunkserverInfo],
     all_available: &[ChunkserverInfo],
 ) -> String {
-    let names = all_available.iter().enumerate().filter(|(index, _)| !current[*index].accepts_copies()).filter_map(|(index, server)| {
-        let mut candidate = current.to_vec();
-        candidate[index] = server.clone();
-        (class.fit_by_phase(&candidate) != class.fit_by_phase(current)).then(|| report.name_of(server.address))
-    });
+    let names = all_available
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| !current[*index].accepts_copies())
+        .filter_map(|(index, server)| {
+            let mut candidate = current.to_vec();
+            candidate[index] = server.clone();
+            (class.fit_by_phase(&candidate) != class.fit_by_phase(current))
+                .then(|| report.name_of(server.address))
+        });
     names.collect::<Vec<_>>().join(", ")
 }
 
@@ -90,10 +116,15 @@ mod tests {
             let one = findings.items.remove(0);
             (one.severity, one.message, one.fix)
         };
-        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].keep_on = ChunkPlacement::parse("A,S").unwrap();
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].keep_on =
+            ChunkPlacement::parse("A,S").unwrap();
         let (severity, message, fix) = faults(&report);
         assert_eq!(severity, Severity::Warning);
-        assert_eq!(message, "storage class 2: 1 instead of 2 replicas on chunkservers with its labels, missing: S (1900 files)");
+        assert_eq!(
+            message,
+            "storage class 2: 1 instead of 2 replicas on chunkservers with its labels, missing: S \
+             (1900 files)"
+        );
         assert!(fix.starts_with("assign these labels to chunkservers"), "{fix}");
         // The inventory gives them already.
         for (node, label) in report.inventory.nodes[2..].iter_mut().zip(["A", "A", "S"]) {
@@ -107,9 +138,13 @@ mod tests {
         away.connected = false;
         away.labels = String::new();
         let (severity, message, fix) = faults(&report);
-        assert_eq!((severity, fix.as_str()), (Severity::Notice, "bring node5 back, or free up disk space"));
+        assert_eq!(
+            (severity, fix.as_str()),
+            (Severity::Notice, "bring node5 back, or free up disk space")
+        );
         assert!(message.ends_with("until node5 can accept replicas again"), "{message}");
-        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes = [LabelMode::Strict; 4];
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes =
+            [LabelMode::Strict; 4];
         assert!(faults(&report).1.contains("1 instead of 2 replicas"));
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].files = 0;
         report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].exact = 0;

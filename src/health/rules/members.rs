@@ -1,4 +1,5 @@
-//! Health rules for metaloggers and clients: [`check_metaloggers_connected`], [`check_metalogger_copies`] and [`check_client_mounts`].
+//! Health rules for metaloggers and clients: [`check_metaloggers_connected`],
+//! [`check_metalogger_copies`] and [`check_client_mounts`].
 
 use ::moosefs::protocol::ClientSession;
 
@@ -9,21 +10,23 @@ use crate::files::path;
 use crate::inventory::layout::moosefs::{RESTORE_IN_PROGRESS_FILE, port_for_metaloggers};
 use crate::inventory::model::NodeRole;
 
-/// Reports metaloggers that are not connected to the master, or on which a restore of the metadata is unfinished.
+/// Reports metaloggers that are not connected to the master, or on which a restore of the metadata
+/// is unfinished.
 pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findings) {
     if report.master_report().is_none() {
         return;
     }
     let expected = "connected to the master";
-    let finish_restore_fix =
-        "if the restore is no longer running, run `mfsctl restore-meta` again: it completes the remaining steps, and starts the metalogger";
+    let finish_restore_fix = "if the restore is no longer running, run `mfsctl restore-meta` \
+                              again: it completes the remaining steps, and starts the metalogger";
     for node in report.with_role(NodeRole::Metalogger) {
         let restoring = node.facts.files.content(RESTORE_IN_PROGRESS_FILE).is_some();
         if let Some(logger) = report.metalogger(node) {
             if restoring {
-                // A reboot starts the metalogger despite the marker. If `provision` started it with a new copy, only the marker is left
-                // over.
-                let message = "a restore of the metadata is not finished on this node: its copy may contain discarded changes";
+                // A reboot starts the metalogger despite the marker. If `provision` started it with
+                // a new copy, only the marker is left over.
+                let message = "a restore of the metadata is not finished on this node: its copy \
+                               may contain discarded changes";
                 findings.add_with_fix(
                     &moosefs::METALOGGER_BEHIND,
                     &node.name,
@@ -32,21 +35,33 @@ pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findin
                     finish_restore_fix,
                 );
             }
-            findings.add_ok(&node.name, format!("metalogger {} is connected", logger.version), expected);
+            findings.add_ok(
+                &node.name,
+                format!("metalogger {} is connected", logger.version),
+                expected,
+            );
             continue;
         }
         let message = jobs::problems::metalogger_away().message;
         if node.metalogger_running == Some(true) {
             let port = port_for_metaloggers(&report.inventory);
             let fix = format!(
-                "the daemon is running: see its log, and check that it can reach the virtual IP on port {port}; if it hangs, run \
-                 `systemctl restart moosefs-metalogger` on the node"
+                "the daemon is running: see its log, and check that it can reach the virtual IP on \
+                 port {port}; if it hangs, run `systemctl restart moosefs-metalogger` on the node"
             );
             findings.add_with_fix(&moosefs::METALOGGER_AWAY, &node.name, message, expected, fix);
         } else if restoring {
-            // If it were started by hand, it would append the restored file system's changes to the abandoned ones.
-            let message = "a restore of the metadata has stopped its metalogger, and is not finished";
-            findings.add_with_fix(&moosefs::METALOGGER_AWAY, &node.name, message, expected, finish_restore_fix);
+            // If it were started by hand, it would append the restored file system's changes to the
+            // abandoned ones.
+            let message = "a restore of the metadata has stopped its metalogger, and is not \
+                           finished";
+            findings.add_with_fix(
+                &moosefs::METALOGGER_AWAY,
+                &node.name,
+                message,
+                expected,
+                finish_restore_fix,
+            );
         } else if !node.reachable {
             let fix = "bring the node back: its metalogger then connects automatically";
             findings.add_with_fix(&moosefs::METALOGGER_AWAY, &node.name, message, expected, fix);
@@ -58,108 +73,166 @@ pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findin
 
 /// The time after which a change on the master must have reached a connected metalogger.
 const MAX_CHANGE_DELAY_SECS: i64 = 60;
-/// A lag of fewer changes than this only counts after [`SMALL_LAG_GRACE_SECS`]. The master is queried after the metalogger, so a change
-/// that follows a quiet period seems to have been missing for that whole period.
+/// A lag of fewer changes than this only counts after [`SMALL_LAG_GRACE_SECS`]. The master is
+/// queried after the metalogger, so a change that follows a quiet period seems to have been missing
+/// for that whole period.
 const MIN_SIGNIFICANT_LAG_CHANGES: u64 = 100;
-/// How long a small lag is tolerated: the hour within which a metalogger downloads everything again.
+/// How long a small lag is tolerated: the hour within which a metalogger downloads everything
+/// again.
 const SMALL_LAG_GRACE_SECS: i64 = 3600;
-/// If the oldest changelog is this much newer than the full copy, changes between them must have been deleted.
+/// If the oldest changelog is this much newer than the full copy, changes between them must have
+/// been deleted.
 ///
-/// A metalogger downloads a full copy at least once a day, and deletes changelogs after 50 hours. An old copy alone is not a fault, because
-/// after a stop of several days the changelogs are equally old.
+/// A metalogger downloads a full copy at least once a day, and deletes changelogs after 50 hours.
+/// An old copy alone is not a fault, because after a stop of several days the changelogs are
+/// equally old.
 const CHANGELOG_GAP_SECS: i64 = 24 * 3600;
 
-/// Reports connected metaloggers whose copy lags behind the master, has no full metadata, or has a gap after its full metadata.
+/// Reports connected metaloggers whose copy lags behind the master, has no full metadata, or has a
+/// gap after its full metadata.
 pub fn check_metalogger_copies(report: &ClusterReport, findings: &mut Findings) {
     let Some(master_report) = report.master_report() else { return };
     let expected = "the master's version, and a full copy of the metadata";
     for node in report.with_role(NodeRole::Metalogger) {
-        let Some(copy) = node.metalogger_copy.as_ref().filter(|_| report.metalogger(node).is_some()) else { continue };
+        let Some(copy) =
+            node.metalogger_copy.as_ref().filter(|_| report.metalogger(node).is_some())
+        else {
+            continue;
+        };
         let behind = copy.changes_behind(master_report.info.metadata_version);
         let full_copy_age = copy.saved_age.unwrap_or(0);
-        let has_gap = copy.oldest_age.is_some_and(|oldest| full_copy_age - oldest >= CHANGELOG_GAP_SECS);
+        let has_gap =
+            copy.oldest_age.is_some_and(|oldest| full_copy_age - oldest >= CHANGELOG_GAP_SECS);
         match (behind, copy.change_age, copy.saved_version) {
             (Some(behind), Some(age @ MAX_CHANGE_DELAY_SECS..), _)
-                if behind >= MIN_SIGNIFICANT_LAG_CHANGES || (behind > 0 && age >= SMALL_LAG_GRACE_SECS) =>
+                if behind >= MIN_SIGNIFICANT_LAG_CHANGES
+                    || (behind > 0 && age >= SMALL_LAG_GRACE_SECS) =>
             {
-                let message =
-                    format!("its copy of the metadata is {behind} changes behind the master, and has received nothing for {age} s");
+                let message = format!(
+                    "its copy of the metadata is {behind} changes behind the master, and has \
+                     received nothing for {age} s"
+                );
                 findings.add(&moosefs::METALOGGER_BEHIND, &node.name, message, expected);
             }
             (_, _, None) => {
-                let message = "its metalogger has no full copy of the metadata yet: nothing can be restored from it alone";
+                let message = "its metalogger has no full copy of the metadata yet: nothing can be \
+                               restored from it alone";
                 findings.add(&moosefs::METALOGGER_NO_BASE, &node.name, message, expected);
             }
             _ if has_gap => {
                 let hours = full_copy_age / 3600;
                 let message = format!(
-                    "its full copy of the metadata is {hours} hours old, and the changes after it are deleted: no later state can be \
-                     restored from it"
+                    "its full copy of the metadata is {hours} hours old, and the changes after it \
+                     are deleted: no later state can be restored from it"
                 );
                 findings.add(&moosefs::METALOGGER_BEHIND, &node.name, message, expected);
             }
-            (Some(behind), _, Some(_)) => {
-                findings.add_ok(&node.name, format!("its copy of the metadata is {behind} changes behind"), expected)
-            }
+            (Some(behind), _, Some(_)) => findings.add_ok(
+                &node.name,
+                format!("its copy of the metadata is {behind} changes behind"),
+                expected,
+            ),
             (None, _, Some(_)) => {}
         }
     }
 }
 
-/// Reports expected client mounts that are missing, hang, or have no connected session on the master.
+/// Reports expected client mounts that are missing, hang, or have no connected session on the
+/// master.
 pub fn check_client_mounts(report: &ClusterReport, findings: &mut Findings) {
     for node in report.with_role(NodeRole::Client) {
         for mount in &node.mounts {
             let path = &mount.path;
             if node.facts.mounts.has_automount_at(path) {
-                findings.add_ok(&node.name, format!("{path} is mounted on first access"), "mounted, with a session");
+                findings.add_ok(
+                    &node.name,
+                    format!("{path} is mounted on first access"),
+                    "mounted, with a session",
+                );
                 continue;
             }
             let session = report.session(node, path);
             let live = session.is_some_and(|s| s.connections > 0);
-            if mount.responds == Some(false) && session.is_some_and(ClientSession::is_directory_deleted) {
-                let message = format!("the directory mounted at {path} was deleted: processes see no files until it is remounted");
-                // Without the directory the mount would only be unmounted, and programs would write to the system disk.
+            if mount.responds == Some(false)
+                && session.is_some_and(ClientSession::is_directory_deleted)
+            {
+                let message = format!(
+                    "the directory mounted at {path} was deleted: processes see no files until it \
+                     is remounted"
+                );
+                // Without the directory the mount would only be unmounted, and programs would write
+                // to the system disk.
                 let directory = path::quote_path(mount.directory.as_bytes());
                 let fix = format!(
-                    "if {directory} is still missing, run `mfsctl trash restore {directory}`; then `mfsctl client mount {}`",
+                    "if {directory} is still missing, run `mfsctl trash restore {directory}`; then \
+                     `mfsctl client mount {}`",
                     node.name
                 );
                 findings.add_with_fix(&moosefs::MOUNT_HANGS, &node.name, message, "an answer", fix);
                 continue;
             }
             if mount.responds == Some(false) {
-                let message = format!("{path} is mounted but does not answer: processes that use it hang");
+                let message =
+                    format!("{path} is mounted but does not answer: processes that use it hang");
                 findings.add(&moosefs::MOUNT_HANGS, &node.name, message, "an answer");
                 continue;
             }
             match (mount.mounted, report.master_report().is_some()) {
-                (Some(false), _) => findings.add(&moosefs::MOUNT_MISSING, &node.name, format!("{path} is not mounted"), "mounted"),
+                (Some(false), _) => findings.add(
+                    &moosefs::MOUNT_MISSING,
+                    &node.name,
+                    format!("{path} is not mounted"),
+                    "mounted",
+                ),
                 (None, true) if !live => {
-                    // The state of the mount is unknown, so do not advise unmounting it. It may be absent, or it may work.
+                    // The state of the mount is unknown, so do not advise unmounting it. It may be
+                    // absent, or it may work.
                     let fix = "check that the node is up and has it mounted";
                     let message = format!("the master sees no session of {path}");
-                    findings.add_with_fix(&moosefs::MOUNT_NO_SESSION, &node.name, message, "a session with a connection", fix);
+                    findings.add_with_fix(
+                        &moosefs::MOUNT_NO_SESSION,
+                        &node.name,
+                        message,
+                        "a session with a connection",
+                        fix,
+                    );
                 }
                 (Some(true), true) if session.is_none() && mount.served => {
-                    let message = format!("{path} is mounted and served by the master, which sees {} at another address", node.name);
+                    let message = format!(
+                        "{path} is mounted and served by the master, which sees {} at another \
+                         address",
+                        node.name
+                    );
                     findings.add_ok(&node.name, message, "mounted, with a session");
                 }
                 (Some(true), true) if !live => {
-                    let message =
-                        format!("{path} is mounted, but the master sees no connection from it: it hangs, or belongs to another cluster");
-                    let configured = report.inventory_node(node).and_then(|node| node.mounts.iter().find(|mount| mount.path == *path));
-                    let port = configured.map_or_else(|| master_client_port(&report.inventory), |mount| mount.port);
+                    let message = format!(
+                        "{path} is mounted, but the master sees no connection from it: it hangs, \
+                         or belongs to another cluster"
+                    );
+                    let configured = report
+                        .inventory_node(node)
+                        .and_then(|node| node.mounts.iter().find(|mount| mount.path == *path));
+                    let port = configured
+                        .map_or_else(|| master_client_port(&report.inventory), |mount| mount.port);
                     let fix = format!(
-                        "if the node reaches the virtual IP on port {port}, run `mfsctl client umount {0} --path {path} && mfsctl client \
-                         mount {0}`",
+                        "if the node reaches the virtual IP on port {port}, run `mfsctl client \
+                         umount {0} --path {path} && mfsctl client mount {0}`",
                         node.name
                     );
-                    findings.add_with_fix(&moosefs::MOUNT_NO_SESSION, &node.name, message, "a session with a connection", fix);
+                    findings.add_with_fix(
+                        &moosefs::MOUNT_NO_SESSION,
+                        &node.name,
+                        message,
+                        "a session with a connection",
+                        fix,
+                    );
                 }
-                (Some(true), true) => {
-                    findings.add_ok(&node.name, format!("{path} is mounted and seen by the master"), "mounted, with a session")
-                }
+                (Some(true), true) => findings.add_ok(
+                    &node.name,
+                    format!("{path} is mounted and seen by the master"),
+                    "mounted, with a session",
+                ),
                 (None, _) | (Some(true), false) => {}
             }
         }

@@ -1,11 +1,15 @@
-//! Health rules for the master pair: DRBD's state, and that exactly one master has the Primary role, the mounted volume, the virtual IP and
-//! a running mfsmaster. Each public `check_` function is a rule, starting with [`check_vip_holder`].
+//! Health rules for the master pair: DRBD's state, and that exactly one master has the Primary
+//! role, the mounted volume, the virtual IP and a running mfsmaster. Each public `check_` function
+//! is a rule, starting with [`check_vip_holder`].
 
 use super::super::catalogue::{FindingDefinition, pair};
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
 use super::failover::{join_node_names, outage_recovery_fix, reachable_masters};
 use super::versions::describe_incompatible_drbd_modules;
-use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, IoSuspendReason, ResyncPauseReason};
+use crate::fact::drbd_status::{
+    DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, IoSuspendReason,
+    ResyncPauseReason,
+};
 use crate::fact::ha_agent::stale_configured_address;
 use crate::inventory::model::NodeRole;
 
@@ -14,8 +18,8 @@ fn is_any_master_unreachable(report: &ClusterReport) -> bool {
     report.with_role(NodeRole::Master).any(|n| !n.reachable)
 }
 
-/// Returns the virtual IP on this master in the form that `ip address` takes, such as `172.16.0.47/24 dev eth0`, or `None` if the master
-/// does not have it.
+/// Returns the virtual IP on this master in the form that `ip address` takes, such as
+/// `172.16.0.47/24 dev eth0`, or `None` if the master does not have it.
 fn vip_ip_command_args(report: &ClusterReport, node: &NodeView) -> Option<String> {
     let vip = node.facts.network.addresses.iter().find(|a| a.address == report.vip)?;
     Some(format!("{}/{} dev {}", vip.address, vip.prefix, vip.interface))
@@ -26,28 +30,56 @@ pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
     if reachable_masters(report).all(|n| n.vip_present.is_none()) {
         return;
     }
-    let holders: Vec<&NodeView> = reachable_masters(report).filter(|n| n.vip_present == Some(true)).collect();
+    let holders: Vec<&NodeView> =
+        reachable_masters(report).filter(|n| n.vip_present == Some(true)).collect();
     let expected = "exactly one holder";
     if let Some(fix) = report.pending_vip_change_fix() {
-        findings.add_with_fix(&pair::VIP_NOWHERE, CLUSTER, format!("no master has the virtual IP {} yet", report.vip), expected, fix);
+        findings.add_with_fix(
+            &pair::VIP_NOWHERE,
+            CLUSTER,
+            format!("no master has the virtual IP {} yet", report.vip),
+            expected,
+            fix,
+        );
         // The master is still reachable at the previous address.
         return findings.cap_last_severity(Severity::Warning);
     }
     match holders.as_slice() {
-        [holder] => findings.add_ok(&holder.name, format!("holds the virtual IP {}", report.vip), expected),
-        [] if is_any_master_unreachable(report) => {
-            findings.add(&pair::VIP_UNSEEN, CLUSTER, format!("no reachable master holds {}", report.vip), expected)
+        [holder] => {
+            findings.add_ok(&holder.name, format!("holds the virtual IP {}", report.vip), expected)
         }
+        [] if is_any_master_unreachable(report) => findings.add(
+            &pair::VIP_UNSEEN,
+            CLUSTER,
+            format!("no reachable master holds {}", report.vip),
+            expected,
+        ),
         [] => {
-            let fix = outage_recovery_fix(report).unwrap_or_else(|| pair::VIP_NOWHERE.fix_for_node(CLUSTER));
-            findings.add_with_fix(&pair::VIP_NOWHERE, CLUSTER, format!("no master holds the virtual IP {}", report.vip), expected, fix);
+            let fix = outage_recovery_fix(report)
+                .unwrap_or_else(|| pair::VIP_NOWHERE.fix_for_node(CLUSTER));
+            findings.add_with_fix(
+                &pair::VIP_NOWHERE,
+                CLUSTER,
+                format!("no master holds the virtual IP {}", report.vip),
+                expected,
+                fix,
+            );
         }
         many => {
-            let surplus_holder =
-                many.iter().find(|n| n.is_primary() == Some(false)).filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
-            let fix = match surplus_holder.and_then(|n| Some((&n.name, vip_ip_command_args(report, n)?))) {
-                Some((name, address_args)) => format!("{name} does not serve: run `mfsctl exec {name} -- ip address del {address_args}`"),
-                None => "find out which master is serving, and remove the address from the other one".to_owned(),
+            let surplus_holder = many
+                .iter()
+                .find(|n| n.is_primary() == Some(false))
+                .filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
+            let fix = match surplus_holder
+                .and_then(|n| Some((&n.name, vip_ip_command_args(report, n)?)))
+            {
+                Some((name, address_args)) => format!(
+                    "{name} does not serve: run `mfsctl exec {name} -- ip address del \
+                     {address_args}`"
+                ),
+                None => "find out which master is serving, and remove the address from the other \
+                         one"
+                .to_owned(),
             };
             findings.add_with_fix(
                 &pair::VIP_TWO,
@@ -65,28 +97,48 @@ pub fn two_primaries_fix(vip_holders: usize) -> &'static str {
     if vip_holders == 1 { DEMOTE_WITHOUT_VIP_FIX } else { COMPARE_SIDES_FIRST_FIX }
 }
 
-const COMPARE_SIDES_FIRST_FIX: &str = "the virtual IP does not indicate which master to stop: run `mfsctl split-brain show` first to see \
-     which side to keep; then immediately, on the other master: `mfs-ha hold 3600 two-masters`, then `mfs-ha demote`";
-const DEMOTE_WITHOUT_VIP_FIX: &str = "immediately, on the master without the virtual IP: `mfs-ha hold 3600 two-masters`, then `mfs-ha \
-     demote` (without the pause, the HA agent restarts mfsmaster); then run `mfsctl split-brain show`";
+const COMPARE_SIDES_FIRST_FIX: &str = "the virtual IP does not indicate which master to stop: run \
+                                       `mfsctl split-brain show` first to see which side to keep; \
+                                       then immediately, on the other master: `mfs-ha hold 3600 \
+                                       two-masters`, then `mfs-ha demote`";
+const DEMOTE_WITHOUT_VIP_FIX: &str = "immediately, on the master without the virtual IP: `mfs-ha \
+                                      hold 3600 two-masters`, then `mfs-ha demote` (without the \
+                                      pause, the HA agent restarts mfsmaster); then run `mfsctl \
+                                      split-brain show`";
 
 /// Reports if no master or both masters are DRBD Primary.
 pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
     if reachable_masters(report).all(|n| n.drbd.is_none()) {
         return;
     }
-    let primaries: Vec<&NodeView> = reachable_masters(report).filter(|n| n.is_primary() == Some(true)).collect();
+    let primaries: Vec<&NodeView> =
+        reachable_masters(report).filter(|n| n.is_primary() == Some(true)).collect();
     let expected = "exactly one Primary";
     match primaries.as_slice() {
-        [primary] => findings.add_ok(&primary.name, format!("is the only Primary of {}", report.resource), expected),
+        [primary] => findings.add_ok(
+            &primary.name,
+            format!("is the only Primary of {}", report.resource),
+            expected,
+        ),
         [] if is_any_master_unreachable(report)
-            || reachable_masters(report).any(|n| n.drbd.as_ref().is_some_and(|d| d.peer_role == DrbdResourceRole::Primary)) =>
+            || reachable_masters(report).any(|n| {
+                n.drbd.as_ref().is_some_and(|d| d.peer_role == DrbdResourceRole::Primary)
+            }) =>
         {
-            findings.add(&pair::DRBD_PRIMARY_UNSEEN, CLUSTER, format!("no reachable master is Primary of {}", report.resource), expected)
+            findings.add(
+                &pair::DRBD_PRIMARY_UNSEEN,
+                CLUSTER,
+                format!("no reachable master is Primary of {}", report.resource),
+                expected,
+            )
         }
         [] => {
-            let message = format!("neither master is Primary of {}: nothing serves metadata", report.resource);
-            let fix = outage_recovery_fix(report).unwrap_or_else(|| pair::DRBD_NO_PRIMARY.fix_for_node(CLUSTER));
+            let message = format!(
+                "neither master is Primary of {}: nothing serves metadata",
+                report.resource
+            );
+            let fix = outage_recovery_fix(report)
+                .unwrap_or_else(|| pair::DRBD_NO_PRIMARY.fix_for_node(CLUSTER));
             findings.add_with_fix(&pair::DRBD_NO_PRIMARY, CLUSTER, message, expected, fix);
         }
         many => findings.add_with_fix(
@@ -99,10 +151,14 @@ pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// Reports masters on which DRBD is down or not fully connected, with the cause if the kernel log or the facts reveal it.
+/// Reports masters on which DRBD is down or not fully connected, with the cause if the kernel log
+/// or the facts reveal it.
 pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
-    let standalone_count =
-        reachable_masters(report).filter(|n| n.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)).count();
+    let standalone_count = reachable_masters(report)
+        .filter(|n| {
+            n.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)
+        })
+        .count();
     for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else {
             if node.volume_mounted == Some(true) {
@@ -121,31 +177,49 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
             continue;
         };
         let explanation = drbd::explain_connection_state(&drbd.connection);
-        let mut message = format!("DRBD is {}: {}", drbd::format_connection_state(drbd), explanation.meaning);
-        let lost = report.inventory_node(node).and_then(|inventory_node| stale_configured_address(inventory_node, &node.facts));
+        let mut message =
+            format!("DRBD is {}: {}", drbd::format_connection_state(drbd), explanation.meaning);
+        let lost = report
+            .inventory_node(node)
+            .and_then(|inventory_node| stale_configured_address(inventory_node, &node.facts));
         if let Some(lost) = lost.filter(|_| drbd.connection == DrbdConnectionState::StandAlone) {
-            message += &format!("; it still uses the address {lost}, which this machine no longer has");
-            let fix = "run `mfsctl provision`: it configures DRBD and the HA agent with the new addresses";
+            message +=
+                &format!("; it still uses the address {lost}, which this machine no longer has");
+            let fix = "run `mfsctl provision`: it configures DRBD and the HA agent with the new \
+                       addresses";
             findings.add_with_fix(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
             continue;
         }
         // Only the side that refuses logs the reason. The other side may give up without a message.
         let has_given_up = drbd.connection == DrbdConnectionState::StandAlone;
-        let any_kernel_message = reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| has_given_up);
+        let any_kernel_message =
+            reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| has_given_up);
         let refusal = diagnose_refused_connection(
             drbd,
             node.drbd_log.as_deref().or(any_kernel_message),
             standalone_count > 1,
             describe_incompatible_drbd_modules(report, false).is_some(),
         );
-        let is_standalone = |peer: &&NodeView| peer.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone);
+        let is_standalone = |peer: &&NodeView| {
+            peer.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)
+        };
         if drbd.connection == DrbdConnectionState::WFConnection
             && refusal.is_none()
             && let Some(peer) = reachable_masters(report).find(is_standalone)
         {
             // DRBD 9 leaves one side waiting where the other one refuses it.
-            let message = format!("DRBD is {}: {} does not connect to it", drbd::format_connection_state(drbd), peer.name);
-            findings.add_with_fix(&pair::DRBD_WAITING, &node.name, message, "Connected", format!("see the finding about {}", peer.name));
+            let message = format!(
+                "DRBD is {}: {} does not connect to it",
+                drbd::format_connection_state(drbd),
+                peer.name
+            );
+            findings.add_with_fix(
+                &pair::DRBD_WAITING,
+                &node.name,
+                message,
+                "Connected",
+                format!("see the finding about {}", peer.name),
+            );
             continue;
         }
         let definition = refusal.or(explanation.definition);
@@ -171,18 +245,22 @@ pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
                 findings.cap_last_severity(Severity::Notice);
             }
             None => findings.add_ok(&node.name, message, "Connected"),
-            Some(definition) => {
-                findings.add_with_fix(definition, &node.name, message, "Connected", drbd::drbd_finding_fix(definition, report, node))
-            }
+            Some(definition) => findings.add_with_fix(
+                definition,
+                &node.name,
+                message,
+                "Connected",
+                drbd::drbd_finding_fix(definition, report, node),
+            ),
         }
     }
 }
 
-/// Returns the finding that explains a refused DRBD connection, based on the kernel's last message. Returns `None` if DRBD is connected or
-/// the cause is unknown.
+/// Returns the finding that explains a refused DRBD connection, based on the kernel's last message.
+/// Returns `None` if DRBD is connected or the cause is unknown.
 ///
-/// The message also counts while DRBD waits for its peer, because the HA agent reconnects after a refusal. If both sides are StandAlone and
-/// there is no message, it assumes a split brain.
+/// The message also counts while DRBD waits for its peer, because the HA agent reconnects after a
+/// refusal. If both sides are StandAlone and there is no message, it assumes a split brain.
 fn diagnose_refused_connection(
     drbd: &DrbdResource,
     log: Option<&str>,
@@ -192,7 +270,8 @@ fn diagnose_refused_connection(
     if drbd.connection.is_connected() {
         return None;
     }
-    let log_contains = |patterns: &[&str]| log.is_some_and(|log| patterns.iter().any(|w| log.contains(w)));
+    let log_contains =
+        |patterns: &[&str]| log.is_some_and(|log| patterns.iter().any(|w| log.contains(w)));
     if log_contains(&["Authentication of peer failed", "cram-hmac", "expected AuthChallenge"]) {
         Some(&pair::DRBD_SECRET_DIFFERS)
     } else if modules_incompatible || log_contains(&["incompatible DRBD"]) {
@@ -214,7 +293,8 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
         let Some(drbd) = &node.drbd else { continue };
         let mut explanation = drbd::explain_disk_state(&drbd.disk);
         if matches!(drbd.disk, DrbdDataState::Inconsistent | DrbdDataState::Outdated)
-            && drbd::explain_connection_state(&drbd.connection).definition == Some(&pair::DRBD_SYNCING)
+            && drbd::explain_connection_state(&drbd.connection).definition
+                == Some(&pair::DRBD_SYNCING)
         {
             explanation.severity = Severity::Warning;
         }
@@ -222,7 +302,13 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
         match explanation.definition {
             None => findings.add_ok(&node.name, message, "UpToDate"),
             Some(definition) => {
-                findings.add_with_fix(definition, &node.name, message, "UpToDate", drbd::drbd_finding_fix(definition, report, node));
+                findings.add_with_fix(
+                    definition,
+                    &node.name,
+                    message,
+                    "UpToDate",
+                    drbd::drbd_finding_fix(definition, report, node),
+                );
                 findings.cap_last_severity(explanation.severity);
             }
         }
@@ -242,7 +328,8 @@ pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// Reports masters on which I/O on the metadata volume is suspended or fails, or DRBD has no quorum.
+/// Reports masters on which I/O on the metadata volume is suspended or fails, or DRBD has no
+/// quorum.
 pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else { continue };
@@ -250,20 +337,32 @@ pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
         let (problem, fix) = match (drbd.frozen_by, drbd.suspended, drbd.quorum) {
             (Some(IoSuspendReason::Forced), ..) => (
                 "fails: this node was made Secondary by force while the volume was in use",
-                "run `mfs-ha demote` on the node: DRBD works again when nothing has the volume open".to_owned(),
+                "run `mfs-ha demote` on the node: DRBD works again when nothing has the volume \
+                 open"
+                    .to_owned(),
             ),
-            (Some(IoSuspendReason::User), ..) => {
-                ("is frozen: somebody suspended it", format!("run `drbdadm resume-io {}` on the node", report.resource))
+            (Some(IoSuspendReason::User), ..) => (
+                "is frozen: somebody suspended it",
+                format!("run `drbdadm resume-io {}` on the node", report.resource),
+            ),
+            (Some(IoSuspendReason::NoData), ..) => (
+                "is frozen: neither side has data that can be used",
+                drbd::drbd_finding_fix(&pair::DRBD_DISKLESS, report, node),
+            ),
+            (Some(IoSuspendReason::Quorum), ..) => {
+                ("is frozen: DRBD has no quorum here", pair::DRBD_NO_QUORUM.fix.to_owned())
             }
-            (Some(IoSuspendReason::NoData), ..) => {
-                ("is frozen: neither side has data that can be used", drbd::drbd_finding_fix(&pair::DRBD_DISKLESS, report, node))
-            }
-            (Some(IoSuspendReason::Quorum), ..) => ("is frozen: DRBD has no quorum here", pair::DRBD_NO_QUORUM.fix.to_owned()),
-            (None, true, _) => {
-                ("is frozen: the peer is lost and this node is not allowed to continue alone", pair::DRBD_FROZEN.fix.to_owned())
-            }
+            (None, true, _) => (
+                "is frozen: the peer is lost and this node is not allowed to continue alone",
+                pair::DRBD_FROZEN.fix.to_owned(),
+            ),
             (None, false, Some(false)) => {
-                findings.add(&pair::DRBD_NO_QUORUM, &node.name, "DRBD has no quorum here", expected);
+                findings.add(
+                    &pair::DRBD_NO_QUORUM,
+                    &node.name,
+                    "DRBD has no quorum here",
+                    expected,
+                );
                 continue;
             }
             (None, false, _) => {
@@ -271,27 +370,40 @@ pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
                 continue;
             }
         };
-        findings.add_with_fix(&pair::DRBD_FROZEN, &node.name, format!("I/O on the metadata volume {problem}"), expected, fix);
+        findings.add_with_fix(
+            &pair::DRBD_FROZEN,
+            &node.name,
+            format!("I/O on the metadata volume {problem}"),
+            expected,
+            fix,
+        );
     }
 }
 
-/// Reports a Primary that has not mounted the metadata volume, and a mount on a master that is not Primary.
+/// Reports a Primary that has not mounted the metadata volume, and a mount on a master that is not
+/// Primary.
 pub fn check_volume_mounted_on_primary(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
-        let (Some(mounted), Some(primary)) = (node.volume_mounted, node.is_primary()) else { continue };
+        let (Some(mounted), Some(primary)) = (node.volume_mounted, node.is_primary()) else {
+            continue;
+        };
         let mount_point = &report.mount_point;
         let expected = "mounted on the Primary, and only there";
         match (mounted, primary) {
-            (true, true) => findings.add_ok(&node.name, format!("{mount_point} is mounted"), expected),
-            (false, false) => findings.add_ok(&node.name, format!("{mount_point} is not mounted"), expected),
+            (true, true) => {
+                findings.add_ok(&node.name, format!("{mount_point} is mounted"), expected)
+            }
+            (false, false) => {
+                findings.add_ok(&node.name, format!("{mount_point} is not mounted"), expected)
+            }
             (true, false) => findings.add_with_fix(
                 &pair::MOUNTED_NOT_PRIMARY,
                 &node.name,
                 format!("{mount_point} is mounted, but this node is not Primary"),
                 expected,
                 format!(
-                    "the mounted file system is not the replicated volume: check it (`findmnt {mount_point}`), then run `umount \
-                     {mount_point}` on the node"
+                    "the mounted file system is not the replicated volume: check it (`findmnt \
+                     {mount_point}`), then run `umount {mount_point}` on the node"
                 ),
             ),
             (false, true) => {
@@ -307,17 +419,31 @@ pub fn check_vip_on_primary(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report).filter(|n| n.vip_present == Some(true)) {
         let expected = "the virtual IP on the Primary";
         match node.is_primary() {
-            Some(true) => findings.add_ok(&node.name, "virtual IP and metadata are on the same node", expected),
+            Some(true) => findings.add_ok(
+                &node.name,
+                "virtual IP and metadata are on the same node",
+                expected,
+            ),
             Some(false) => findings.add_with_fix(
                 &pair::VIP_NOT_ON_PRIMARY,
                 &node.name,
-                format!("holds {}, but is not Primary: clients connect to the wrong node", report.vip),
+                format!(
+                    "holds {}, but is not Primary: clients connect to the wrong node",
+                    report.vip
+                ),
                 expected,
                 match vip_ip_command_args(report, node) {
                     Some(address_args) => {
-                        format!("if no failover is in progress (`mfsctl ha status`), run `ip address del {address_args}` on the node")
+                        format!(
+                            "if no failover is in progress (`mfsctl ha status`), run `ip address \
+                             del {address_args}` on the node"
+                        )
                     }
-                    None => "see `mfsctl logs masters --unit ha`: a failover is in progress or has failed".to_owned(),
+                    None => {
+                        "see `mfsctl logs masters --unit ha`: a failover is in progress or has \
+                         failed"
+                            .to_owned()
+                    }
                 },
             ),
             None => {}
@@ -325,10 +451,15 @@ pub fn check_vip_on_primary(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// Reports a holder of the virtual IP without mfsmaster, and a Primary with mfsmaster but without the virtual IP.
+/// Reports a holder of the virtual IP without mfsmaster, and a Primary with mfsmaster but without
+/// the virtual IP.
 pub fn check_vip_with_running_master(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
-        let (Some(vip), Some(running), Some(primary)) = (node.vip_present, node.master_running, node.is_primary()) else { continue };
+        let (Some(vip), Some(running), Some(primary)) =
+            (node.vip_present, node.master_running, node.is_primary())
+        else {
+            continue;
+        };
         let expected = "the virtual IP where the master runs";
         match (vip, running) {
             (true, false) => {
@@ -336,16 +467,27 @@ pub fn check_vip_with_running_master(report: &ClusterReport, findings: &mut Find
                 findings.add(&pair::VIP_WITHOUT_MASTER, &node.name, message, expected);
             }
             (false, true) if primary => {
-                let message = format!("the MooseFS master runs here on the Primary, but {} is not here", report.vip);
+                let message = format!(
+                    "the MooseFS master runs here on the Primary, but {} is not here",
+                    report.vip
+                );
                 match report.pending_vip_change_fix() {
                     Some(fix) => {
-                        findings.add_with_fix(&pair::MASTER_WITHOUT_VIP, &node.name, message, expected, fix);
+                        findings.add_with_fix(
+                            &pair::MASTER_WITHOUT_VIP,
+                            &node.name,
+                            message,
+                            expected,
+                            fix,
+                        );
                         findings.cap_last_severity(Severity::Warning);
                     }
                     None => findings.add(&pair::MASTER_WITHOUT_VIP, &node.name, message, expected),
                 }
             }
-            _ => findings.add_ok(&node.name, "virtual IP and master are on the same node", expected),
+            _ => {
+                findings.add_ok(&node.name, "virtual IP and master are on the same node", expected)
+            }
         }
     }
 }
@@ -353,19 +495,27 @@ pub fn check_vip_with_running_master(report: &ClusterReport, findings: &mut Find
 /// Reports a Primary without mfsmaster, and an mfsmaster on a master that is not Primary.
 pub fn check_master_runs_on_primary(report: &ClusterReport, findings: &mut Findings) {
     for node in reachable_masters(report) {
-        let (Some(running), Some(primary)) = (node.master_running, node.is_primary()) else { continue };
+        let (Some(running), Some(primary)) = (node.master_running, node.is_primary()) else {
+            continue;
+        };
         let expected = "running on the Primary, and only there";
         match (running, primary) {
             (true, true) => findings.add_ok(&node.name, "the MooseFS master runs", expected),
-            (false, false) => findings.add_ok(&node.name, "the MooseFS master does not run", expected),
+            (false, false) => {
+                findings.add_ok(&node.name, "the MooseFS master does not run", expected)
+            }
             (true, false) => {
-                let message = "a MooseFS master runs here, but the metadata volume is not mounted: it serves the wrong metadata, and \
-                     metaloggers that connect to it delete their copies";
+                let message = "a MooseFS master runs here, but the metadata volume is not mounted: \
+                               it serves the wrong metadata, and metaloggers that connect to it \
+                               delete their copies";
                 findings.add(&pair::MASTER_ON_STANDBY, &node.name, message, expected)
             }
-            (false, true) => {
-                findings.add(&pair::MASTER_NOT_RUNNING, &node.name, "this node is Primary, but the MooseFS master does not run", expected)
-            }
+            (false, true) => findings.add(
+                &pair::MASTER_NOT_RUNNING,
+                &node.name,
+                "this node is Primary, but the MooseFS master does not run",
+                expected,
+            ),
         }
     }
 }
@@ -376,7 +526,8 @@ pub fn check_master_not_enabled_at_boot(report: &ClusterReport, findings: &mut F
         let expected = "not enabled at boot";
         match node.master_enabled {
             Some(true) => {
-                let message = "moosefs-master starts automatically at boot, even if the metadata volume is not mounted";
+                let message = "moosefs-master starts automatically at boot, even if the metadata \
+                               volume is not mounted";
                 findings.add(&pair::MASTER_AT_BOOT, &node.name, message, expected)
             }
             Some(false) => findings.add_ok(&node.name, "moosefs-master is not enabled", expected),
@@ -387,7 +538,8 @@ pub fn check_master_not_enabled_at_boot(report: &ClusterReport, findings: &mut F
 
 #[cfg(test)]
 mod tests {
-    //! Tests the findings of `mfsctl status` for DRBD 9: in every state that 9.1 to 9.3 can report, and in the states recorded in the lab.
+    //! Tests the findings of `mfsctl status` for DRBD 9: in every state that 9.1 to 9.3 can report,
+    //! and in the states recorded in the lab.
 
     use serde_json::{Value, json};
 
@@ -400,81 +552,178 @@ mod tests {
 
     /// Returns the problems that the DRBD rules find on a node.
     fn drbd_problems(report: &ClusterReport, node: &str) -> Vec<Finding> {
-        evaluate_health(report).into_iter().filter(|f| f.subject == node && DRBD_RULES.contains(&f.rule) && f.id.is_some()).collect()
+        evaluate_health(report)
+            .into_iter()
+            .filter(|f| f.subject == node && DRBD_RULES.contains(&f.rule) && f.id.is_some())
+            .collect()
     }
 
-    /// Returns the status of a healthy DRBD 9 Primary with some values changed. `changes` is a list of `key=value` with the keys of `drbdsetup
-    /// status --json`.
+    /// Returns the status of a healthy DRBD 9 Primary with some values changed. `changes` is a list
+    /// of `key=value` with the keys of `drbdsetup status --json`.
     fn drbd9_resource(changes: &str) -> DrbdResource {
         let mut text = json!([{
-            "name": "mfs", "role": "Primary", "suspended": false, "suspended-user": false, "suspended-no-data": false,
-            "suspended-fencing": false, "suspended-quorum": false, "force-io-failures": false,
+            "name": "mfs",
+            "role": "Primary",
+            "suspended": false,
+            "suspended-user": false,
+            "suspended-no-data": false,
+            "suspended-fencing": false,
+            "suspended-quorum": false,
+            "force-io-failures": false,
             "devices": [{ "volume": 0, "minor": 0, "disk-state": "UpToDate", "quorum": true }],
             "connections": [{
-                "name": "node2", "connection-state": "Connected", "peer-role": "Secondary",
+                "name": "node2",
+                "connection-state": "Connected",
+                "peer-role": "Secondary",
                 "peer_devices": [{
-                    "volume": 0, "replication-state": "Established", "peer-disk-state": "UpToDate", "resync-suspended": "no",
-                    "out-of-sync": 0, "percent-resync-done": 50.0,
+                    "volume": 0,
+                    "replication-state": "Established",
+                    "peer-disk-state": "UpToDate",
+                    "resync-suspended": "no",
+                    "out-of-sync": 0,
+                    "percent-resync-done": 50.0,
                 }],
             }],
         }]);
-        for (key, value) in changes.split_whitespace().map(|change| change.split_once('=').unwrap()) {
-            let places = ["", "/devices/0", "/connections/0", "/connections/0/peer_devices/0"].map(|place| format!("/0{place}/{key}"));
+        for (key, value) in changes.split_whitespace().map(|change| change.split_once('=').unwrap())
+        {
+            let places = ["", "/devices/0", "/connections/0", "/connections/0/peer_devices/0"]
+                .map(|place| format!("/0{place}/{key}"));
             let place = places.iter().find(|place| text.pointer(place).is_some()).unwrap();
-            *text.pointer_mut(place).unwrap() = serde_json::from_str::<Value>(value).unwrap_or_else(|_| json!(value));
+            *text.pointer_mut(place).unwrap() =
+                serde_json::from_str::<Value>(value).unwrap_or_else(|_| json!(value));
         }
         let text = format!("{text:#}").replace("\"-inf\"", "-inf").replace("\"-nan\"", "-nan");
-        drbd_status::parse_drbd_status("version: 9.3.3 (api:2/proto:118-124)\n", &text).unwrap().resources.remove(0)
+        drbd_status::parse_drbd_status("version: 9.3.3 (api:2/proto:118-124)\n", &text)
+            .unwrap()
+            .resources
+            .remove(0)
     }
 
-    /// Test cases: the changed values, the words that replace `*` in them one at a time, the expected finding, and a part of its message or
-    /// fix.
+    /// Test cases: the changed values, the words that replace `*` in them one at a time, the
+    /// expected finding, and a part of its message or fix.
     const STATES: &[(&str, &str, &str, &str)] = &[
         ("connection-state=*", "Connected", "", ""),
-        ("connection-state=* replication-state=Off", "StandAlone", "critical drbd-standalone", "not trying to connect"),
-        ("connection-state=* replication-state=Off", "Connecting", "warning drbd-waiting", "waiting for the peer"),
         (
             "connection-state=* replication-state=Off",
-            "Disconnecting Unconnected Timeout BrokenPipe NetworkFailure ProtocolError TearDown Connected",
+            "StandAlone",
+            "critical drbd-standalone",
+            "not trying to connect",
+        ),
+        (
+            "connection-state=* replication-state=Off",
+            "Connecting",
+            "warning drbd-waiting",
+            "waiting for the peer",
+        ),
+        (
+            "connection-state=* replication-state=Off",
+            "Disconnecting Unconnected Timeout BrokenPipe NetworkFailure ProtocolError TearDown \
+             Connected",
             "warning drbd-changing",
             "being closed or opened",
         ),
         ("replication-state=*", "Established VerifyS VerifyT", "", ""),
-        ("replication-state=*", "StartingSyncS StartingSyncT WFBitMapS WFBitMapT WFSyncUUID", "warning drbd-syncing", "about to start"),
-        ("replication-state=*", "SyncSource", "warning drbd-syncing", "50.0 % done: this node sends"),
-        ("replication-state=*", "SyncTarget", "warning drbd-syncing", "50.0 % done: this node receives"),
-        ("replication-state=SyncSource percent-resync-done=*", "1.7e15 -inf -nan", "warning drbd-syncing", ", 0.0 % done"),
+        (
+            "replication-state=*",
+            "StartingSyncS StartingSyncT WFBitMapS WFBitMapT WFSyncUUID",
+            "warning drbd-syncing",
+            "about to start",
+        ),
+        (
+            "replication-state=*",
+            "SyncSource",
+            "warning drbd-syncing",
+            "50.0 % done: this node sends",
+        ),
+        (
+            "replication-state=*",
+            "SyncTarget",
+            "warning drbd-syncing",
+            "50.0 % done: this node receives",
+        ),
+        (
+            "replication-state=SyncSource percent-resync-done=*",
+            "1.7e15 -inf -nan",
+            "warning drbd-syncing",
+            ", 0.0 % done",
+        ),
         ("replication-state=*", "Ahead Behind", "warning drbd-congested", "falls behind"),
-        ("replication-state=*", "PausedSyncS PausedSyncT", "warning drbd-sync-paused", "a resync is paused"),
+        (
+            "replication-state=*",
+            "PausedSyncS PausedSyncT",
+            "warning drbd-sync-paused",
+            "a resync is paused",
+        ),
         (
             "replication-state=PausedSyncS resync-suspended=*",
             "user user,peer user,dependency user,max-parallel user,peer,dependency,max-parallel",
             "warning drbd-sync-paused",
             "`drbdadm resume-sync mfs`",
         ),
-        ("replication-state=PausedSyncS resync-suspended=*", "peer", "warning drbd-sync-paused", "the other master paused the resync"),
+        (
+            "replication-state=PausedSyncS resync-suspended=*",
+            "peer",
+            "warning drbd-sync-paused",
+            "the other master paused the resync",
+        ),
         (
             "replication-state=PausedSyncS resync-suspended=*",
             "dependency max-parallel peer,dependency peer,max-parallel dependency,max-parallel",
             "warning drbd-sync-paused",
             "resumes automatically",
         ),
-        ("resync-suspended=*", "user", "notice drbd-sync-paused", "the next resync would be paused"),
+        (
+            "resync-suspended=*",
+            "user",
+            "notice drbd-sync-paused",
+            "the next resync would be paused",
+        ),
         ("resync-suspended=*", "no peer dependency max-parallel", "", ""),
-        ("disk-state=*", "Attaching Detaching Negotiating", "warning drbd-changing", "attached or detached"),
+        (
+            "disk-state=*",
+            "Attaching Detaching Negotiating",
+            "warning drbd-changing",
+            "attached or detached",
+        ),
         ("disk-state=*", "Diskless", "critical drbd-diskless", "no backing device"),
         ("disk-state=*", "Failed", "critical drbd-disk-failed", "failed"),
         ("disk-state=*", "Inconsistent", "critical drbd-inconsistent", "not usable"),
         ("disk-state=*", "Outdated", "critical drbd-outdated", "older than the peer's"),
         ("disk-state=*", "Consistent DUnknown", "warning drbd-unsure", "known"),
         ("out-of-sync=*", "8", "warning drbd-verify-differs", "8 KiB differ"),
-        ("suspended=true suspended-*=true", "user", "critical drbd-frozen", "`drbdadm resume-io mfs`"),
-        ("suspended=true suspended-*=true", "no-data", "critical drbd-frozen", "neither side has data"),
+        (
+            "suspended=true suspended-*=true",
+            "user",
+            "critical drbd-frozen",
+            "`drbdadm resume-io mfs`",
+        ),
+        (
+            "suspended=true suspended-*=true",
+            "no-data",
+            "critical drbd-frozen",
+            "neither side has data",
+        ),
         ("suspended=true suspended-*=true", "fencing", "critical drbd-frozen", "witnesses"),
-        ("suspended=true suspended-*=true quorum=false", "quorum", "critical drbd-frozen", "has no quorum"),
+        (
+            "suspended=true suspended-*=true quorum=false",
+            "quorum",
+            "critical drbd-frozen",
+            "has no quorum",
+        ),
         ("quorum=*", "false", "critical drbd-no-quorum", "has no quorum"),
-        ("role=Secondary force-io-failures=*", "true", "critical drbd-frozen", "made Secondary by force"),
-        ("*=Later", "connection-state replication-state disk-state", "notice drbd-state-unknown", "does not know"),
+        (
+            "role=Secondary force-io-failures=*",
+            "true",
+            "critical drbd-frozen",
+            "made Secondary by force",
+        ),
+        (
+            "*=Later",
+            "connection-state replication-state disk-state",
+            "notice drbd-state-unknown",
+            "does not know",
+        ),
     ];
 
     #[test]
@@ -484,9 +733,15 @@ mod tests {
                 let mut report = healthy_report();
                 report.node_mut("node1").drbd = Some(drbd9_resource(&changes));
                 let findings = drbd_problems(&report, "node1");
-                let ids: Vec<String> = findings.iter().map(|f| format!("{} {}", f.severity.as_str(), f.id.unwrap())).collect();
+                let ids: Vec<String> = findings
+                    .iter()
+                    .map(|f| format!("{} {}", f.severity.as_str(), f.id.unwrap()))
+                    .collect();
                 assert_eq!(ids.join(", "), *expected, "{changes}");
-                assert!(findings.iter().all(|f| f.message.contains(part) || f.fix.contains(part)), "{changes}: {findings:?}");
+                assert!(
+                    findings.iter().all(|f| f.message.contains(part) || f.fix.contains(part)),
+                    "{changes}: {findings:?}"
+                );
             }
         }
     }
@@ -500,74 +755,139 @@ mod tests {
             ("Secondary", "Primary", Some("drbd-primary-unseen")),
         ] {
             let mut report = healthy_report();
-            report.node_mut("node1").drbd = Some(drbd9_resource(&format!("role={own} peer-role={peer}")));
-            report.node_mut("node2").drbd = Some(drbd9_resource("role=Secondary peer-role=Unknown"));
-            assert_eq!(evaluate_health(&report).iter().find(|f| f.rule == "drbd-primary").unwrap().id, expected, "{own}/{peer}");
+            report.node_mut("node1").drbd =
+                Some(drbd9_resource(&format!("role={own} peer-role={peer}")));
+            report.node_mut("node2").drbd =
+                Some(drbd9_resource("role=Secondary peer-role=Unknown"));
+            assert_eq!(
+                evaluate_health(&report).iter().find(|f| f.rule == "drbd-primary").unwrap().id,
+                expected,
+                "{own}/{peer}"
+            );
         }
     }
 
     #[test]
     fn drbd8_and_drbd9_report_the_same_pause_reasons() {
-        for (flags, reasons) in [("r-----", "no"), ("r---a-", "no"), ("rapu--", "user"), ("r-p---", "peer"), ("rap---", "dependency")] {
-            let eight = drbd_resource(&format!("cs:PausedSyncS ro:Primary/Secondary ds:UpToDate/Inconsistent C {flags}"));
-            assert_eq!(eight.paused_by, drbd9_resource(&format!("resync-suspended={reasons}")).paused_by, "{flags}");
+        for (flags, reasons) in [
+            ("r-----", "no"),
+            ("r---a-", "no"),
+            ("rapu--", "user"),
+            ("r-p---", "peer"),
+            ("rap---", "dependency"),
+        ] {
+            let eight = drbd_resource(&format!(
+                "cs:PausedSyncS ro:Primary/Secondary ds:UpToDate/Inconsistent C {flags}"
+            ));
+            assert_eq!(
+                eight.paused_by,
+                drbd9_resource(&format!("resync-suspended={reasons}")).paused_by,
+                "{flags}"
+            );
         }
     }
 
     #[test]
     fn refusal_with_known_cause_is_not_reported_as_split_brain() {
         for (log, module, expected) in [
-            ("incompatible DRBD dialects: I support 110-121, peer supports 86-101", "8.4.11", "drbd-versions-refuse"),
+            (
+                "incompatible DRBD dialects: I support 110-121, peer supports 86-101",
+                "8.4.11",
+                "drbd-versions-refuse",
+            ),
             ("", "9.1.7", "drbd-versions-refuse"),
-            ("The peer's device size is too small! (8 < 16 sectors); demote me first!", "8.4.11", "drbd-peer-too-small"),
+            (
+                "The peer's device size is too small! (8 < 16 sectors); demote me first!",
+                "8.4.11",
+                "drbd-peer-too-small",
+            ),
             ("incompatible protocol settings", "8.4.11", "drbd-standalone"),
-            ("Split-Brain detected during attach but unresolved, dropping connection!", "8.4.11", "split-brain"),
+            (
+                "Split-Brain detected during attach but unresolved, dropping connection!",
+                "8.4.11",
+                "split-brain",
+            ),
             ("", "8.4.11", "split-brain"),
         ] {
             let mut report = healthy_report();
             for node in ["node1", "node2"] {
-                report.node_mut(node).drbd = Some(drbd9_resource("connection-state=StandAlone replication-state=Off"));
+                report.node_mut(node).drbd =
+                    Some(drbd9_resource("connection-state=StandAlone replication-state=Off"));
             }
             let node = report.node_mut("node2");
             node.drbd_log = (!log.is_empty()).then(|| log.to_owned());
             node.local.as_mut().unwrap().drbd_version = Some(module.to_owned());
             for findings in [drbd_problems(&report, "node1"), drbd_problems(&report, "node2")] {
                 assert_eq!(findings[0].id, Some(expected), "{log}");
-                assert_eq!(findings[0].message.contains("may be a split brain"), expected == "split-brain", "{findings:?}");
+                assert_eq!(
+                    findings[0].message.contains("may be a split brain"),
+                    expected == "split-brain",
+                    "{findings:?}"
+                );
             }
         }
     }
 
     #[test]
     fn a_refusal_is_reported_while_the_masters_reconnect() {
-        for (log, expected) in [("Split-Brain detected but unresolved", "split-brain"), ("Unrelated data, aborting!", "drbd-unrelated")] {
+        for (log, expected) in [
+            ("Split-Brain detected but unresolved", "split-brain"),
+            ("Unrelated data, aborting!", "drbd-unrelated"),
+        ] {
             for peer_state in ["StandAlone", "Connecting"] {
                 let mut report = healthy_report();
                 for (node, state) in [("node1", "Connecting"), ("node2", peer_state)] {
-                    report.node_mut(node).drbd = Some(drbd9_resource(&format!("connection-state={state} replication-state=Off")));
+                    report.node_mut(node).drbd = Some(drbd9_resource(&format!(
+                        "connection-state={state} replication-state=Off"
+                    )));
                 }
                 report.node_mut("node1").drbd_log = Some(log.to_owned());
                 assert_eq!(drbd_problems(&report, "node1")[0].id, Some(expected), "{peer_state}");
-                let peer_finding = if peer_state == "StandAlone" { expected } else { "drbd-waiting" };
+                let peer_finding =
+                    if peer_state == "StandAlone" { expected } else { "drbd-waiting" };
                 assert_eq!(drbd_problems(&report, "node2")[0].id, Some(peer_finding));
             }
         }
     }
 
-    /// Each file holds the output of `drbdsetup status --json` on a master with DRBD 9.3.3. The other master is assumed to be healthy.
+    /// Each file holds the output of `drbdsetup status --json` on a master with DRBD 9.3.3. The
+    /// other master is assumed to be healthy.
     #[test]
     fn every_recorded_state_of_nine() {
-        let dir = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/drbd/9.3.3")).unwrap();
+        let dir =
+            std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/drbd/9.3.3"))
+                .unwrap();
         let mut table = String::new();
-        for path in dir.map(|entry| entry.unwrap().path()).collect::<std::collections::BTreeSet<_>>() {
-            let resource = drbd_status::parse_drbd_status("", &std::fs::read_to_string(&path).unwrap()).unwrap().resources.pop();
-            let node = if resource.as_ref().is_some_and(|r| r.role == drbd_status::DrbdResourceRole::Primary) { "node1" } else { "node2" };
-            table +=
-                &format!("{}: in sync: {}\n", path.file_stem().unwrap().display(), resource.as_ref().is_some_and(DrbdResource::is_in_sync));
+        for path in
+            dir.map(|entry| entry.unwrap().path()).collect::<std::collections::BTreeSet<_>>()
+        {
+            let resource =
+                drbd_status::parse_drbd_status("", &std::fs::read_to_string(&path).unwrap())
+                    .unwrap()
+                    .resources
+                    .pop();
+            let node = if resource
+                .as_ref()
+                .is_some_and(|r| r.role == drbd_status::DrbdResourceRole::Primary)
+            {
+                "node1"
+            } else {
+                "node2"
+            };
+            table += &format!(
+                "{}: in sync: {}\n",
+                path.file_stem().unwrap().display(),
+                resource.as_ref().is_some_and(DrbdResource::is_in_sync)
+            );
             let mut report = healthy_report();
             report.node_mut(node).drbd = resource;
             for finding in drbd_problems(&report, node) {
-                table += &format!("  {} {}: {}\n", finding.severity.as_str(), finding.id.unwrap(), finding.message);
+                table += &format!(
+                    "  {} {}: {}\n",
+                    finding.severity.as_str(),
+                    finding.id.unwrap(),
+                    finding.message
+                );
             }
         }
         insta::assert_snapshot!(table);

@@ -9,23 +9,52 @@ use crate::health::{CLUSTER, ClusterReport, Findings};
 use crate::inventory::layout::scheduler::UNITS;
 use crate::inventory::model::NodeRole;
 
-/// Reports jobs that fail or are overdue, nodes that do not run their jobs, and an inventory without backups.
+/// Reports jobs that fail or are overdue, nodes that do not run their jobs, and an inventory
+/// without backups.
 pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
     let expected = "every job succeeds on schedule";
-    if !report.inventory.jobs.as_ref().is_some_and(|jobs| jobs.backup.is_some() || jobs.external_backups) {
-        findings.add(&scheduler::JOBS_UNSCHEDULED, CLUSTER, "the inventory schedules no metadata backups", "a schedule in `jobs.backup`");
+    if !report
+        .inventory
+        .jobs
+        .as_ref()
+        .is_some_and(|jobs| jobs.backup.is_some() || jobs.external_backups)
+    {
+        findings.add(
+            &scheduler::JOBS_UNSCHEDULED,
+            CLUSTER,
+            "the inventory schedules no metadata backups",
+            "a schedule in `jobs.backup`",
+        );
     }
     for node in report.nodes.iter().filter(|node| !node.removed) {
         let Some(state) = &node.facts.jobs else { continue };
         if let Some(unit) = UNITS.into_iter().find(|unit| !node.facts.units.get(unit).is_active()) {
-            findings.add(&scheduler::JOBS_STOPPED, &node.name, format!("{unit} is not active"), expected);
+            findings.add(
+                &scheduler::JOBS_STOPPED,
+                &node.name,
+                format!("{unit} is not active"),
+                expected,
+            );
         } else if let Err(reason) = state {
-            findings.add(&scheduler::JOBS_STOPPED, &node.name, format!("the results of its jobs are unknown: {reason}"), expected);
+            findings.add(
+                &scheduler::JOBS_STOPPED,
+                &node.name,
+                format!("the results of its jobs are unknown: {reason}"),
+                expected,
+            );
         }
     }
-    let backup_nodes = report.inventory.backup_schedule().into_iter().flat_map(|backup| &backup.nodes).filter_map(|name| report.node(name));
-    let outside_masters: Vec<_> = backup_nodes.filter(|node| !node.has_role(NodeRole::Master)).collect();
-    if let Some(first) = outside_masters.first().filter(|_| outside_masters.iter().all(|node| node.removed)) {
+    let backup_nodes = report
+        .inventory
+        .backup_schedule()
+        .into_iter()
+        .flat_map(|backup| &backup.nodes)
+        .filter_map(|name| report.node(name));
+    let outside_masters: Vec<_> =
+        backup_nodes.filter(|node| !node.has_role(NodeRole::Master)).collect();
+    if let Some(first) =
+        outside_masters.first().filter(|_| outside_masters.iter().all(|node| node.removed))
+    {
         let message = "the node was removed, so no backup would survive the loss of both masters";
         let fix = "name another node in `jobs.backup.nodes`, and run `mfsctl provision`";
         findings.add_with_fix(&scheduler::JOBS_STOPPED, &first.name, message, expected, fix);
@@ -33,12 +62,25 @@ pub fn check_scheduled_jobs(report: &ClusterReport, findings: &mut Findings) {
     for JobStatus { job, record } in report.job_statuses() {
         let Some(record) = record else { continue };
         let now = report.observed_at;
-        for problem in problems::check_job(&job, &record, now).into_iter().chain(problems::check_retention(&job, &record, now)) {
-            findings.add(definition_of(problem.kind), job.fixed_node().unwrap_or(CLUSTER), problem.message, expected);
+        for problem in problems::check_job(&job, &record, now)
+            .into_iter()
+            .chain(problems::check_retention(&job, &record, now))
+        {
+            findings.add(
+                definition_of(problem.kind),
+                job.fixed_node().unwrap_or(CLUSTER),
+                problem.message,
+                expected,
+            );
         }
     }
     if let Some(problem) = problems::check_pause(&report.merged_jobs_state().pause) {
-        findings.add(definition_of(problem.kind), CLUSTER, problem.message, "old backups and snapshots expire");
+        findings.add(
+            definition_of(problem.kind),
+            CLUSTER,
+            problem.message,
+            "old backups and snapshots expire",
+        );
     }
     if findings.items.is_empty() {
         findings.add_ok(CLUSTER, "no scheduled job has failed or is overdue", expected);
@@ -60,11 +102,22 @@ mod tests {
 
     /// Returns a cluster in which only a master knows the hourly backup of node3.
     fn report_with_backup(age_minutes: i64, failures: u32) -> ClusterReport {
-        let mut report = ClusterReport { inventory: reference_cluster_with_jobs("{backup: {nodes: [node3]}}"), ..healthy_report() };
-        let last_success = Some(JobResult { time: report.observed_at - 60 * age_minutes, ..JobResult::default() });
-        let record = JobRecord { last_success, failures, error: (failures > 0).then(|| "no space".to_owned()), ..JobRecord::default() };
-        report.facts_mut("node1").jobs =
-            Some(Ok(JobsState { records: [("backup@node3".to_owned(), record)].into(), ..JobsState::default() }));
+        let mut report = ClusterReport {
+            inventory: reference_cluster_with_jobs("{backup: {nodes: [node3]}}"),
+            ..healthy_report()
+        };
+        let last_success =
+            Some(JobResult { time: report.observed_at - 60 * age_minutes, ..JobResult::default() });
+        let record = JobRecord {
+            last_success,
+            failures,
+            error: (failures > 0).then(|| "no space".to_owned()),
+            ..JobRecord::default()
+        };
+        report.facts_mut("node1").jobs = Some(Ok(JobsState {
+            records: [("backup@node3".to_owned(), record)].into(),
+            ..JobsState::default()
+        }));
         UNITS.into_iter().for_each(|unit| report.set_unit("node1", unit, "active"));
         report
     }
@@ -94,7 +147,8 @@ mod tests {
     #[test]
     fn other_jobs_do_not_hide_a_missing_backup_schedule() {
         for jobs in ["{}", "{verify: monthly}"] {
-            let report = ClusterReport { inventory: reference_cluster_with_jobs(jobs), ..healthy_report() };
+            let report =
+                ClusterReport { inventory: reference_cluster_with_jobs(jobs), ..healthy_report() };
             assert_eq!(finding_ids(&report), ["jobs-unscheduled"]);
         }
     }

@@ -1,4 +1,5 @@
-//! Connects the rules that the active master also applies for its alerts to the catalogue. The entry point is [`definition_of`].
+//! Connects the rules that the active master also applies for its alerts to the catalogue. The
+//! entry point is [`definition_of`].
 
 use jobs::problems::ProblemKind;
 

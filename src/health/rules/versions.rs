@@ -1,5 +1,5 @@
-//! Health rules for the versions of mfsctl's scripts ([`check_script_versions`]), and of MooseFS and the DRBD module
-//! ([`check_package_versions`]).
+//! Health rules for the versions of mfsctl's scripts ([`check_script_versions`]), and of MooseFS
+//! and the DRBD module ([`check_package_versions`]).
 
 use std::collections::BTreeMap;
 
@@ -16,16 +16,27 @@ use crate::fact::system::PackageFamily;
 use crate::inventory::layout::high_availability::DRBD_COMPARE_MARKER;
 use crate::inventory::model::NodeRole;
 
-/// The advice on Enterprise Linux. ELRepo builds the DRBD module for each minor release, some time after that release.
-const UPDATE_KMOD_FIX: &str = "`yum update 'kmod-drbd*'` on the node, before it reboots; if that installs no module for this kernel, \
-     make the running kernel the default: `grubby --set-default /boot/vmlinuz-$(uname -r)`";
+/// The advice on Enterprise Linux. ELRepo builds the DRBD module for each minor release, some time
+/// after that release.
+const UPDATE_KMOD_FIX: &str = "`yum update 'kmod-drbd*'` on the node, before it reboots; if that \
+                               installs no module for this kernel, make the running kernel the \
+                               default: `grubby --set-default /boot/vmlinuz-$(uname -r)`";
 
-/// Reports if the kernel of the next boot has no DRBD module, or if an upgrade to DRBD 9 is pending on a master.
-pub(super) fn check_drbd_module_at_next_boot(view: &NodeView, local: &NodeLocalState, findings: &mut Findings) {
+/// Reports if the kernel of the next boot has no DRBD module, or if an upgrade to DRBD 9 is pending
+/// on a master.
+pub(super) fn check_drbd_module_at_next_boot(
+    view: &NodeView,
+    local: &NodeLocalState,
+    findings: &mut Findings,
+) {
     let name = &view.name;
     if let Some(kernel) = &view.facts.drbd.next_kernel_without_drbd {
-        let is_drbd9 = local.drbd_version.as_ref().is_some_and(|version| !version.starts_with("8."));
-        let message = format!("kernel {kernel}, which the next boot starts, has no module for DRBD{}", if is_drbd9 { " 9" } else { "" });
+        let is_drbd9 =
+            local.drbd_version.as_ref().is_some_and(|version| !version.starts_with("8."));
+        let message = format!(
+            "kernel {kernel}, which the next boot starts, has no module for DRBD{}",
+            if is_drbd9 { " 9" } else { "" }
+        );
         findings.add_with_fix(
             &pair::DRBD_NEXT_BOOT,
             name,
@@ -34,20 +45,23 @@ pub(super) fn check_drbd_module_at_next_boot(view: &NodeView, local: &NodeLocalS
             missing_drbd_module_fix(kernel, &view.facts),
         );
     }
-    if let Some(due) = describe_pending_drbd_upgrade(&view.facts).filter(|_| view.has_role(NodeRole::Master)) {
+    if let Some(due) =
+        describe_pending_drbd_upgrade(&view.facts).filter(|_| view.has_role(NodeRole::Master))
+    {
         findings.add(&pair::DRBD_UPGRADE_DUE, name, due, "the installed module runs");
     }
 }
 
-/// Describes an unfinished upgrade to DRBD 9, if there is one: version 9 is installed while 8.4 runs, or the new copy of the data has not
-/// been compared yet.
+/// Describes an unfinished upgrade to DRBD 9, if there is one: version 9 is installed while 8.4
+/// runs, or the new copy of the data has not been compared yet.
 fn describe_pending_drbd_upgrade(facts: &HostFacts) -> Option<String> {
     if facts.pending.contains(DRBD_COMPARE_MARKER) {
         return Some("the upgrade to DRBD 9 was started, but is not finished".to_owned());
     }
     let running = facts.drbd.status.version.as_ref()?;
     let installed = facts.drbd.installed_version()?;
-    (running.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, but {running} is running"))
+    (running.starts_with("8.") && installed.starts_with("9."))
+        .then(|| format!("DRBD {installed} is installed, but {running} is running"))
 }
 
 /// Returns the distribution's way to install the DRBD module for `kernel` before that kernel boots.
@@ -55,7 +69,10 @@ fn missing_drbd_module_fix(kernel: &str, facts: &HostFacts) -> String {
     let os = &facts.system.os;
     match os.family() {
         Some(PackageFamily::Apt) if facts.drbd.is_drbd9() == Some(true) => {
-            format!("`apt-get install linux-headers-{kernel} && dkms autoinstall -k {kernel}` on the node, before it reboots")
+            format!(
+                "`apt-get install linux-headers-{kernel} && dkms autoinstall -k {kernel}` on the \
+                 node, before it reboots"
+            )
         }
         Some(PackageFamily::Apt) if os.id == "ubuntu" => {
             format!("`apt-get install linux-modules-extra-{kernel}` on the node, before it reboots")
@@ -70,11 +87,15 @@ pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
     for (view, local) in report.local_states() {
         let expected = concat!("scripts from mfsctl ", env!("CARGO_PKG_VERSION"));
         if !local.newer_scripts.is_empty() {
-            let message = format!("from a newer mfsctl than this one: {}", local.newer_scripts.join(", "));
-            let journal = report.with_role(NodeRole::Master).next().map_or("NODE", |master| master.name.as_str());
+            let message =
+                format!("from a newer mfsctl than this one: {}", local.newer_scripts.join(", "));
+            let journal = report
+                .with_role(NodeRole::Master)
+                .next()
+                .map_or("NODE", |master| master.name.as_str());
             let fix = format!(
-                "use that version of mfsctl or a later one; `mfsctl history --from {journal}` shows who ran mfsctl, and from \
-                     which control node"
+                "use that version of mfsctl or a later one; `mfsctl history --from {journal}` \
+                 shows who ran mfsctl, and from which control node"
             );
             findings.add_with_fix(&ha_agent::SCRIPTS_NEWER, &view.name, message, expected, fix);
             continue;
@@ -88,22 +109,32 @@ pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// Describes the masters' DRBD modules if they cannot replicate with each other. It compares the loaded modules, and with `at_boot` also
-/// those that the next boot loads.
-pub(super) fn describe_incompatible_drbd_modules(report: &ClusterReport, at_boot: bool) -> Option<String> {
-    describe_incompatibility(
-        report
-            .master_local_states()
-            .map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.module_on_disk.as_deref().filter(|_| at_boot)])),
-    )
+/// Describes the masters' DRBD modules if they cannot replicate with each other. It compares the
+/// loaded modules, and with `at_boot` also those that the next boot loads.
+pub(super) fn describe_incompatible_drbd_modules(
+    report: &ClusterReport,
+    at_boot: bool,
+) -> Option<String> {
+    describe_incompatibility(report.master_local_states().map(|(n, l)| {
+        (
+            n.name.as_str(),
+            [l.drbd_version.as_deref(), n.facts.drbd.module_on_disk.as_deref().filter(|_| at_boot)],
+        )
+    }))
 }
 
-/// Reports different or incompatible DRBD and MooseFS versions on the masters, and daemons that still run an older version than the
-/// installed one.
+/// Reports different or incompatible DRBD and MooseFS versions on the masters, and daemons that
+/// still run an older version than the installed one.
 pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
     let expected = "the same on both masters";
     if let Some(message) = describe_incompatible_drbd_modules(report, false) {
-        findings.add_with_fix(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, message, expected, INCOMPATIBILITY_REMEDY);
+        findings.add_with_fix(
+            &pair::DRBD_VERSIONS_REFUSE,
+            CLUSTER,
+            message,
+            expected,
+            INCOMPATIBILITY_REMEDY,
+        );
     } else if let Some(message) = describe_incompatible_drbd_modules(report, true) {
         findings.add_with_fix(
             &pair::DRBD_VERSIONS_REFUSE,
@@ -124,7 +155,8 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             |_| definition.fix.to_owned(),
         );
     }
-    // Without `--to` the upgrade stays in the inventory's release line, which the newer version may have left.
+    // Without `--to` the upgrade stays in the inventory's release line, which the newer version may
+    // have left.
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
     let definition = &pair::MASTER_PACKAGES_DIFFER;
     check_same_version_on_masters(
@@ -136,9 +168,14 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
         upgrade,
     );
     for (view, local) in report.local_states() {
-        let server = view.has_role(NodeRole::Chunkserver).then(|| report.chunkserver(view).and_then(|s| s.version)).flatten();
+        let server = view
+            .has_role(NodeRole::Chunkserver)
+            .then(|| report.chunkserver(view).and_then(|s| s.version))
+            .flatten();
         let logger = report.metalogger(view).filter(|_| view.has_role(NodeRole::Metalogger));
-        let master = report.master_report().filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
+        let master = report
+            .master_report()
+            .filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
         let running = [
             ("moosefs-chunkserver", server),
             ("moosefs-metalogger", logger.map(|m| m.version)),
@@ -149,53 +186,82 @@ pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
             let (Some(version), Some(installed)) = (version, installed) else { continue };
             if version < installed {
                 let daemon = package.trim_start_matches("moosefs-");
-                // Without a version an upgrade stays in the inventory's line, which the packages may have left.
-                let serving = report.master_report().map_or(installed, |master_report| master_report.version);
+                // Without a version an upgrade stays in the inventory's line, which the packages
+                // may have left.
+                let serving =
+                    report.master_report().map_or(installed, |master_report| master_report.version);
                 let fix = match daemon {
                     "master" => old_master_process_fix(report, version, installed),
                     // A nightly update may have reached only some machines.
-                    _ if serving < installed => format!("`mfsctl upgrade all --to {installed}`: the masters come first"),
+                    _ if serving < installed => {
+                        format!("`mfsctl upgrade all --to {installed}`: the masters come first")
+                    }
                     "chunkserver" => format!(
-                        "`systemctl restart {package}` on the node, one chunkserver at a time, or `mfsctl upgrade chunkservers --to \
-                         {serving}`{}",
+                        "`systemctl restart {package}` on the node, one chunkserver at a time, or \
+                         `mfsctl upgrade chunkservers --to {serving}`{}",
                         super::moosefs::restart_caveat(report)
                     ),
-                    _ => format!("`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s --to {serving}`"),
+                    _ => format!(
+                        "`systemctl restart {package}` on the node, or `mfsctl upgrade {daemon}s \
+                         --to {serving}`"
+                    ),
                 };
-                let message = format!("its {daemon} still runs {version}, but {installed} is installed");
-                findings.add_with_fix(&moosefs::OLD_PROCESS, &view.name, message, "the installed version", fix);
+                let message =
+                    format!("its {daemon} still runs {version}, but {installed} is installed");
+                findings.add_with_fix(
+                    &moosefs::OLD_PROCESS,
+                    &view.name,
+                    message,
+                    "the installed version",
+                    fix,
+                );
             }
         }
     }
     if findings.items.is_empty() {
-        findings.add_ok(CLUSTER, "the installed versions run, the same on both masters", "one version");
+        findings.add_ok(
+            CLUSTER,
+            "the installed versions run, the same on both masters",
+            "one version",
+        );
     }
 }
 
 /// Returns advice on how to make the master run its installed version.
 ///
-/// A switchover alone only helps if the standby has that version too. It also makes no backup, which is needed if the running version
-/// cannot read the new metadata.
-fn old_master_process_fix(report: &ClusterReport, running: ReleaseVersion, installed: ReleaseVersion) -> String {
-    let has_installed =
-        |local: &NodeLocalState| local.installed.get("moosefs-master").and_then(|v| parse_package_version(v)) == Some(installed);
+/// A switchover alone only helps if the standby has that version too. It also makes no backup,
+/// which is needed if the running version cannot read the new metadata.
+fn old_master_process_fix(
+    report: &ClusterReport,
+    running: ReleaseVersion,
+    installed: ReleaseVersion,
+) -> String {
+    let has_installed = |local: &NodeLocalState| {
+        local.installed.get("moosefs-master").and_then(|v| parse_package_version(v))
+            == Some(installed)
+    };
     let is_one_way = !capability::can_read_metadata_of(running, installed);
     if report.master_local_states().all(|(_, local)| has_installed(local)) && !is_one_way {
         return "`mfsctl switchover`: the other master then starts with the new version".to_owned();
     }
-    let upgrade = format!("`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and upgrades both masters");
+    let upgrade = format!(
+        "`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and upgrades both \
+         masters"
+    );
     if !is_one_way {
         return upgrade;
     }
     format!(
-        "{upgrade}; do it soon: after a crash {installed} starts without that backup, and {running} cannot read the metadata that it \
-         saves"
+        "{upgrade}; do it soon: after a crash {installed} starts without that backup, and \
+         {running} cannot read the metadata that it saves"
     )
 }
 
-/// Adds a finding if the masters have different upstream versions of a component. `fix` receives the newest of them.
+/// Adds a finding if the masters have different upstream versions of a component. `fix` receives
+/// the newest of them.
 ///
-/// A distribution's suffix to the same release is ignored, because no upgrade would remove that difference.
+/// A distribution's suffix to the same release is ignored, because no upgrade would remove that
+/// difference.
 fn check_same_version_on_masters(
     report: &ClusterReport,
     findings: &mut Findings,
@@ -204,13 +270,17 @@ fn check_same_version_on_masters(
     version: impl Fn(&NodeLocalState) -> Option<&str>,
     fix: impl Fn(&str) -> String,
 ) {
-    let versions: BTreeMap<&str, &str> =
-        report.master_local_states().filter_map(|(n, l)| Some((n.name.as_str(), upstream_version(version(l)?)))).collect();
+    let versions: BTreeMap<&str, &str> = report
+        .master_local_states()
+        .filter_map(|(n, l)| Some((n.name.as_str(), upstream_version(version(l)?))))
+        .collect();
     let mut releases = versions.values();
     let first = releases.next();
     if releases.any(|v| Some(v) != first) {
-        let descriptions: Vec<String> = versions.iter().map(|(node, v)| format!("{node} {v}")).collect();
-        let newest = versions.values().copied().max_by(|l, r| compare_versions(l, r)).unwrap_or_default();
+        let descriptions: Vec<String> =
+            versions.iter().map(|(node, v)| format!("{node} {v}")).collect();
+        let newest =
+            versions.values().copied().max_by(|l, r| compare_versions(l, r)).unwrap_or_default();
         findings.add_with_fix(
             definition,
             CLUSTER,

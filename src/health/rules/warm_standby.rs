@@ -7,34 +7,56 @@ use crate::health::warm_standby::{ObservedWarmState, WarmStandbyView};
 use crate::health::{ClusterReport, Findings, Severity};
 use crate::inventory::model::WarmStandbyMode;
 
-/// Reports a change that the standby could not replay, and a standby that stays cold although the inventory asks for a warm one. The latter
-/// is a warning with `ha.warm_standby: yes`, and a notice with `auto`.
+/// Reports a change that the standby could not replay, and a standby that stays cold although the
+/// inventory asks for a warm one. The latter is a warning with `ha.warm_standby: yes`, and a notice
+/// with `auto`.
 pub fn check_warm_standby(report: &ClusterReport, findings: &mut Findings) {
     let Some(standby) = WarmStandbyView::of_standby(report) else { return };
     let node = &standby.node;
     let mode = report.inventory.ha.warm_standby;
     if standby.state == ObservedWarmState::Reported(WarmStandbyState::ReplayFailed) {
         let message = format!("the warm standby could not replay a change: {}", standby.reason);
-        return findings.add(&ha_agent::WARM_REPLAY_FAILED, node, message, "every change can be replayed");
+        return findings.add(
+            &ha_agent::WARM_REPLAY_FAILED,
+            node,
+            message,
+            "every change can be replayed",
+        );
     }
     let Some(fix) = remedy_if_lastingly_cold(&standby, mode) else {
-        return findings.add_ok(node, standby.to_string(), format!("as `ha.warm_standby: {}` asks", mode.as_str()));
+        return findings.add_ok(
+            node,
+            standby.to_string(),
+            format!("as `ha.warm_standby: {}` asks", mode.as_str()),
+        );
     };
-    findings.add_with_fix(&ha_agent::STANDBY_COLD, node, format!("the standby is cold: {}", standby.reason), "a warm standby", fix);
+    findings.add_with_fix(
+        &ha_agent::STANDBY_COLD,
+        node,
+        format!("the standby is cold: {}", standby.reason),
+        "a warm standby",
+        fix,
+    );
     if mode == WarmStandbyMode::Auto {
         findings.cap_last_severity(Severity::Notice);
     }
 }
 
-/// Returns the remedy for a standby that should be warm and will not become so by itself. Returns `None` for any other standby.
+/// Returns the remedy for a standby that should be warm and will not become so by itself. Returns
+/// `None` for any other standby.
 fn remedy_if_lastingly_cold(standby: &WarmStandbyView, mode: WarmStandbyMode) -> Option<String> {
     use ObservedWarmState::{NotInstalled, NotRunning, Reported, Stale, Unknown};
     use WarmStandbyState::{Disabled, Failed, LacksResources, NotNeeded, Unsupported};
     let node = &standby.node;
     match standby.state {
         _ if mode == WarmStandbyMode::No => None,
-        Reported(LacksResources | Unsupported | Failed) => Some(ha_agent::STANDBY_COLD.fix_for_node(node)),
-        Stale => Some(format!("run `systemctl restart mfs-warm` on {node}; `mfsctl logs {node} --unit ha` shows what it did last")),
+        Reported(LacksResources | Unsupported | Failed) => {
+            Some(ha_agent::STANDBY_COLD.fix_for_node(node))
+        }
+        Stale => Some(format!(
+            "run `systemctl restart mfs-warm` on {node}; `mfsctl logs {node} --unit ha` shows what \
+             it did last"
+        )),
         NotRunning => Some(format!("run `mfsctl provision --limit {node} --only warm-standby`")),
         // The node does not have the inventory's setting yet.
         NotInstalled | Reported(Disabled | NotNeeded) if mode == WarmStandbyMode::Yes => {
@@ -53,7 +75,9 @@ mod tests {
 
     /// Returns the findings that are not ok, as `SEVERITY SUBJECT ID`.
     fn problems(report: &ClusterReport) -> String {
-        let label = |f: &crate::health::Finding| Some(format!("{} {} {}", f.severity.as_str(), f.subject, f.id?));
+        let label = |f: &crate::health::Finding| {
+            Some(format!("{} {} {}", f.severity.as_str(), f.subject, f.id?))
+        };
         evaluate_health(report).iter().filter_map(label).collect::<Vec<_>>().join(", ")
     }
 
@@ -65,7 +89,8 @@ mod tests {
         })
     }
 
-    const LASTINGLY_COLD: [&str; 3] = ["notice node2 standby-cold", "warning node2 standby-cold", ""];
+    const LASTINGLY_COLD: [&str; 3] =
+        ["notice node2 standby-cold", "warning node2 standby-cold", ""];
     const NOT_PROVISIONED: [&str; 3] = ["", "warning node2 standby-cold", ""];
 
     #[test]

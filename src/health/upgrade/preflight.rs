@@ -1,10 +1,14 @@
-//! The preflight checks of an upgrade, which run before anything is changed. The entry point is [`run_upgrade_checks`].
+//! The preflight checks of an upgrade, which run before anything is changed. The entry point is
+//! [`run_upgrade_checks`].
 
 use std::cmp::Ordering;
 
 use moosefs::protocol::{ChunkMatrix, ChunkserverInfo, MaintenanceMode, MasterReport};
 
-use super::{UpgradeContext, UpgradePart, installed_versions, is_newer, packages_to_install, reachable_part_nodes, would_downgrade};
+use super::{
+    UpgradeContext, UpgradePart, installed_versions, is_newer, packages_to_install,
+    reachable_part_nodes, would_downgrade,
+};
 use crate::fact::release::{self, ReleaseFacts};
 use crate::fact::system::OsRelease;
 use crate::health::preflight::{CheckName, CheckResult};
@@ -67,7 +71,10 @@ impl<'a> UpgradeContext<'a> {
 
     /// Returns the chunkservers that the master knows, each with its node's name or its address.
     fn named_chunkservers(&self) -> impl Iterator<Item = (String, &'a ChunkserverInfo)> {
-        self.master_report().into_iter().flat_map(|master_report| &master_report.chunkservers).map(|s| (self.report.name_of(s.address), s))
+        self.master_report()
+            .into_iter()
+            .flat_map(|master_report| &master_report.chunkservers)
+            .map(|s| (self.report.name_of(s.address), s))
     }
 
     /// Returns whether an earlier run was upgrading the chunkserver with this name.
@@ -75,31 +82,52 @@ impl<'a> UpgradeContext<'a> {
         self.interrupted_chunkserver == Some(name)
     }
 
-    /// Returns whether the chunkserver of an interrupted upgrade is disconnected. The chunks only become safe again by finishing its
-    /// upgrade.
+    /// Returns whether the chunkserver of an interrupted upgrade is disconnected. The chunks only
+    /// become safe again by finishing its upgrade.
     fn is_interrupted_chunkserver_down(&self) -> bool {
-        self.named_chunkservers().any(|(name, s)| self.is_interrupted_chunkserver(&name) && !s.connected)
+        self.named_chunkservers()
+            .any(|(name, s)| self.is_interrupted_chunkserver(&name) && !s.connected)
     }
 }
 
 /// Checks that both masters and all nodes of the part could be probed. Clients may be unreachable.
 fn check_nodes_reachable(context: &UpgradeContext) -> CheckResult {
-    // Among many clients, one is always switched off. The run continues with the others and names that one at the end.
+    // Among many clients, one is always switched off. The run continues with the others and names
+    // that one at the end.
     let requires_all = context.part != UpgradePart::Clients;
-    let is_required = |n: &&Node| (requires_all && n.has_role(context.part.role())) || n.has_role(NodeRole::Master);
-    let unreachable = context.cluster.nodes.iter().filter(is_required).filter_map(|n| match context.releases.get(&n.name) {
-        Some(Ok(_)) => None,
-        Some(Err(reason)) => Some(format!("{}: {reason}", n.name)),
-        None => Some(format!("{} was not queried", n.name)),
-    });
-    let expected = if requires_all { "the masters and all nodes to be upgraded" } else { "masters" };
-    result_from_faults(CheckName::NodesReachable, unreachable.collect(), "all", expected, "see `mfsctl status`; make them reachable first")
+    let is_required = |n: &&Node| {
+        (requires_all && n.has_role(context.part.role())) || n.has_role(NodeRole::Master)
+    };
+    let unreachable =
+        context.cluster.nodes.iter().filter(is_required).filter_map(|n| {
+            match context.releases.get(&n.name) {
+                Some(Ok(_)) => None,
+                Some(Err(reason)) => Some(format!("{}: {reason}", n.name)),
+                None => Some(format!("{} was not queried", n.name)),
+            }
+        });
+    let expected =
+        if requires_all { "the masters and all nodes to be upgraded" } else { "masters" };
+    result_from_faults(
+        CheckName::NodesReachable,
+        unreachable.collect(),
+        "all",
+        expected,
+        "see `mfsctl status`; make them reachable first",
+    )
 }
 
 /// Checks that the MooseFS master answers.
 fn check_master_answers(context: &UpgradeContext) -> CheckResult {
-    let faults = if context.master_report().is_some() { Vec::new() } else { vec!["no answer".to_owned()] };
-    result_from_faults(CheckName::MasterAnswers, faults, "the master answers", "an answer from the active master", "see `mfsctl status`")
+    let faults =
+        if context.master_report().is_some() { Vec::new() } else { vec!["no answer".to_owned()] };
+    result_from_faults(
+        CheckName::MasterAnswers,
+        faults,
+        "the master answers",
+        "an answer from the active master",
+        "see `mfsctl status`",
+    )
 }
 
 /// Checks that no node of the part has a newer version installed than the target.
@@ -107,64 +135,107 @@ fn check_no_downgrade(context: &UpgradeContext) -> CheckResult {
     let package = context.part.main_package();
     let newer = |(n, releases): (&Node, &ReleaseFacts)| {
         let installed = releases.installed.get(package)?;
-        (release::compare_versions(context.part.package_version_on_host(releases, context.version), installed) == Ordering::Less)
+        (release::compare_versions(
+            context.part.package_version_on_host(releases, context.version),
+            installed,
+        ) == Ordering::Less)
             .then(|| format!("{} has {installed}", n.name))
     };
     let faults: Vec<String> = context.reachable_nodes().filter_map(newer).collect();
-    let leaves_version_4 = context.master_report().is_some_and(|t| t.version.major >= 4) && is_newer("4", context.version);
+    let leaves_version_4 = context.master_report().is_some_and(|t| t.version.major >= 4)
+        && is_newer("4", context.version);
     let fix = if context.part == UpgradePart::Masters && leaves_version_4 {
-        "there is no way back: MooseFS 3 cannot read metadata that MooseFS 4 has saved. Do not restore the backup from before the upgrade \
-         while MooseFS 4 is installed: everything since then would be lost, and it would still be MooseFS 4"
+        "there is no way back: MooseFS 3 cannot read metadata that MooseFS 4 has saved. Do not \
+         restore the backup from before the upgrade while MooseFS 4 is installed: everything since \
+         then would be lost, and it would still be MooseFS 4"
     } else {
-        "mfsctl never downgrades: choose a version with --to that is not older; to finish an interrupted upgrade, choose its target \
-         version. To downgrade by hand without data loss: `mfsctl docs downgrade`"
+        "mfsctl never downgrades: choose a version with --to that is not older; to finish an \
+         interrupted upgrade, choose its target version. To downgrade by hand without data loss: \
+         `mfsctl docs downgrade`"
     };
-    result_from_faults(CheckName::NotOlder, faults, "nothing newer is installed", format!("{} or older installed", context.version), fix)
+    result_from_faults(
+        CheckName::NotOlder,
+        faults,
+        "nothing newer is installed",
+        format!("{} or older installed", context.version),
+        fix,
+    )
 }
 
-/// Checks that every node of the part has its main package installed, and is offered the target version of all packages that it needs.
+/// Checks that every node of the part has its main package installed, and is offered the target
+/// version of all packages that it needs.
 fn check_packages_offered(context: &UpgradeContext) -> CheckResult {
     let describe_missing = |(n, releases): (&Node, &ReleaseFacts)| {
         if !releases.installed.contains_key(context.part.main_package()) {
             return Some(format!("{}: {} is not installed", n.name, context.part.main_package()));
         }
         let version = context.part.package_version_on_host(releases, context.version);
-        let package = packages_to_install(n, releases, context.part, version).into_iter().find(|p| !releases.is_available(p, version))?;
-        let offers = releases.offers.get(&package).map(|o| o.iter().map(String::as_str).collect::<Vec<_>>().join(", "));
-        let trouble = releases.repository_errors.first().map(|t| format!(" ({t})")).unwrap_or_default();
-        Some(format!("{}: {package} is offered in {}{trouble}", n.name, offers.unwrap_or_else(|| "no version".to_owned())))
+        let package = packages_to_install(n, releases, context.part, version)
+            .into_iter()
+            .find(|p| !releases.is_available(p, version))?;
+        let offers = releases
+            .offers
+            .get(&package)
+            .map(|o| o.iter().map(String::as_str).collect::<Vec<_>>().join(", "));
+        let trouble =
+            releases.repository_errors.first().map(|t| format!(" ({t})")).unwrap_or_default();
+        Some(format!(
+            "{}: {package} is offered in {}{trouble}",
+            n.name,
+            offers.unwrap_or_else(|| "no version".to_owned())
+        ))
     };
     let faults: Vec<String> = context.reachable_nodes().filter_map(describe_missing).collect();
     let line = release::upstream_version(context.version).split('.').next().unwrap_or_default();
     let mut fix = format!(
-        "set up a repository with that version on every node (repositories in the inventory, then `mfsctl provision`); if the \
-         repositories have a newer version instead, `mfsctl upgrade all --to {line}` upgrades to it"
+        "set up a repository with that version on every node (repositories in the inventory, then \
+         `mfsctl provision`); if the repositories have a newer version instead, `mfsctl upgrade \
+         all --to {line}` upgrades to it"
     );
     if let Some(name) = master_with_older_os(context) {
-        fix = format!("`mfsctl docs new release of the system` explains how to upgrade {name} to the other master's OS release; or {fix}");
+        fix = format!(
+            "`mfsctl docs new release of the system` explains how to upgrade {name} to the other \
+             master's OS release; or {fix}"
+        );
     }
-    result_from_faults(CheckName::PackagesOffered, faults, "on all nodes", format!("{} installed or offered", context.version), fix)
+    result_from_faults(
+        CheckName::PackagesOffered,
+        faults,
+        "on all nodes",
+        format!("{} installed or offered", context.version),
+        fix,
+    )
 }
 
-/// Returns the master that runs an older release of the same distribution than its peer, if the masters are being upgraded. A MooseFS that
-/// came with the newer release is in no repository of the older one.
+/// Returns the master that runs an older release of the same distribution than its peer, if the
+/// masters are being upgraded. A MooseFS that came with the newer release is in no repository of
+/// the older one.
 fn master_with_older_os<'a>(context: &UpgradeContext<'a>) -> Option<&'a str> {
-    let system = |node: &'a Node| Some((node, &step::facts_of(context.state, &node.name)?.system.os));
-    let masters: Vec<(&Node, &OsRelease)> =
-        context.part_nodes().filter(|_| context.part == UpgradePart::Masters).filter_map(system).collect();
-    let is_earlier = |os: &OsRelease| masters.iter().any(|(_, other)| os.id == other.id && os.major() < other.major());
+    let system =
+        |node: &'a Node| Some((node, &step::facts_of(context.state, &node.name)?.system.os));
+    let masters: Vec<(&Node, &OsRelease)> = context
+        .part_nodes()
+        .filter(|_| context.part == UpgradePart::Masters)
+        .filter_map(system)
+        .collect();
+    let is_earlier = |os: &OsRelease| {
+        masters.iter().any(|(_, other)| os.id == other.id && os.major() < other.major())
+    };
     masters.iter().find(|(_, os)| is_earlier(os)).map(|(node, _)| node.name.as_str())
 }
 
 /// Checks that the package manager holds back none of the packages to be upgraded.
 fn check_packages_not_held(context: &UpgradeContext) -> CheckResult {
     let held = |(n, releases): (&Node, &ReleaseFacts)| {
-        let held: Vec<String> =
-            packages_to_install(n, releases, context.part, context.version).into_iter().filter(|p| releases.held.contains(p)).collect();
+        let held: Vec<String> = packages_to_install(n, releases, context.part, context.version)
+            .into_iter()
+            .filter(|p| releases.held.contains(p))
+            .collect();
         (!held.is_empty()).then(|| format!("{}: {}", n.name, held.join(", ")))
     };
-    let fix = "release them: `apt-mark unhold PACKAGE`, or `dnf versionlock delete PACKAGE` (`yum` on Enterprise Linux 7); or remove them \
-        from `exclude` in /etc/dnf/dnf.conf (/etc/yum.conf with `yum`)";
+    let fix = "release them: `apt-mark unhold PACKAGE`, or `dnf versionlock delete PACKAGE` (`yum` \
+               on Enterprise Linux 7); or remove them from `exclude` in /etc/dnf/dnf.conf \
+               (/etc/yum.conf with `yum`)";
     result_from_faults(
         CheckName::PackagesNotHeld,
         context.reachable_nodes().filter_map(held).collect(),
@@ -174,7 +245,8 @@ fn check_packages_not_held(context: &UpgradeContext) -> CheckResult {
     )
 }
 
-/// Checks that every node with packages to install has [`MIN_FREE_BYTES`] free under `/` and `/var`.
+/// Checks that every node with packages to install has [`MIN_FREE_BYTES`] free under `/` and
+/// `/var`.
 fn check_disk_space(context: &UpgradeContext) -> CheckResult {
     let full = |(n, releases): (&Node, &ReleaseFacts)| {
         let system = &step::facts_of(context.state, &n.name)?.system;
@@ -192,27 +264,39 @@ fn check_disk_space(context: &UpgradeContext) -> CheckResult {
     )
 }
 
-/// Checks that all earlier parts have the target version installed and running, unless the same run upgrades them first.
+/// Checks that all earlier parts have the target version installed and running, unless the same run
+/// upgrades them first.
 ///
-/// The order is masters, metaloggers, chunkservers, clients, because a newer program of a later part may not work with an older one of an
-/// earlier part.
+/// The order is masters, metaloggers, chunkservers, clients, because a newer program of a later
+/// part may not work with an older one of an earlier part.
 fn check_upgrade_order(context: &UpgradeContext) -> CheckResult {
     let mut faults = Vec::new();
-    for part in UpgradePart::ALL.into_iter().filter(|p| *p < context.part && !context.earlier_parts_in_same_run) {
+    for part in UpgradePart::ALL
+        .into_iter()
+        .filter(|p| *p < context.part && !context.earlier_parts_in_same_run)
+    {
         for (node, releases) in reachable_part_nodes(context.cluster, part, context.releases) {
-            let installed = releases.installed.get(part.main_package()).map_or("none", String::as_str);
+            let installed =
+                releases.installed.get(part.main_package()).map_or("none", String::as_str);
             if is_newer(context.version, installed) {
                 faults.push(format!("{} has {} {installed}", node.name, part.main_package()));
             } else if releases.all_run_installed_binary(part.program()) == Some(false) {
-                faults.push(format!("{} on {} still runs the old version", part.program(), node.name));
+                faults.push(format!(
+                    "{} on {} still runs the old version",
+                    part.program(),
+                    node.name
+                ));
             }
         }
     }
-    let mut fix = "upgrade in this order: masters, metaloggers, chunkservers, clients (`mfsctl upgrade all`): an older master may not \
-                   understand a newer chunkserver or client"
+    let mut fix = "upgrade in this order: masters, metaloggers, chunkservers, clients (`mfsctl \
+                   upgrade all`): an older master may not understand a newer chunkserver or client"
         .to_owned();
     if let Some(version) = intermediate_version(context) {
-        fix += &format!("; or upgrade to the version that those nodes have: `mfsctl upgrade {} --to {version}`", context.part.as_str());
+        fix += &format!(
+            "; or upgrade to the version that those nodes have: `mfsctl upgrade {} --to {version}`",
+            context.part.as_str()
+        );
     }
     result_from_faults(
         CheckName::Order,
@@ -223,8 +307,8 @@ fn check_upgrade_order(context: &UpgradeContext) -> CheckResult {
     )
 }
 
-/// Returns the release of the earlier parts if it is older than the target and this part can still be upgraded to it. That happens when a
-/// new release appears between the upgrades of two parts.
+/// Returns the release of the earlier parts if it is older than the target and this part can still
+/// be upgraded to it. That happens when a new release appears between the upgrades of two parts.
 fn intermediate_version<'a>(context: &UpgradeContext<'a>) -> Option<&'a str> {
     let before = UpgradePart::ALL
         .into_iter()
@@ -232,12 +316,16 @@ fn intermediate_version<'a>(context: &UpgradeContext<'a>) -> Option<&'a str> {
         .flat_map(|part| installed_versions(context.cluster, part, context.releases));
     let version = before.min_by(|l, r| release::compare_versions(l, r))?;
     let reaches = |(_, releases): (&Node, &ReleaseFacts)| {
-        releases.is_available(context.part.main_package(), context.part.package_version_on_host(releases, version))
+        releases.is_available(
+            context.part.main_package(),
+            context.part.package_version_on_host(releases, version),
+        )
     };
     let is_between = is_newer(context.version, version)
         && installed_versions(context.cluster, context.part, context.releases)
             .any(|installed_version| is_newer(version, installed_version));
-    let is_open = is_between && !would_downgrade(context.cluster, context.part, context.releases, version);
+    let is_open =
+        is_between && !would_downgrade(context.cluster, context.part, context.releases, version);
     (is_open && context.reachable_nodes().all(reaches)).then(|| release::upstream_version(version))
 }
 
@@ -249,30 +337,54 @@ fn check_chunkservers_connected(context: &UpgradeContext) -> CheckResult {
         .map(|(n, _)| format!("{n} is offline"))
         .collect();
     let is_known = |n: &&Node| context.named_chunkservers().any(|(name, _)| name == n.name);
-    let unknown = context.part_nodes().filter(|n| !is_known(n) && !context.is_interrupted_chunkserver(&n.name));
+    let unknown = context
+        .part_nodes()
+        .filter(|n| !is_known(n) && !context.is_interrupted_chunkserver(&n.name));
     faults.extend(unknown.map(|n| format!("the master does not know {}", n.name)));
-    let fix = "start it (`mfsctl start NODE`), or remove it if it is permanently lost (`mfsctl node remove`): during the upgrade only the \
-        chunkserver that is being upgraded may be offline";
-    result_from_faults(CheckName::ChunkserversConnected, faults, "all", "all connected, none offline", fix)
+    let fix = "start it (`mfsctl start NODE`), or remove it if it is permanently lost (`mfsctl \
+               node remove`): during the upgrade only the chunkserver that is being upgraded may \
+               be offline";
+    result_from_faults(
+        CheckName::ChunkserversConnected,
+        faults,
+        "all",
+        "all connected, none offline",
+        fix,
+    )
 }
 
 /// Checks that no chunkserver is in maintenance mode, except the one whose upgrade was interrupted.
 fn check_none_in_maintenance(context: &UpgradeContext) -> CheckResult {
-    let is_in_maintenance =
-        |(name, s): &(String, &ChunkserverInfo)| s.maintenance == MaintenanceMode::On && !context.is_interrupted_chunkserver(name);
-    let faults = context.named_chunkservers().filter(is_in_maintenance).map(|(_, s)| context.report.describe_maintenance(s)).collect();
+    let is_in_maintenance = |(name, s): &(String, &ChunkserverInfo)| {
+        s.maintenance == MaintenanceMode::On && !context.is_interrupted_chunkserver(name)
+    };
+    let faults = context
+        .named_chunkservers()
+        .filter(is_in_maintenance)
+        .map(|(_, s)| context.report.describe_maintenance(s))
+        .collect();
     let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
-    result_from_faults(CheckName::NoMaintenance, faults, "none", "no other chunkserver in maintenance", fix)
+    result_from_faults(
+        CheckName::NoMaintenance,
+        faults,
+        "none",
+        "no other chunkserver in maintenance",
+        fix,
+    )
 }
 
-/// Describes the missing, endangered and under-goal chunks and the unsettled counters in two consecutive readings. It is empty if the
-/// chunks were safe in both.
+/// Describes the missing, endangered and under-goal chunks and the unsettled counters in two
+/// consecutive readings. It is empty if the chunks were safe in both.
 pub fn describe_unsafe_chunks(earlier: Option<&ChunkMatrix>, now: &ChunkMatrix) -> Vec<String> {
     let mut faults = Vec::new();
     for (when, chunks) in [(" a few seconds ago", earlier), ("", Some(now))] {
         let Some(chunks) = chunks else { continue };
         let sums = chunks.all;
-        for (what, count) in [("missing", sums.missing), ("endangered", sums.endangered), ("under goal", sums.undergoal)] {
+        for (what, count) in [
+            ("missing", sums.missing),
+            ("endangered", sums.endangered),
+            ("under goal", sums.undergoal),
+        ] {
             if count > 0 {
                 faults.push(format!("{count} {what}{when}"));
             }
@@ -284,41 +396,65 @@ pub fn describe_unsafe_chunks(earlier: Option<&ChunkMatrix>, now: &ChunkMatrix) 
     faults
 }
 
-/// Checks that no chunk lacked a copy in two consecutive readings. It is deferred while the chunkserver of an interrupted upgrade is down.
+/// Checks that no chunk lacked a copy in two consecutive readings. It is deferred while the
+/// chunkserver of an interrupted upgrade is down.
 fn check_chunks_safe(context: &UpgradeContext) -> CheckResult {
     let down = context.is_interrupted_chunkserver_down();
     let faults = match context.master_report() {
-        Some(master_report) if !down => describe_unsafe_chunks(context.earlier_chunks, &master_report.chunks),
+        Some(master_report) if !down => {
+            describe_unsafe_chunks(context.earlier_chunks, &master_report.chunks)
+        }
         Some(_) => Vec::new(),
         None => vec!["not known".to_owned()],
     };
-    let ok_message =
-        if down { "checked when the chunkserver that is being upgraded is back" } else { "0 missing, 0 endangered, 0 under goal, twice" };
+    let ok_message = if down {
+        "checked when the chunkserver that is being upgraded is back"
+    } else {
+        "0 missing, 0 endangered, 0 under goal, twice"
+    };
     result_from_faults(
         CheckName::ChunksSafe,
         faults,
         ok_message,
         "0 missing, 0 endangered, 0 under goal, counted twice",
-        context.master_report().map_or("see `mfsctl status`", |master_report| incomplete_chunks_fix(&master_report.chunks)),
+        context.master_report().map_or("see `mfsctl status`", |master_report| {
+            incomplete_chunks_fix(&master_report.chunks)
+        }),
     )
 }
 
 /// Checks that there are no chunks with goal 1, unless the operator has accepted them.
 fn check_no_goal_one_chunks(context: &UpgradeContext) -> CheckResult {
     let count = context.master_report().map_or(0, |t| t.chunks.all.single_copy);
-    let faults = if count > 0 && !context.accept_single_copy { vec![format!("{count} chunks")] } else { Vec::new() };
-    let ok_message = if count > 0 { format!("{count} chunks, accepted") } else { "none".to_owned() };
-    let fix = "files with goal 1 cannot be read or written while their chunkserver restarts: raise their goal (`mfsctl goal set 2 PATH \
-               --recursive`), or accept it with --accept-goal-1; files in the trash, and deleted files that are still open, count too";
+    let faults = if count > 0 && !context.accept_single_copy {
+        vec![format!("{count} chunks")]
+    } else {
+        Vec::new()
+    };
+    let ok_message =
+        if count > 0 { format!("{count} chunks, accepted") } else { "none".to_owned() };
+    let fix = "files with goal 1 cannot be read or written while their chunkserver restarts: raise \
+               their goal (`mfsctl goal set 2 PATH --recursive`), or accept it with \
+               --accept-goal-1; files in the trash, and deleted files that are still open, count \
+               too";
     result_from_faults(CheckName::NoGoal1, faults, ok_message, "no chunk with goal 1", fix)
 }
 
 /// Checks that no disk that is marked for removal is still being emptied.
 fn check_no_disk_being_emptied(context: &UpgradeContext) -> CheckResult {
-    let master_report = context.master_report().filter(|_| !context.is_interrupted_chunkserver_down());
-    let busy = |(_, s): &(String, &ChunkserverInfo)| master_report.is_some_and(|master_report| master_report.is_draining(s));
-    let describe = |s: &ChunkserverInfo| format!("{} chunks on disks marked for removal, not all of them copied yet", s.removal_chunks);
-    let faults = context.named_chunkservers().filter(busy).map(|(n, s)| format!("{n}: {}", describe(s)));
+    let master_report =
+        context.master_report().filter(|_| !context.is_interrupted_chunkserver_down());
+    let busy = |(_, s): &(String, &ChunkserverInfo)| {
+        master_report.is_some_and(|master_report| master_report.is_draining(s))
+    };
+    let describe = |s: &ChunkserverInfo| {
+        format!(
+            "{} chunks on disks marked for removal, not all of them copied yet",
+            s.removal_chunks
+        )
+    };
+    let faults =
+        context.named_chunkservers().filter(busy).map(|(n, s)| format!("{n}: {}", describe(s)));
     result_from_faults(
         CheckName::NoRemoval,
         faults.collect(),

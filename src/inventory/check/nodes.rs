@@ -1,4 +1,5 @@
-//! Checks the names, addresses, roles, priorities, witnesses and ports of the nodes. Start with [`check_names_and_addresses`].
+//! Checks the names, addresses, roles, priorities, witnesses and ports of the nodes. Start with
+//! [`check_names_and_addresses`].
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::Ipv4Addr;
@@ -14,8 +15,13 @@ use crate::inventory::model::{LocatedSettings, NodeRole};
 use crate::inventory::reader::did_you_mean;
 use crate::inventory::suggest::format_word_list;
 
-/// Checks that node names and addresses are unique, and that the virtual IP is unused and lies in the masters' network.
-pub fn check_names_and_addresses(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+/// Checks that node names and addresses are unique, and that the virtual IP is unused and lies in
+/// the masters' network.
+pub fn check_names_and_addresses(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let mut by_address: BTreeMap<Ipv4Addr, (&str, SourcePosition)> = BTreeMap::new();
     for node in nodes {
         let Some(address) = &node.written.address else { continue };
@@ -41,11 +47,23 @@ pub fn check_names_and_addresses(doc: &InventoryDocument, nodes: &[MergedNode<'_
     }
     let Some(vip) = &doc.vip else { return };
     if let Some(node) = nodes.iter().find(|n| n.name() == vip.value.name) {
-        diagnostics.error(node.position(), format!("node {:?} has the name of the vip", node.name()), "rename the node, or set vip.name");
+        diagnostics.error(
+            node.position(),
+            format!("node {:?} has the name of the vip", node.name()),
+            "rename the node, or set vip.name",
+        );
     }
-    // This is only a warning, because existing inventories may have it. The masters know the names of all nodes and can confuse the two.
-    if let Some(node) = nodes.iter().find(|n| n.name() != vip.value.name && n.name().eq_ignore_ascii_case(&vip.value.name)) {
-        let message = format!("node {:?} has the name of the vip, {:?}: host names are case-insensitive", node.name(), vip.value.name);
+    // This is only a warning, because existing inventories may have it. The masters know the names
+    // of all nodes and can confuse the two.
+    if let Some(node) = nodes
+        .iter()
+        .find(|n| n.name() != vip.value.name && n.name().eq_ignore_ascii_case(&vip.value.name))
+    {
+        let message = format!(
+            "node {:?} has the name of the vip, {:?}: host names are case-insensitive",
+            node.name(),
+            vip.value.name
+        );
         diagnostics.warn(node.position(), message, "rename the node, or set vip.name");
     }
     if let Some((name, _)) = by_address.get(&vip.value.address) {
@@ -56,10 +74,15 @@ pub fn check_names_and_addresses(doc: &InventoryDocument, nodes: &[MergedNode<'_
         );
     }
     let Ok(network) = Ipv4Net::new(vip.value.address, vip.value.prefix) else { return };
-    if vip.value.prefix < 31 && [network.network(), network.broadcast()].contains(&vip.value.address) {
+    if vip.value.prefix < 31
+        && [network.network(), network.broadcast()].contains(&vip.value.address)
+    {
         diagnostics.error(
             vip.at,
-            format!("the vip {} is the network or broadcast address of its /{}", vip.value.address, vip.value.prefix),
+            format!(
+                "the vip {} is the network or broadcast address of its /{}",
+                vip.value.address, vip.value.prefix
+            ),
             "use a host address, or correct vip.prefix",
         );
     }
@@ -77,23 +100,29 @@ pub fn check_names_and_addresses(doc: &InventoryDocument, nodes: &[MergedNode<'_
             diagnostics.error(
                 vip.at,
                 message,
-                "the vip and both masters must be in the same network: correct the address or vip.prefix, which is 32 \
-                 for a routed address",
+                "the vip and both masters must be in the same network: correct the address or \
+                 vip.prefix, which is 32 for a routed address",
             );
         }
     }
 }
 
-/// Warns about nodes that share one SSH endpoint, because a change to one of them also changes the other's machine. It is only a warning,
-/// because existing inventories may describe a chunkserver and a client on one machine in this way.
+/// Warns about nodes that share one SSH endpoint, because a change to one of them also changes the
+/// other's machine. It is only a warning, because existing inventories may describe a chunkserver
+/// and a client on one machine in this way.
 pub fn check_distinct_machines(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
     let mut by_endpoint: BTreeMap<_, Vec<&MergedNode<'_>>> = BTreeMap::new();
     for node in nodes {
         let ssh = &node.layer.ssh;
         let address = node.written.address.as_ref().map(|a| a.value.to_string());
-        let Some(host) = ssh.host.as_ref().map(|host| host.to_lowercase()).or(address) else { continue };
+        let Some(host) = ssh.host.as_ref().map(|host| host.to_lowercase()).or(address) else {
+            continue;
+        };
         // A gateway can tell its machines apart by the login name.
-        by_endpoint.entry((host, ssh.port, &ssh.user, &ssh.jump, &ssh.netns)).or_default().push(node);
+        by_endpoint
+            .entry((host, ssh.port, &ssh.user, &ssh.jump, &ssh.netns))
+            .or_default()
+            .push(node);
     }
     for ((host, ..), same) in &by_endpoint {
         // Duplicate addresses have already been reported.
@@ -103,29 +132,55 @@ pub fn check_distinct_machines(nodes: &[MergedNode<'_>], diagnostics: &mut Diagn
             let names: Vec<&str> = same.iter().map(|n| n.name()).collect();
             diagnostics.warn(
                 second.position(),
-                format!("mfsctl connects to one machine, {host}, for several nodes: {}", format_word_list(&names)),
-                "merge them into one node, or give each its own `ssh: {host: …}`; for a jump host, use `ssh: {jump: …}`",
+                format!(
+                    "mfsctl connects to one machine, {host}, for several nodes: {}",
+                    format_word_list(&names)
+                ),
+                "merge them into one node, or give each its own `ssh: {host: …}`; for a jump host, \
+                 use `ssh: {jump: …}`",
             );
         }
     }
 }
 
 /// Checks that each group lists only existing nodes, and each of them once.
-pub fn check_groups(doc: &InventoryDocument, names: &NodesByName<'_>, diagnostics: &mut DiagnosticCollector) {
+pub fn check_groups(
+    doc: &InventoryDocument,
+    names: &NodesByName<'_>,
+    diagnostics: &mut DiagnosticCollector,
+) {
     for group in &doc.groups {
         check_node_references(&group.nodes, &format!("group {:?}", group.name), names, diagnostics);
     }
 }
 
-/// Checks that every name in a list refers to a node and occurs only once. `label` names the list in messages.
-pub fn check_node_references(references: &[Located<String>], label: &str, names: &NodesByName<'_>, diagnostics: &mut DiagnosticCollector) {
+/// Checks that every name in a list refers to a node and occurs only once. `label` names the list
+/// in messages.
+pub fn check_node_references(
+    references: &[Located<String>],
+    label: &str,
+    names: &NodesByName<'_>,
+    diagnostics: &mut DiagnosticCollector,
+) {
     let mut seen = HashSet::new();
     for name in references {
         if !names.contains_key(name.value.as_str()) {
-            let hint = if diagnostics.has_many_errors() { String::new() } else { did_you_mean(&name.value, &names_in_file_order(names)) };
-            diagnostics.error(name.at, format!("{label} names an unknown node {:?}", name.value), hint);
+            let hint = if diagnostics.has_many_errors() {
+                String::new()
+            } else {
+                did_you_mean(&name.value, &names_in_file_order(names))
+            };
+            diagnostics.error(
+                name.at,
+                format!("{label} names an unknown node {:?}", name.value),
+                hint,
+            );
         } else if !seen.insert(&name.value) {
-            diagnostics.error(name.at, format!("{label} names node {:?} twice", name.value), "keep one");
+            diagnostics.error(
+                name.at,
+                format!("{label} names node {:?} twice", name.value),
+                "keep one",
+            );
         }
     }
 }
@@ -137,9 +192,13 @@ fn names_in_file_order<'n>(names: &NodesByName<'n>) -> Vec<&'n str> {
     all.into_iter().map(|n| n.name()).collect()
 }
 
-/// Checks that every node has a role, that there are exactly two masters and at least one chunkserver, and that tenants have a client.
-/// Warns if there is no metalogger.
-pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+/// Checks that every node has a role, that there are exactly two masters and at least one
+/// chunkserver, and that tenants have a client. Warns if there is no metalogger.
+pub fn check_roles(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let start = doc.nodes_at;
     for node in nodes.iter().filter(|n| n.roles.is_empty() && !n.layer.has_invalid_roles) {
         diagnostics.error(
@@ -154,16 +213,25 @@ pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostic
     if nodes.is_empty() || nodes.iter().any(|n| n.layer.has_invalid_roles) {
         return;
     }
-    let masters: Vec<&MergedNode<'_>> = nodes.iter().filter(|n| n.has_role(NodeRole::Master)).collect();
+    let masters: Vec<&MergedNode<'_>> =
+        nodes.iter().filter(|n| n.has_role(NodeRole::Master)).collect();
     let two = "give exactly two nodes the role master";
     if masters.len() < 2 {
         diagnostics.error(start, format!("{} of two masters", masters.len()), two);
     } else if let Some(third) = masters.get(2) {
         let names: Vec<&str> = masters.iter().map(|m| m.name()).collect();
-        diagnostics.error(third.position(), format!("{} masters: {}", names.len(), names.join(", ")), two);
+        diagnostics.error(
+            third.position(),
+            format!("{} masters: {}", names.len(), names.join(", ")),
+            two,
+        );
     }
     match nodes.iter().filter(|n| n.has_role(NodeRole::Chunkserver)).count() {
-        0 => diagnostics.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver"),
+        0 => diagnostics.error(
+            start,
+            "no chunkserver: there is no place to store data",
+            "give at least one node the role chunkserver",
+        ),
         1 => diagnostics.warn(
             start,
             "one chunkserver: every file has a single replica, which is lost with that machine",
@@ -179,12 +247,19 @@ pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostic
         );
     }
     if !doc.tenants.is_empty() && !nodes.iter().any(|n| n.has_role(NodeRole::Client)) {
-        diagnostics.error(start, "tenants need a client: mfsctl creates their directories through it", "give a node the role client");
+        diagnostics.error(
+            start,
+            "tenants need a client: mfsctl creates their directories through it",
+            "give a node the role client",
+        );
     }
 }
 
 /// Warns about a priority, mounts or disks on a node that lacks the role which uses them.
-pub fn check_settings_without_role(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+pub fn check_settings_without_role(
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
     for node in nodes.iter().filter(|n| !n.roles.is_empty()) {
         let priority = node.layer.priority.as_ref().map(|p| p.at);
         let layer = &node.written.layer;
@@ -196,31 +271,50 @@ pub fn check_settings_without_role(nodes: &[MergedNode<'_>], diagnostics: &mut D
             (NodeRole::Chunkserver, disks, "disks", "have", "remove them, or add the role"),
         ] {
             if let Some(at) = written.filter(|_| !node.has_role(role)) {
-                diagnostics.warn(at, format!("{key} of node {:?} {have} no effect: it is not a {}", node.name(), role.as_str()), fix);
+                diagnostics.warn(
+                    at,
+                    format!(
+                        "{key} of node {:?} {have} no effect: it is not a {}",
+                        node.name(),
+                        role.as_str()
+                    ),
+                    fix,
+                );
             }
         }
     }
 }
 
 /// Checks that the preferred master is a master and that the two masters have different priorities.
-pub fn check_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
-    let masters: Vec<&str> = nodes.iter().filter(|n| n.has_role(NodeRole::Master)).map(MergedNode::name).collect();
+pub fn check_priorities(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    diagnostics: &mut DiagnosticCollector,
+) {
+    let masters: Vec<&str> =
+        nodes.iter().filter(|n| n.has_role(NodeRole::Master)).map(MergedNode::name).collect();
     let broken = nodes.iter().any(|n| n.layer.has_invalid_roles);
-    if let Some(preferred) = doc.preferred.as_ref().filter(|p| !broken && !masters.contains(&p.value.as_str())) {
+    if let Some(preferred) =
+        doc.preferred.as_ref().filter(|p| !broken && !masters.contains(&p.value.as_str()))
+    {
         diagnostics.error(
             preferred.at,
             format!("masters.preferred names {:?}, which is not a master", preferred.value),
             format!("masters: {}", masters.join(", ")),
         );
     }
-    let both: Vec<(&MergedNode<'_>, Option<u8>)> =
-        nodes.iter().zip(merge::effective_priorities(doc, nodes)).filter(|(_, p)| p.is_some()).collect();
+    let both: Vec<(&MergedNode<'_>, Option<u8>)> = nodes
+        .iter()
+        .zip(merge::effective_priorities(doc, nodes))
+        .filter(|(_, p)| p.is_some())
+        .collect();
     // Default priorities are equal only if `preferred` is wrong, which has already been reported.
     if let [(a, first), (b, second)] = both.as_slice()
         && first == second
         && [a, b].iter().any(|n| n.layer.priority.is_some())
     {
-        let at = b.layer.priority.as_ref().or(a.layer.priority.as_ref()).map_or(b.position(), |p| p.at);
+        let at =
+            b.layer.priority.as_ref().or(a.layer.priority.as_ref()).map_or(b.position(), |p| p.at);
         diagnostics.error(
             at,
             format!("masters {:?} and {:?} have the same priority", a.name(), b.name()),
@@ -229,8 +323,14 @@ pub fn check_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagn
     }
 }
 
-/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are none, or if an even number above two is listed.
-pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
+/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are none, or
+/// if an even number above two is listed.
+pub fn check_witnesses(
+    doc: &InventoryDocument,
+    names: &NodesByName<'_>,
+    witnesses: &[String],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let written = doc.ha.witnesses.as_deref().unwrap_or_default();
     check_node_references(written, "ha.witnesses", names, diagnostics);
     for witness in written {
@@ -247,7 +347,8 @@ pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witness
         diagnostics.error(
             doc.ha_at,
             "missing key \"witness_secret\" in ha",
-            "the masters authenticate to the witnesses with it: any random text of 8 to 128 characters",
+            "the masters authenticate to the witnesses with it: any random text of 8 to 128 \
+             characters",
         );
     }
     if names.is_empty() || names.values().any(|n| n.layer.has_invalid_roles) {
@@ -257,24 +358,39 @@ pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witness
         let message = "no witnesses: there is no automatic failover when the active master fails";
         diagnostics.warn(at, message, "add a chunkserver or a metalogger that is not a master");
     } else if !written.is_empty() && witnesses.len() > 2 && witnesses.len().is_multiple_of(2) {
-        let message = format!("{} witnesses: an even number is not safer than one witness fewer", witnesses.len());
+        let message = format!(
+            "{} witnesses: an even number is not safer than one witness fewer",
+            witnesses.len()
+        );
         diagnostics.warn(at, message, "name an odd number in ha.witnesses");
     }
 }
 
 /// Checks that no two services on a node listen on the same port.
-pub fn check_ports(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
+pub fn check_ports(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    witnesses: &[String],
+    diagnostics: &mut DiagnosticCollector,
+) {
     let witnesses: HashSet<&str> = witnesses.iter().map(String::as_str).collect();
-    let backup_nodes: HashSet<String> = merge::effective_backup_nodes(doc, nodes).into_iter().collect();
+    let backup_nodes: HashSet<String> =
+        merge::effective_backup_nodes(doc, nodes).into_iter().collect();
     for node in nodes {
         let mut used: Vec<(u16, String, SourcePosition)> = Vec::new();
         // If `ssh.host` is set, the SSH port may belong to a port forwarder.
         if node.layer.ssh.host.is_none() {
             used.push((node.layer.ssh.port.unwrap_or(22), "ssh".to_owned(), node.position()));
         }
-        let mut take = |port: u16, service: &str, at: SourcePosition, diagnostics: &mut DiagnosticCollector| {
+        let mut take = |port: u16,
+                        service: &str,
+                        at: SourcePosition,
+                        diagnostics: &mut DiagnosticCollector| {
             if let Some((_, other, _)) = used.iter().find(|(p, _, _)| *p == port) {
-                let message = format!("port {port} is used twice on node {:?}: {other} and {service}", node.name());
+                let message = format!(
+                    "port {port} is used twice on node {:?}: {other} and {service}",
+                    node.name()
+                );
                 diagnostics.error(at, message, "give one of them another port");
             }
             used.push((port, service.to_owned(), at));
@@ -290,28 +406,48 @@ pub fn check_ports(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses:
                 take(port, service, at, diagnostics);
             }
             if let Some(moosefs) = &doc.moosefs {
-                take(moosefs.values.cgi_port, "web monitor (cgi_port)", moosefs.cgi_port_at, diagnostics);
+                take(
+                    moosefs.values.cgi_port,
+                    "web monitor (cgi_port)",
+                    moosefs.cgi_port_at,
+                    diagnostics,
+                );
             }
             if let Some(drbd) = &doc.drbd {
                 take(drbd.value.port, "drbd", drbd.at, diagnostics);
             }
         }
         if node.has_role(NodeRole::Chunkserver) {
-            let (port, at) = listen_port(Some(&node.layer.chunkserver), "CSSERV_LISTEN_PORT", 9422, node.position());
+            let (port, at) = listen_port(
+                Some(&node.layer.chunkserver),
+                "CSSERV_LISTEN_PORT",
+                9422,
+                node.position(),
+            );
             take(port, "chunkserver", at, diagnostics);
         }
         // The HA agent of a master answers its peer on the witness port.
         if witnesses.contains(node.name()) || node.has_role(NodeRole::Master) {
             take(doc.ha.values.witness_port, "witness", doc.ha.port_at, diagnostics);
         }
-        if let Some(jobs) = doc.jobs.as_ref().filter(|_| node.has_role(NodeRole::Master) || backup_nodes.contains(node.name())) {
+        if let Some(jobs) = doc
+            .jobs
+            .as_ref()
+            .filter(|_| node.has_role(NodeRole::Master) || backup_nodes.contains(node.name()))
+        {
             take(jobs.port, "jobs", doc.jobs_at, diagnostics);
         }
     }
 }
 
-/// Returns the port that the setting `key` configures and its position, or `default_port` and `at` if it is not set.
-fn listen_port(settings: Option<&LocatedSettings>, key: &str, default_port: u16, at: SourcePosition) -> (u16, SourcePosition) {
+/// Returns the port that the setting `key` configures and its position, or `default_port` and `at`
+/// if it is not set.
+fn listen_port(
+    settings: Option<&LocatedSettings>,
+    key: &str,
+    default_port: u16,
+    at: SourcePosition,
+) -> (u16, SourcePosition) {
     match settings.and_then(|s| s.get(key)) {
         Some(set) => (set.value.parse().unwrap_or(default_port), set.at),
         None => (default_port, at),

@@ -1,4 +1,5 @@
-//! Checks the `jobs` section against the rest of the inventory. The entry point is [`check_schedules`].
+//! Checks the `jobs` section against the rest of the inventory. The entry point is
+//! [`check_schedules`].
 
 use std::collections::HashSet;
 
@@ -14,9 +15,22 @@ use crate::inventory::model::{BackupSchedule, NodeRole, SnapshotSchedule, relati
 const MAX_BACKUP_NODES: usize = 16;
 const MAX_SNAPSHOT_SCHEDULES: usize = 200;
 /// Directories that the system, or the removal of the cluster, empties.
-const VOLATILE_DIRECTORIES: [&str; 7] = ["/run", "/tmp", "/var/tmp", "/var/lib/mfs", "/var/lib/mfs-ha", "/var/lib/mfsctl", jobs::VAR_DIR];
+const VOLATILE_DIRECTORIES: [&str; 7] = [
+    "/run",
+    "/tmp",
+    "/var/tmp",
+    "/var/lib/mfs",
+    "/var/lib/mfs-ha",
+    "/var/lib/mfsctl",
+    jobs::VAR_DIR,
+];
 
-pub fn check_schedules(doc: &InventoryDocument, nodes: &[MergedNode<'_>], names: &NodesByName<'_>, diagnostics: &mut DiagnosticCollector) {
+pub fn check_schedules(
+    doc: &InventoryDocument,
+    nodes: &[MergedNode<'_>],
+    names: &NodesByName<'_>,
+    diagnostics: &mut DiagnosticCollector,
+) {
     let Some(jobs) = &doc.jobs else { return };
     if let Some(backup) = &jobs.backup {
         let written = backup.written_nodes.as_deref().unwrap_or_default();
@@ -28,12 +42,20 @@ pub fn check_schedules(doc: &InventoryDocument, nodes: &[MergedNode<'_>], names:
                 "create additional copies with `after`",
             );
         }
-        let storing: Vec<_> =
-            merge::effective_backup_nodes(doc, nodes).iter().filter_map(|name| names.get(name.as_str()).copied()).collect();
+        let storing: Vec<_> = merge::effective_backup_nodes(doc, nodes)
+            .iter()
+            .filter_map(|name| names.get(name.as_str()).copied())
+            .collect();
         if let Some(first) = written.first().filter(|_| {
-            storing.len() == written.len() && storing.iter().all(|node| node.has_role(NodeRole::Master)) && backup.after.is_none()
+            storing.len() == written.len()
+                && storing.iter().all(|node| node.has_role(NodeRole::Master))
+                && backup.after.is_none()
         }) {
-            diagnostics.warn(first.at, "only masters store backups, so they are lost together with both masters", "add another node");
+            diagnostics.warn(
+                first.at,
+                "only masters store backups, so they are lost together with both masters",
+                "add another node",
+            );
         }
         check_backup_directory(doc, backup, &storing, diagnostics);
         check_save_frequency(doc, diagnostics);
@@ -50,12 +72,22 @@ fn check_backup_directory(
     let mut places = vec![(doc.mount_point.as_str(), "the metadata volume")];
     places.extend(VOLATILE_DIRECTORIES.map(|path| (path, "a directory that may be emptied")));
     for node in nodes {
-        places.extend(node.disks.iter().map(|disk| (disk.value.path.as_str(), "a directory for chunks")));
-        places.extend(node.mounts.iter().map(|mount| (mount.value.path.as_str(), "a mount of this MooseFS")));
+        places.extend(
+            node.disks.iter().map(|disk| (disk.value.path.as_str(), "a directory for chunks")),
+        );
+        places.extend(
+            node.mounts.iter().map(|mount| (mount.value.path.as_str(), "a mount of this MooseFS")),
+        );
     }
-    if let Some((path, place)) = places.into_iter().find(|(path, _)| relative_path(&backup.directory, path).is_some()) {
+    if let Some((path, place)) =
+        places.into_iter().find(|(path, _)| relative_path(&backup.directory, path).is_some())
+    {
         let message = format!("backups cannot be stored in {path}, which is {place}");
-        diagnostics.error(backup.directory_at, message, "write for example `directory: /var/backups/mfs`");
+        diagnostics.error(
+            backup.directory_at,
+            message,
+            "write for example `directory: /var/backups/mfs`",
+        );
     }
 }
 
@@ -63,8 +95,13 @@ fn check_backup_directory(
 fn check_save_frequency(doc: &InventoryDocument, diagnostics: &mut DiagnosticCollector) {
     let setting = doc.moosefs.as_ref().and_then(|moosefs| moosefs.master.get("METADATA_SAVE_FREQ"));
     if let Some(setting) = setting.filter(|setting| setting.value != "1") {
-        let advice = "remove METADATA_SAVE_FREQ, or use `mfsctl backup-meta` instead of `jobs.backup`";
-        diagnostics.error(setting.at, "scheduled backups need a master that saves its metadata every hour", advice);
+        let advice = "remove METADATA_SAVE_FREQ, or use `mfsctl backup-meta` instead of \
+                      `jobs.backup`";
+        diagnostics.error(
+            setting.at,
+            "scheduled backups need a master that saves its metadata every hour",
+            advice,
+        );
     }
 }
 
@@ -84,15 +121,29 @@ fn check_snapshots(
     }
     let mut paths = HashSet::new();
     for duplicate in snapshots.iter().filter(|snapshot| !paths.insert(&snapshot.path)) {
-        let advice = "keep the more frequent one, with a retention such as `keep: {hourly: 24, daily: 7}`";
-        diagnostics.error(duplicate.at, format!("{:?} has two snapshot schedules", duplicate.path), advice);
+        let advice = "keep the more frequent one, with a retention such as `keep: {hourly: 24, \
+                      daily: 7}`";
+        diagnostics.error(
+            duplicate.at,
+            format!("{:?} has two snapshot schedules", duplicate.path),
+            advice,
+        );
     }
     let exports = merge::effective_exports(doc);
-    let mut masters = nodes.iter().filter(|node| node.has_role(NodeRole::Master)).filter_map(|node| node.written.address.as_ref());
-    if masters.any(|address| find_snapshot_export(&exports, [address.value, vip.value.address]).is_none()) {
-        let advice =
-            "add an export whose network has both masters and the virtual IP: {network: …, path: /, options: [rw, maproot=0], password: …}";
-        diagnostics.error(first.at, "no export allows the masters to create and remove snapshots", advice);
+    let mut masters = nodes
+        .iter()
+        .filter(|node| node.has_role(NodeRole::Master))
+        .filter_map(|node| node.written.address.as_ref());
+    if masters
+        .any(|address| find_snapshot_export(&exports, [address.value, vip.value.address]).is_none())
+    {
+        let advice = "add an export whose network has both masters and the virtual IP: {network: \
+                      …, path: /, options: [rw, maproot=0], password: …}";
+        diagnostics.error(
+            first.at,
+            "no export allows the masters to create and remove snapshots",
+            advice,
+        );
     }
 }
 
@@ -104,10 +155,18 @@ mod tests {
     /// Parses an inventory whose second line is `jobs`.
     fn parse(jobs: &str) -> Result<Cluster, String> {
         let text = format!(
-            "name: a\njobs: {jobs}\nvip: 10.0.0.9\nmasters: {{disk: /dev/sdb}}\ndrbd: {{secret: drbd-secret}}\nmoosefs: {{auth: auth-code}}\n\
-             ha: {{witness_secret: witness-secret}}\nchunkservers: {{disks: [/mnt/mfs1]}}\ntenants: [{{name: shop, folder: /web/shop}}]\nnodes:\n  \
-             k: {{address: 10.0.0.5, roles: [client]}}\n  m1: {{address: 10.0.0.1, roles: [master]}}\n  \
-             m2: {{address: 10.0.0.2, roles: [master]}}\n  c: {{address: 10.0.0.3, roles: [chunkserver]}}\n"
+            "name: a\n\
+             jobs: {jobs}\n\
+             vip: 10.0.0.9\n\
+             masters: {{disk: /dev/sdb}}\n\
+             drbd: {{secret: drbd-secret}}\n\
+             moosefs: {{auth: auth-code}}\n\
+             ha: {{witness_secret: witness-secret}}\n\
+             chunkservers: {{disks: [/mnt/mfs1]}}\n\
+             tenants: [{{name: shop, folder: /web/shop}}]\n\
+             nodes:\n  k: {{address: 10.0.0.5, roles: [client]}}\n  m1: {{address: 10.0.0.1, \
+             roles: [master]}}\n  m2: {{address: 10.0.0.2, roles: [master]}}\n  c: {{address: \
+             10.0.0.3, roles: [chunkserver]}}\n"
         );
         parse_inventory_text("a.yaml", &text)
             .map(|loaded| loaded.cluster)
@@ -116,13 +175,27 @@ mod tests {
 
     #[test]
     fn only_requested_jobs_are_scheduled() {
-        let describe =
-            |jobs| parse(jobs).unwrap().scheduled_jobs().iter().map(|job| format!("{} {}", job.key(), job.schedule)).collect::<Vec<_>>();
+        let describe = |jobs| {
+            parse(jobs)
+                .unwrap()
+                .scheduled_jobs()
+                .iter()
+                .map(|job| format!("{} {}", job.key(), job.schedule))
+                .collect::<Vec<_>>()
+        };
         assert_eq!(describe("{}"), [""; 0]);
-        assert_eq!(describe("{backup: {test_restore: never}}"), ["backup@m1 hourly", "backup@m2 hourly", "backup@c hourly"]);
+        assert_eq!(
+            describe("{backup: {test_restore: never}}"),
+            ["backup@m1 hourly", "backup@m2 hourly", "backup@c hourly"]
+        );
         assert_eq!(
             describe("{backup: {nodes: [k], schedule: daily 1:05, keep: 3}, verify: monthly}"),
-            ["backup@k daily 01:05", "backup-check@k weekly sun 02:40", "test-restore weekly sun 02:40", "verify monthly 1 02:40"]
+            [
+                "backup@k daily 01:05",
+                "backup-check@k weekly sun 02:40",
+                "test-restore weekly sun 02:40",
+                "verify monthly 1 02:40"
+            ]
         );
     }
 
@@ -144,10 +217,18 @@ mod tests {
             ("{backup: hourly, port: 9422}", "used twice"),
             (&format!("{{snapshots: [{}]}}", snapshot("path: /")), "such as /projects"),
             (&format!("{{snapshots: [{}]}}", snapshot("tenant: other")), "no tenant"),
-            (&format!("{{snapshots: [{}, {}]}}", snapshot("tenant: shop"), snapshot("path: /web/shop")), "two snapshot schedules"),
             (
                 &format!(
-                    "{{snapshots: [{}]}}\nexports: [{{network: 10.0.0.5, path: /, options: [rw, alldirs, maproot=0]}}]",
+                    "{{snapshots: [{}, {}]}}",
+                    snapshot("tenant: shop"),
+                    snapshot("path: /web/shop")
+                ),
+                "two snapshot schedules",
+            ),
+            (
+                &format!(
+                    "{{snapshots: [{}]}}\n\
+                     exports: [{{network: 10.0.0.5, path: /, options: [rw, alldirs, maproot=0]}}]",
                     snapshot("path: /a")
                 ),
                 "no export allows",

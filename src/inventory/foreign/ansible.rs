@@ -1,6 +1,7 @@
 //! Reads Ansible inventories without Ansible. Start with [`parse_ini`] and [`read_yaml`].
 //!
-//! Only the variables whose names begin with `ansible_` are kept. `tests/inventory_import.rs` compares the result with `ansible-inventory`.
+//! Only the variables whose names begin with `ansible_` are kept. `tests/inventory_import.rs`
+//! compares the result with `ansible-inventory`.
 
 mod ini;
 mod model;

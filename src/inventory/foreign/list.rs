@@ -9,16 +9,21 @@ use crate::inventory::model::NodeSshConfig;
 use crate::inventory::rule;
 use crate::inventory::suggest::format_word_list;
 
-const HEADER_HINT: &str = "write one machine on each line, or begin a table with a header such as `name,address,role`";
+const HEADER_HINT: &str = "write one machine on each line, or begin a table with a header such as \
+                           `name,address,role`";
 
 /// Returns the lines that are neither empty nor comments, with their numbers.
 pub(super) fn content_lines(text: &str) -> impl Iterator<Item = (&str, usize)> + Clone {
-    text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty() && !line.trim_start().starts_with(['#', ';']))
+    text.lines()
+        .zip(1..)
+        .filter(|(line, _)| !line.trim().is_empty() && !line.trim_start().starts_with(['#', ';']))
 }
 
 /// Splits a line at every common separator, up to its comment.
 pub(super) fn words_of(line: &str) -> impl Iterator<Item = &str> {
-    let words = line.split(|c: char| c.is_whitespace() || ",;|".contains(c)).take_while(|word| !word.starts_with('#'));
+    let words = line
+        .split(|c: char| c.is_whitespace() || ",;|".contains(c))
+        .take_while(|word| !word.starts_with('#'));
     words.map(|word| word.trim_matches(['"', '\'', '`', '-'])).filter(|word| !word.is_empty())
 }
 
@@ -28,12 +33,20 @@ pub(super) fn parse_address(word: &str) -> Option<(IpAddr, NodeSshConfig)> {
         return Some((address, NodeSshConfig::default()));
     }
     let destination = rule::parse_ssh_destination(word).ok()?;
-    Some((destination.host.parse().ok()?, NodeSshConfig { port: destination.port, user: destination.user, ..NodeSshConfig::default() }))
+    Some((
+        destination.host.parse().ok()?,
+        NodeSshConfig {
+            port: destination.port,
+            user: destination.user,
+            ..NodeSshConfig::default()
+        },
+    ))
 }
 
 /// Returns whether a word was probably meant to be an IPv4 address.
 fn resembles_address(word: &str, least_numbers: usize) -> bool {
-    word.split('.').filter(|part| part.parse::<u16>().is_ok()).count() >= least_numbers && word.split('.').count() <= 5
+    word.split('.').filter(|part| part.parse::<u16>().is_ok()).count() >= least_numbers
+        && word.split('.').count() <= 5
 }
 
 /// Parses lines that have one address with its names, or only addresses.
@@ -43,9 +56,13 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
     let mut has_names = false;
     let [mut unusable, mut repeated, mut with_unused_words] = [const { Vec::new() }; 3];
     for (index, (line, number)) in content_lines(text).enumerate() {
-        let (addresses, names): (Vec<&str>, Vec<&str>) = words_of(line).partition(|word| parse_address(word).is_some());
+        let (addresses, names): (Vec<&str>, Vec<&str>) =
+            words_of(line).partition(|word| parse_address(word).is_some());
         // Beside a valid address, `22.04` is more likely a version.
-        if names.iter().any(|word| resembles_address(word, if addresses.is_empty() { 2 } else { 3 })) {
+        if names
+            .iter()
+            .any(|word| resembles_address(word, if addresses.is_empty() { 2 } else { 3 }))
+        {
             return Err(ImportError::new(
                 number,
                 "this line has an invalid address",
@@ -53,20 +70,38 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
             ));
         }
         match addresses.len() {
-            0 if index == 0 && !line.contains(':') => list.notes.push(format!("left out: line {number}, which has no address")),
+            0 if index == 0 && !line.contains(':') => {
+                list.notes.push(format!("left out: line {number}, which has no address"))
+            }
             0 => return Err(ImportError::new(number, "this line has no address", HEADER_HINT)),
-            2.. if !names.is_empty() => return Err(ImportError::new(number, "this line has a name and several addresses", HEADER_HINT)),
+            2.. if !names.is_empty() => {
+                return Err(ImportError::new(
+                    number,
+                    "this line has a name and several addresses",
+                    HEADER_HINT,
+                ));
+            }
             _ => {}
         }
         for (address, ssh) in addresses.into_iter().filter_map(parse_address) {
             match address {
                 IpAddr::V4(address) if known.contains(&address) => repeated.push(number),
-                IpAddr::V4(address) if !(address.is_loopback() || address.is_broadcast() || address.is_unspecified()) => {
+                IpAddr::V4(address)
+                    if !(address.is_loopback()
+                        || address.is_broadcast()
+                        || address.is_unspecified()) =>
+                {
                     let name = choose_node_name(&names, Some(address)).unwrap_or_default();
-                    with_unused_words.extend(names.iter().any(|word| *word != name).then_some(number));
+                    with_unused_words
+                        .extend(names.iter().any(|word| *word != name).then_some(number));
                     has_names |= !names.is_empty();
                     known.insert(address);
-                    list.machines.push(ImportedMachine { name, address: Some(address), ssh, ..ImportedMachine::default() });
+                    list.machines.push(ImportedMachine {
+                        name,
+                        address: Some(address),
+                        ssh,
+                        ..ImportedMachine::default()
+                    });
                 }
                 _ => unusable.push(number),
             }
@@ -75,13 +110,20 @@ pub(super) fn parse_list(text: &str) -> Result<MachineList, ImportError> {
             return Err(ImportError::too_many_machines(number));
         }
     }
-    let left_out =
-        [(unusable, "loopback, broadcast and IPv6 addresses"), (repeated, "repeated addresses"), (with_unused_words, "extra words")];
+    let left_out = [
+        (unusable, "loopback, broadcast and IPv6 addresses"),
+        (repeated, "repeated addresses"),
+        (with_unused_words, "extra words"),
+    ];
     for (numbers, what) in left_out.into_iter().filter(|(numbers, _)| !numbers.is_empty()) {
         let numbers: Vec<String> = numbers.iter().map(usize::to_string).collect();
-        list.notes.push(format!("left out: {what} in line {}", format_word_list(&numbers.iter().map(String::as_str).collect::<Vec<_>>())));
+        list.notes.push(format!(
+            "left out: {what} in line {}",
+            format_word_list(&numbers.iter().map(String::as_str).collect::<Vec<_>>())
+        ));
     }
-    let guess = "guessed: the first word beside an address is the machine's name; to override this, add a header such as `address,user`";
+    let guess = "guessed: the first word beside an address is the machine's name; to override \
+                 this, add a header such as `address,user`";
     list.notes.extend(has_names.then(|| guess.to_owned()));
     Ok(list)
 }

@@ -22,7 +22,10 @@ impl ImportError {
     /// Creates the error for a file that exceeds `limit`, such as `10000 machines`.
     pub fn past_limit(line: usize, limit: &str) -> Self {
         let hint = "copy the machines of this cluster into a file of their own";
-        Self { exceeds_limit: true, ..Self::new(line, format!("this exceeds the limit of {limit}"), hint) }
+        Self {
+            exceeds_limit: true,
+            ..Self::new(line, format!("this exceeds the limit of {limit}"), hint)
+        }
     }
 
     pub fn too_many_machines(line: usize) -> Self {

@@ -1,5 +1,5 @@
-//! Guesses roles from the names of Ansible groups and from the cells of a table. The entry points are [`roles_in_cell`] and
-//! [`roles_by_group`].
+//! Guesses roles from the names of Ansible groups and from the cells of a table. The entry points
+//! are [`roles_in_cell`] and [`roles_by_group`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,19 @@ const ROLE_WORDS: [(&str, NodeRole); 7] = [
     ("follower", NodeRole::Master),
 ];
 /// The words that do not point to another product.
-const NEUTRAL_WORDS: [&str; 11] =
-    ["server", "node", "host", "primary", "secondary", "backup", "active", "fuse", "storage", "metadata", "and"];
+const NEUTRAL_WORDS: [&str; 11] = [
+    "server",
+    "node",
+    "host",
+    "primary",
+    "secondary",
+    "backup",
+    "active",
+    "fuse",
+    "storage",
+    "metadata",
+    "and",
+];
 
 /// A name such as `mfs_masters` or `puppet_master`, taken apart.
 struct RoleName {
@@ -27,9 +38,17 @@ struct RoleName {
 
 impl RoleName {
     fn parse(name: &str) -> Self {
-        let letters = name.to_lowercase().replace("logger", "log").replace(|c: char| !c.is_ascii_alphabetic(), "");
-        let words: Vec<_> = ROLE_WORDS.into_iter().filter(|(word, _)| letters.contains(word)).collect();
-        let rest = words.iter().map(|(word, _)| *word).chain(NEUTRAL_WORDS).fold(letters, |rest, word| rest.replace(word, " "));
+        let letters = name
+            .to_lowercase()
+            .replace("logger", "log")
+            .replace(|c: char| !c.is_ascii_alphabetic(), "");
+        let words: Vec<_> =
+            ROLE_WORDS.into_iter().filter(|(word, _)| letters.contains(word)).collect();
+        let rest = words
+            .iter()
+            .map(|(word, _)| *word)
+            .chain(NEUTRAL_WORDS)
+            .fold(letters, |rest, word| rest.replace(word, " "));
         Self { words, qualifier: rest.split(' ').filter(|part| *part != "s").collect() }
     }
 
@@ -40,29 +59,48 @@ impl RoleName {
     /// Returns whether the name mentions MooseFS, or a role that no other product has.
     fn is_moosefs_term(&self) -> bool {
         ["mfs", "moose"].iter().any(|word| self.qualifier.contains(word))
-            || self.words.iter().any(|(_, role)| matches!(role, NodeRole::Chunkserver | NodeRole::Metalogger))
+            || self
+                .words
+                .iter()
+                .any(|(_, role)| matches!(role, NodeRole::Chunkserver | NodeRole::Metalogger))
     }
 }
 
-/// Returns the roles that one entry of a table's cell names, or none if it belongs to another product.
+/// Returns the roles that one entry of a table's cell names, or none if it belongs to another
+/// product.
 pub(super) fn roles_in_cell(entry: &str) -> BTreeSet<NodeRole> {
     let name = RoleName::parse(entry);
     if name.qualifier.is_empty() || name.is_moosefs_term() { name.roles() } else { BTreeSet::new() }
 }
 
-/// Returns each group whose name has the word for a role, with its roles. It has none if it seems to belong to another product.
+/// Returns each group whose name has the word for a role, with its roles. It has none if it seems
+/// to belong to another product.
 ///
-/// `masters` counts unless there is also `mfs_masters`. `zurich_masters` counts only beside a group such as `zurich_chunkservers`.
+/// `masters` counts unless there is also `mfs_masters`. `zurich_masters` counts only beside a group
+/// such as `zurich_chunkservers`.
 pub(super) fn roles_by_group(groups: BTreeSet<&String>) -> BTreeMap<String, BTreeSet<NodeRole>> {
-    let names: Vec<_> =
-        groups.into_iter().map(|group| (group, RoleName::parse(group))).filter(|(_, name)| !name.words.is_empty()).collect();
+    let names: Vec<_> = groups
+        .into_iter()
+        .map(|group| (group, RoleName::parse(group)))
+        .filter(|(_, name)| !name.words.is_empty())
+        .collect();
     let certain = names.iter().map(|(_, name)| name).filter(|name| name.is_moosefs_term());
-    let (words, qualifiers): (BTreeSet<_>, BTreeSet<_>) = certain.map(|name| (&name.words, &name.qualifier)).unzip();
+    let (words, qualifiers): (BTreeSet<_>, BTreeSet<_>) =
+        certain.map(|name| (&name.words, &name.qualifier)).unzip();
     let counts = |name: &RoleName| {
         name.is_moosefs_term()
-            || if name.qualifier.is_empty() { !words.contains(&name.words) } else { qualifiers.contains(&name.qualifier) }
+            || if name.qualifier.is_empty() {
+                !words.contains(&name.words)
+            } else {
+                qualifiers.contains(&name.qualifier)
+            }
     };
-    names.iter().map(|(group, name)| ((*group).clone(), if counts(name) { name.roles() } else { BTreeSet::new() })).collect()
+    names
+        .iter()
+        .map(|(group, name)| {
+            ((*group).clone(), if counts(name) { name.roles() } else { BTreeSet::new() })
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -78,9 +116,18 @@ mod tests {
             ("zurich_masters zurich_chunkservers db_standby", "db_standby"),
         ] {
             let groups: Vec<String> = groups.split(' ').map(str::to_owned).collect();
-            let without_role = roles_by_group(groups.iter().collect()).into_iter().filter(|(_, roles)| roles.is_empty());
-            assert_eq!(without_role.map(|(group, _)| group).collect::<Vec<_>>().join(" "), rejected);
+            let without_role = roles_by_group(groups.iter().collect())
+                .into_iter()
+                .filter(|(_, roles)| roles.is_empty());
+            assert_eq!(
+                without_role.map(|(group, _)| group).collect::<Vec<_>>().join(" "),
+                rejected
+            );
         }
-        assert_eq!(["Puppet master", "Master Server", "master&chunkserver"].map(|cell| roles_in_cell(cell).len()), [0, 1, 2]);
+        assert_eq!(
+            ["Puppet master", "Master Server", "master&chunkserver"]
+                .map(|cell| roles_in_cell(cell).len()),
+            [0, 1, 2]
+        );
     }
 }

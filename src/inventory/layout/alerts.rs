@@ -16,8 +16,10 @@ pub const RUN_DIR: &str = "/run/mfs-alert";
 /// The directory with copies of queued alerts that survive a reboot.
 pub const VAR_DIR: &str = "/var/lib/mfs-alert";
 
-/// Set while a running sender still uses the old script or settings, or the path unit its old unit file.
+/// Set while a running sender still uses the old script or settings, or the path unit its old unit
+/// file.
 pub const RESTART_MARKER: &str = "mfs-alert:restart";
 
-/// The alert files on the masters. They are surveyed even without any recipient, so that files of an earlier configuration are removed.
+/// The alert files on the masters. They are surveyed even without any recipient, so that files of
+/// an earlier configuration are removed.
 pub const FILES: [&str; 5] = [SCRIPT, CONF, CA, PATH_UNIT_FILE, SERVICE_UNIT_FILE];

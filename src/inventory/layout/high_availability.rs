@@ -1,4 +1,5 @@
-//! The paths, units and markers of DRBD, keepalived, the HA agent and the witnesses. [`high_availability_files`] lists the files of a node.
+//! The paths, units and markers of DRBD, keepalived, the HA agent and the witnesses.
+//! [`high_availability_files`] lists the files of a node.
 
 use super::super::model::{Cluster, Node, NodeRole};
 pub use super::moosefs::MASTER_UNIT;
@@ -31,25 +32,30 @@ pub const HA_HEALTH: &str = "/run/mfs-ha/health";
 pub const HA_CHECKPOINT: &str = "/var/lib/mfs-ha/checkpoint";
 /// Exists while the HA agent keeps DRBD down, because the disk was rolled back to an older state.
 pub const ROLLED_BACK_MARKER: &str = "/var/lib/mfs-ha/rolled-back";
-/// Overrides [`ROLLED_BACK_MARKER`] while the system disk cannot be written. It holds `no` if the marker could not be removed.
+/// Overrides [`ROLLED_BACK_MARKER`] while the system disk cannot be written. It holds `no` if the
+/// marker could not be removed.
 pub const VOLATILE_ROLLED_BACK_MARKER: &str = "/run/mfs-ha/rolled-back";
-/// The directories with metadata that a master has quarantined: the discarded side of a split brain, and whatever was cut off or moved away
-/// before a start.
-pub const HA_QUARANTINE_DIRS: [&str; 2] = ["/var/lib/mfs-ha/split-brain", "/var/lib/mfs-ha/set-aside"];
-/// The reason for which the masters are stopped while a cluster is being removed. It shows a later run that the first run was allowed to
-/// begin.
+/// The directories with metadata that a master has quarantined: the discarded side of a split
+/// brain, and whatever was cut off or moved away before a start.
+pub const HA_QUARANTINE_DIRS: [&str; 2] =
+    ["/var/lib/mfs-ha/split-brain", "/var/lib/mfs-ha/set-aside"];
+/// The reason for which the masters are stopped while a cluster is being removed. It shows a later
+/// run that the first run was allowed to begin.
 pub const CLUSTER_REMOVAL_REASON: &str = "the cluster is being removed (mfsctl remove-cluster)";
 /// Virtual addresses that the active master has added since its boot.
 pub const HA_ADDRESSES: &str = "/run/mfs-ha/addresses";
 pub const HA_UNIT: &str = "mfs-ha.service";
-/// The unit that reports the health on nodes where shell scripts perform the failover. With the node program it guards the health lease.
+/// The unit that reports the health on nodes where shell scripts perform the failover. With the
+/// node program it guards the health lease.
 pub const HA_AGENT_UNIT: &str = "mfs-ha-agent.service";
 pub const HA_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha.service";
 pub const HA_AGENT_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha-agent.service";
-/// The unit that keeps the metadata in memory on the standby. A process in its cgroup is not a running master, whatever its name.
+/// The unit that keeps the metadata in memory on the standby. A process in its cgroup is not a
+/// running master, whatever its name.
 pub const WARM_UNIT: &str = "mfs-warm.service";
 pub const WARM_UNIT_FILE: &str = "/etc/systemd/system/mfs-warm.service";
-/// The configuration with which a warm mfsmaster is started. After its promotion, this is a symbolic link to the real configuration.
+/// The configuration with which a warm mfsmaster is started. After its promotion, this is a
+/// symbolic link to the real configuration.
 pub const WARM_MASTER_CFG: &str = "/run/mfs-ha/warm-master.cfg";
 pub const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
 pub const KEEPALIVED_UNIT: &str = "keepalived.service";
@@ -77,7 +83,8 @@ pub const DRBD_ADJUST_MARKER: &str = "drbd:adjust";
 pub const DRBD_COMPARE_MARKER: &str = "drbd:compare";
 /// multipathd has not read its new configuration yet.
 pub const MULTIPATH_RELOAD_MARKER: &str = "multipathd:reload";
-/// The program or the settings of the HA agent have changed, and the service still runs with the old ones.
+/// The program or the settings of the HA agent have changed, and the service still runs with the
+/// old ones.
 pub const HA_RESTART_MARKER: &str = "mfs-ha:restart";
 /// The unit file of the warm standby has changed, and the service still runs with the old one.
 pub const WARM_RESTART_MARKER: &str = "mfs-warm:restart";
@@ -110,12 +117,14 @@ pub fn drbd_instance_drop_in(cluster: &Cluster) -> String {
     format!("/etc/systemd/system/{}.d/mfs-ha.conf", drbd_instance_unit(cluster))
 }
 
-/// Returns the name of the service that activates the logical volume at boot, in drbd-utils 9 and later.
+/// Returns the name of the service that activates the logical volume at boot, in drbd-utils 9 and
+/// later.
 pub fn drbd_lvchange_unit(cluster: &Cluster) -> String {
     format!("drbd-lvchange@{}.service", cluster.drbd.resource)
 }
 
-/// The target that starts the resources' units at boot since drbd-utils 9.31. Before that, the system's own target did.
+/// The target that starts the resources' units at boot since drbd-utils 9.31. Before that, the
+/// system's own target did.
 pub const DRBD_CONFIGURED: &str = "drbd-configured.target";
 /// The old unit that brings up all resources; used only where there is no `drbd@.target`.
 pub const DRBD_UNIT: &str = "drbd.service";
@@ -130,7 +139,8 @@ pub fn is_witness(cluster: &Cluster, node: &Node) -> bool {
     cluster.ha.witnesses.contains(&node.name)
 }
 
-/// Returns the managed files and directories of DRBD, keepalived, the HA agent and the witness on a node.
+/// Returns the managed files and directories of DRBD, keepalived, the HA agent and the witness on a
+/// node.
 pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut files: Vec<String> = Vec::new();
     if node.has_role(NodeRole::Master) {
@@ -160,7 +170,10 @@ pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
         files.extend(HA_QUARANTINE_DIRS.map(str::to_owned));
     }
     if is_witness(cluster, node) {
-        files.extend([WITNESS_SCRIPT, WITNESS_CONF, WITNESS_DIR, WITNESS_SOCKET_FILE, WITNESS_SERVICE_FILE].map(str::to_owned));
+        files.extend(
+            [WITNESS_SCRIPT, WITNESS_CONF, WITNESS_DIR, WITNESS_SOCKET_FILE, WITNESS_SERVICE_FILE]
+                .map(str::to_owned),
+        );
     }
     files
 }

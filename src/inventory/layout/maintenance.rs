@@ -1,8 +1,9 @@
-//! The paths and units with which the masters track how long chunkservers are in maintenance. Start with [`SCRIPT`].
+//! The paths and units with which the masters track how long chunkservers are in maintenance. Start
+//! with [`SCRIPT`].
 
 pub const SCRIPT: &str = "/usr/local/sbin/mfs-maintenance";
-/// The copy of the node program that the script calls. The HA agent's copy may be of another version, and only `provision` may replace that
-/// one.
+/// The copy of the node program that the script calls. The HA agent's copy may be of another
+/// version, and only `provision` may replace that one.
 pub const PROGRAM: &str = "/usr/local/lib/mfs-ha/maintenance";
 /// The service that ends the maintenance of chunkservers whose time has expired.
 pub const SERVICE_UNIT: &str = "mfs-maintenance.service";

@@ -21,33 +21,39 @@ pub const CHUNK_MOUNTS: &str = "/etc/mfs/chunk-mounts";
 pub const PROTECT_SCRIPT: &str = "/usr/local/sbin/mfs-protect-mount-points";
 /// Settings of the CGI server's successor.
 pub const GUI_CFG: &str = "/etc/mfs/mfsgui.cfg";
-/// The directory with the options of individual mounts. They include passwords, so the files have mode 0600.
+/// The directory with the options of individual mounts. They include passwords, so the files have
+/// mode 0600.
 pub const MOUNTS_DIR: &str = "/etc/mfs/mounts";
-/// Loads the FUSE module before the mounts at boot, because not every system creates `/dev/fuse` in time by itself.
+/// Loads the FUSE module before the mounts at boot, because not every system creates `/dev/fuse` in
+/// time by itself.
 pub const FUSE_MODULE: &str = "/etc/modules-load.d/mfsctl-fuse.conf";
 /// DATA_PATH of metaloggers and chunkservers when nothing else is set.
 pub const DATA_DIR: &str = "/var/lib/mfs";
 /// The directory on the metadata volume that the HA agent creates when it first starts there.
 pub const VOLUME_STATE_DIR: &str = ".mfs-ha";
-/// The directory on the metadata volume with the files that each restore has replaced. Only an operator deletes it.
+/// The directory on the metadata volume with the files that each restore has replaced. Only an
+/// operator deletes it.
 pub const VOLUME_REPLACED_DIR: &str = ".mfsctl-restore";
 /// Where a chunkserver keeps its number and the id of the metadata it serves.
 pub const CHUNKSERVER_ID: &str = "/var/lib/mfs/chunkserverid.mfs";
 /// The mount point at which `mfs-tenants.sh` briefly mounts the whole file system.
 pub const ADMIN_MOUNT: &str = "/run/mfsctl-admin/mnt";
-/// The disk errors that `file repair --all` has dismissed on a chunkserver, one id per line. Errors do not outlast a reboot either.
+/// The disk errors that `file repair --all` has dismissed on a chunkserver, one id per line. Errors
+/// do not outlast a reboot either.
 pub const DISMISSED_DISK_ERRORS: &str = "/run/mfsctl-dismissed-disk-errors";
-/// Records which tenant directories have been created; it is written afterwards by the `tenants` step.
+/// Records which tenant directories have been created; it is written afterwards by the `tenants`
+/// step.
 pub const TENANTS_STAMP: &str = "/var/lib/mfsctl/tenants";
 /// Records on the node itself what is leaving the cluster or has left it.
 pub const LEAVING_FILE: &str = "/var/lib/mfsctl/leaving";
-/// The working and backup directories of restores, one for each. It is not below `/var/lib/mfsctl`, which only root may enter, because
-/// mfsmaster works here.
+/// The working and backup directories of restores, one for each. It is not below `/var/lib/mfsctl`,
+/// which only root may enter, because mfsmaster works here.
 pub const RESTORE_DIR: &str = "/var/lib/mfsctl-restore";
 /// Names the restore that was begun on a node and has not finished.
 pub const RESTORE_IN_PROGRESS_FILE: &str = "/var/lib/mfsctl-restore/under-way";
 pub const CGI_DROP_IN: &str = "/etc/systemd/system/moosefs-cgiserv.service.d/mfsctl.conf";
-pub const CHUNKSERVER_DROP_IN: &str = "/etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf";
+pub const CHUNKSERVER_DROP_IN: &str =
+    "/etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf";
 pub const METALOGGER_DROP_IN: &str = "/etc/systemd/system/moosefs-metalogger.service.d/mfsctl.conf";
 
 pub const MASTER_UNIT: &str = "moosefs-master.service";
@@ -59,7 +65,8 @@ pub const CGI_UNIT: &str = "moosefs-cgiserv.service";
 /// The web monitor's successor.
 pub const GUI_UNIT: &str = "moosefs-gui.service";
 
-/// Returns the units that the web monitor may have in a version line. In 4.x this depends on the installed packages.
+/// Returns the units that the web monitor may have in a version line. In 4.x this depends on the
+/// installed packages.
 pub fn monitor_units(version: VersionLine) -> &'static [&'static str] {
     match version {
         VersionLine::V2 | VersionLine::V3 => &[CGI_UNIT],
@@ -67,13 +74,14 @@ pub fn monitor_units(version: VersionLine) -> &'static [&'static str] {
     }
 }
 
-/// Returns the path of a mount's options file, such as `/etc/mfs/mounts/mnt-mfs.cfg` for `/mnt/mfs`.
+/// Returns the path of a mount's options file, such as `/etc/mfs/mounts/mnt-mfs.cfg` for
+/// `/mnt/mfs`.
 pub fn mount_options_path(mount: &ClientMount) -> String {
     format!("{MOUNTS_DIR}/{}.cfg", escape_mount_point(&mount.path))
 }
 
-/// Encodes a mount point as a unique file name. `/` becomes `-`, and every byte other than letters, digits, `.` and `_` becomes `%` with
-/// its hex code.
+/// Encodes a mount point as a unique file name. `/` becomes `-`, and every byte other than letters,
+/// digits, `.` and `_` becomes `%` with its hex code.
 pub fn escape_mount_point(path: &str) -> String {
     let mut name = String::new();
     for byte in path.trim_matches('/').bytes() {
@@ -87,7 +95,8 @@ pub fn escape_mount_point(path: &str) -> String {
     name
 }
 
-/// Returns the port that the master setting `key` configures, or `default` if it is not set (see `man mfsmaster.cfg`).
+/// Returns the port that the master setting `key` configures, or `default` if it is not set (see
+/// `man mfsmaster.cfg`).
 pub fn master_port(cluster: &Cluster, key: &str, default: u16) -> u16 {
     cluster.moosefs.master.get(key).and_then(|p| p.trim().parse().ok()).unwrap_or(default)
 }

@@ -17,5 +17,14 @@ pub const RESTART_MARKER: &str = "mfs-jobs:restart";
 
 /// The units that are always active on a node with jobs.
 pub const UNITS: [&str; 2] = [TIMER_UNIT, SOCKET_UNIT];
-/// The files of a node with jobs. They are surveyed on every node, so that those of an earlier configuration are removed.
-pub const FILES: [&str; 7] = [TIMER_UNIT_FILE, TICK_UNIT_FILE, JOB_UNIT_FILE, SOCKET_UNIT_FILE, STATE_UNIT_FILE, SCRIPT, CONFIG_FILE];
+/// The files of a node with jobs. They are surveyed on every node, so that those of an earlier
+/// configuration are removed.
+pub const FILES: [&str; 7] = [
+    TIMER_UNIT_FILE,
+    TICK_UNIT_FILE,
+    JOB_UNIT_FILE,
+    SOCKET_UNIT_FILE,
+    STATE_UNIT_FILE,
+    SCRIPT,
+    CONFIG_FILE,
+];

@@ -1,5 +1,5 @@
-//! The paths of host name and repository files, and the packages, devices and mount points of a node. Start with [`surveyed_packages`] and
-//! [`surveyed_devices`].
+//! The paths of host name and repository files, and the packages, devices and mount points of a
+//! node. Start with [`surveyed_packages`] and [`surveyed_devices`].
 
 pub use super::super::model::MIN_VOLUME_BYTES;
 use super::super::model::{Cluster, DiskLayout, MooseFsSource, Node, NodeRole, PackageMirror};
@@ -7,8 +7,11 @@ use super::relative_path;
 
 pub const HOSTS: &str = "/etc/hosts";
 /// The templates from which cloud-init writes `/etc/hosts`, one for each distribution family.
-pub const HOSTS_TEMPLATES: [&str; 3] =
-    ["/etc/cloud/templates/hosts.debian.tmpl", "/etc/cloud/templates/hosts.redhat.tmpl", "/etc/cloud/templates/hosts.suse.tmpl"];
+pub const HOSTS_TEMPLATES: [&str; 3] = [
+    "/etc/cloud/templates/hosts.debian.tmpl",
+    "/etc/cloud/templates/hosts.redhat.tmpl",
+    "/etc/cloud/templates/hosts.suse.tmpl",
+];
 pub const FSTAB: &str = "/etc/fstab";
 /// Holds a file for each device whose formatting was begun but not finished; see `block-device.sh`.
 pub const FORMATTING_DIR: &str = "/var/lib/mfsctl/formatting";
@@ -31,15 +34,40 @@ pub const ELREPO_REPO: &str = "/etc/yum.repos.d/mfsctl-elrepo.repo";
 /// rpm: the key that signs ELRepo's packages.
 pub const ELREPO_KEY: &str = "/etc/pki/rpm-gpg/RPM-GPG-KEY-elrepo.org";
 
-/// Returns the packages that the survey queries on a node. They cover all distribution families and version lines, because it is not yet
-/// known which apply.
+/// Returns the packages that the survey queries on a node. They cover all distribution families and
+/// version lines, because it is not yet known which apply.
 pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut names = Vec::new();
     if node.has_role(NodeRole::Master) {
-        names.extend(["moosefs-master", "moosefs-cli", "moosefs-cgi", "moosefs-cgiserv", "moosefs-gui", "moosefs-metalogger"]);
-        names.extend(["drbd-utils", "drbd84-utils", "kmod-drbd84", "drbd90-utils", "kmod-drbd90", "drbd9x-utils", "kmod-drbd9x"]);
+        names.extend([
+            "moosefs-master",
+            "moosefs-cli",
+            "moosefs-cgi",
+            "moosefs-cgiserv",
+            "moosefs-gui",
+            "moosefs-metalogger",
+        ]);
+        names.extend([
+            "drbd-utils",
+            "drbd84-utils",
+            "kmod-drbd84",
+            "drbd90-utils",
+            "kmod-drbd90",
+            "drbd9x-utils",
+            "kmod-drbd9x",
+        ]);
         names.extend(["kmod-drbd", "elrepo-release", "multipath-tools", "device-mapper-multipath"]);
-        names.extend(["keepalived", "lvm2", "xfsprogs", "fdisk", "parted", "kmod", "psmisc", "iputils-arping", "iputils"]);
+        names.extend([
+            "keepalived",
+            "lvm2",
+            "xfsprogs",
+            "fdisk",
+            "parted",
+            "kmod",
+            "psmisc",
+            "iputils-arping",
+            "iputils",
+        ]);
     }
     if node.has_role(NodeRole::Metalogger) {
         names.push("moosefs-metalogger");
@@ -50,7 +78,9 @@ pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     if node.has_role(NodeRole::Client) {
         names.extend(["moosefs-client", "fuse", "fuse3"]);
     }
-    if node.has_role(NodeRole::Master) || matches!(cluster.repositories.moosefs, MooseFsSource::Official) {
+    if node.has_role(NodeRole::Master)
+        || matches!(cluster.repositories.moosefs, MooseFsSource::Official)
+    {
         names.extend(["curl", "curl-minimal", "ca-certificates"]);
     }
     names.extend(["yum-plugin-fastestmirror", "needrestart", "unattended-upgrades"]);
@@ -91,15 +121,17 @@ pub fn device_mount_points(cluster: &Cluster, node: &Node) -> Vec<String> {
     dirs
 }
 
-/// Returns a directory of a master that conflicts with the mount point `volume` of the metadata volume: a chunk directory at or below it,
-/// or a client mount at, below or above it.
+/// Returns a directory of a master that conflicts with the mount point `volume` of the metadata
+/// volume: a chunk directory at or below it, or a client mount at, below or above it.
 pub fn find_volume_collision<'a>(
     volume: &str,
     mut disks: impl Iterator<Item = &'a str>,
     mut mounts: impl Iterator<Item = &'a str>,
 ) -> Option<&'a str> {
     let within = |path: &str, above: &str| relative_path(path, above).is_some();
-    disks.find(|disk| within(disk, volume)).or_else(|| mounts.find(|mount| within(mount, volume) || within(volume, mount)))
+    disks
+        .find(|disk| within(disk, volume))
+        .or_else(|| mounts.find(|mount| within(mount, volume) || within(volume, mount)))
 }
 
 /// Returns the mirror for MooseFS packages, if one is configured.

@@ -17,17 +17,28 @@ pub struct DrbdConfig {
 }
 
 impl DrbdConfig {
-    /// Reads the `drbd` section, located at its `port` key. Returns `None` if the secret is missing or invalid.
+    /// Reads the `drbd` section, located at its `port` key. Returns `None` if the secret is missing
+    /// or invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
         let secret = f
             .required_key("secret", "shared secret of the two peers, at most 63 characters")
             .cluster_secret(SecretKind::Drbd, rule::validate_drbd_secret);
         let drbd = Self {
-            resource: f.key("resource", "resource name; default mfs").text(rule::validate_drbd_resource_name).unwrap_or("mfs".into()),
-            device: f.key("device", "device; default /dev/drbd0").text(rule::validate_drbd_device).unwrap_or("/dev/drbd0".into()),
+            resource: f
+                .key("resource", "resource name; default mfs")
+                .text(rule::validate_drbd_resource_name)
+                .unwrap_or("mfs".into()),
+            device: f
+                .key("device", "device; default /dev/drbd0")
+                .text(rule::validate_drbd_device)
+                .unwrap_or("/dev/drbd0".into()),
             port: f.key("port", "replication port; default 7788").port().unwrap_or(7788),
             protocol: f
-                .key("protocol", "replication protocol; default C, the only one that loses no acknowledged writes")
+                .key(
+                    "protocol",
+                    "replication protocol; default C, the only one that loses no acknowledged \
+                     writes",
+                )
                 .read_with(ValueShape::OneOf(PROTOCOLS), read_protocol)
                 .unwrap_or('C'),
             cram_hmac_alg: f
@@ -36,10 +47,16 @@ impl DrbdConfig {
                 .unwrap_or("sha1")
                 .into(),
             resync_rate: f
-                .key("resync_rate", "resync rate in bytes per second, with a DRBD unit suffix; default 200M")
+                .key(
+                    "resync_rate",
+                    "resync rate in bytes per second, with a DRBD unit suffix; default 200M",
+                )
                 .read_with(ValueShape::Text, read_resync_rate)
                 .unwrap_or("200M".into()),
-            startup_timeout: f.key("startup_timeout", "seconds a booting node waits for its peer; default 15").int(1, 3600).unwrap_or(15),
+            startup_timeout: f
+                .key("startup_timeout", "seconds a booting node waits for its peer; default 15")
+                .int(1, 3600)
+                .unwrap_or(15),
             secret: secret?,
         };
         Some(Located::new(drbd, f.position_of("port")))
@@ -57,13 +74,17 @@ const PROTOCOLS: &[&str] = &["A", "B", "C"];
 fn read_protocol(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<char> {
     let protocol = reader.read_choice(tree, label, PROTOCOLS)?;
     if protocol != "C" {
-        reader.diagnostics.warn(tree.at, format!("{label} {protocol} can lose acknowledged writes"), "use C, the default");
+        reader.diagnostics.warn(
+            tree.at,
+            format!("{label} {protocol} can lose acknowledged writes"),
+            "use C, the default",
+        );
     }
     protocol.chars().next()
 }
 
-/// Reads the resync rate. A number without a unit means KiB per second to DRBD; it only causes a warning, because existing inventories may
-/// have one and their clusters work.
+/// Reads the resync rate. A number without a unit means KiB per second to DRBD; it only causes a
+/// warning, because existing inventories may have one and their clusters work.
 fn read_resync_rate(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<String> {
     let text = reader.read_text(tree, label)?;
     if let Some(kib) = text.value.parse::<u32>().ok().filter(|kib| (1..=4 << 20).contains(kib)) {

@@ -19,7 +19,8 @@ pub struct KeepalivedConfig {
     pub password: Option<Secret>,
 }
 
-/// The failover settings: the witnesses, the timeouts, the reserved space, the warm standby and group commit.
+/// The failover settings: the witnesses, the timeouts, the reserved space, the warm standby and
+/// group commit.
 #[derive(Debug, Clone, Serialize)]
 pub struct HaConfig {
     pub witnesses: Vec<String>,
@@ -33,7 +34,8 @@ pub struct HaConfig {
     pub fence_wait: Duration,
     #[serde(serialize_with = "serialize_duration")]
     pub fence_handicap: Duration,
-    /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's size.
+    /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's
+    /// size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reserve_mib: Option<u64>,
     /// Whether the HA agent arms `/dev/watchdog` while its node is Primary.
@@ -86,7 +88,8 @@ impl WarmStandbyMode {
     }
 }
 
-/// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses have been determined.
+/// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses
+/// have been determined.
 #[derive(Debug)]
 pub struct RawHaConfig {
     /// The timeouts, port and secret, with defaults filled in.
@@ -98,31 +101,55 @@ pub struct RawHaConfig {
 }
 
 impl KeepalivedConfig {
-    /// Reads the `keepalived` section. A password together with a fractional advert interval is an error.
+    /// Reads the `keepalived` section. A password together with a fractional advert interval is an
+    /// error.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
-        let router_id = f.key("router_id", "virtual_router_id, unique in the network segment; default 51").int(1, 255).unwrap_or(51);
+        let router_id = f
+            .key("router_id", "virtual_router_id, unique in the network segment; default 51")
+            .int(1, 255)
+            .unwrap_or(51);
         let interval = f
-            .key("advert_interval", "seconds between VRRP advertisements; default 0.5, or 1 with a password")
+            .key(
+                "advert_interval",
+                "seconds between VRRP advertisements; default 0.5, or 1 with a password",
+            )
             .read_with(ValueShape::Number, ValueReader::read_number);
         if let Some(i) = interval.as_ref().filter(|i| !(0.1..=40.0).contains(&i.value)) {
-            f.reader.error(i.at, format!("advert_interval {} is out of range", i.value), "from 0.1 to 40 seconds");
+            f.reader.error(
+                i.at,
+                format!("advert_interval {} is out of range", i.value),
+                "from 0.1 to 40 seconds",
+            );
         }
-        let unicast =
-            f.key("mode", "how VRRP advertisements are sent; default unicast").one_of(&["unicast", "multicast"]) != Some("multicast");
+        let unicast = f
+            .key("mode", "how VRRP advertisements are sent; default unicast")
+            .one_of(&["unicast", "multicast"])
+            != Some("multicast");
         let password = f
-            .key("password", "VRRP password, at most 8 characters; requires an advert_interval in whole seconds")
+            .key(
+                "password",
+                "VRRP password, at most 8 characters; requires an advert_interval in whole seconds",
+            )
             .warn_if_swallowed("VRRP advertisements are not authenticated")
             .cluster_secret(SecretKind::Keepalived, rule::validate_vrrp_password);
-        if let Some(i) = interval.as_ref().filter(|i| i.value.fract() != 0.0 && password.is_some()) {
-            let message = format!("a keepalived password has no effect with advert_interval {}", i.value);
+        if let Some(i) = interval.as_ref().filter(|i| i.value.fract() != 0.0 && password.is_some())
+        {
+            let message =
+                format!("a keepalived password has no effect with advert_interval {}", i.value);
             f.reader.error(
                 i.at,
                 message,
-                "fractions of a second need VRRP version 3, which has no authentication: use 1, or remove the password",
+                "fractions of a second need VRRP version 3, which has no authentication: use 1, or \
+                 remove the password",
             );
         }
         let default_interval = if password.is_some() { 1.0 } else { 0.5 };
-        Self { router_id, advert_interval: interval.map_or(default_interval, |i| i.value), unicast, password }
+        Self {
+            router_id,
+            advert_interval: interval.map_or(default_interval, |i| i.value),
+            unicast,
+            password,
+        }
     }
 }
 
@@ -130,35 +157,53 @@ impl RawHaConfig {
     /// Reads the `ha` section and fills in the defaults, except for the witnesses.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
         let witnesses = f
-            .key("witnesses", "nodes whose votes form the quorum; default: chunkservers, and metaloggers that are not masters")
+            .key(
+                "witnesses",
+                "nodes whose votes form the quorum; default: chunkservers, and metaloggers that \
+                 are not masters",
+            )
             .text_list();
-        let witness_port =
-            f.key("witness_port", "port of the witness service, also used between the masters; default 9479").port().unwrap_or(9479);
-        let witness_secret = "secret shared by masters and witnesses; required when there are witnesses";
+        let witness_port = f
+            .key(
+                "witness_port",
+                "port of the witness service, also used between the masters; default 9479",
+            )
+            .port()
+            .unwrap_or(9479);
+        let witness_secret =
+            "secret shared by masters and witnesses; required when there are witnesses";
         let witness_secret = f
             .key("witness_secret", witness_secret)
             .cluster_secret(SecretKind::Witness, rule::validate_witness_secret)
             .unwrap_or(Secret::new(""));
-        let mut read_timeout = |key, about, default_ms| f.key(key, about).duration().unwrap_or(Duration::from_millis(default_ms));
+        let mut read_timeout = |key, about, default_ms| {
+            f.key(key, about).duration().unwrap_or(Duration::from_millis(default_ms))
+        };
         let mut values = HaConfig {
             witnesses: Vec::new(),
             witness_port,
             witness_secret,
-            promote_wait: read_timeout("promote_wait", "timeout for promoting the standby to DRBD Primary; default 30s", 30_000),
+            promote_wait: read_timeout(
+                "promote_wait",
+                "timeout for promoting the standby to DRBD Primary; default 30s",
+                30_000,
+            ),
             stop_wait: read_timeout(
                 "stop_wait",
-                "how long a stopping mfsmaster may make no progress saving its metadata before it is killed; default 45s",
+                "how long a stopping mfsmaster may make no progress saving its metadata before it \
+                 is killed; default 45s",
                 45_000,
             ),
             fence_wait: read_timeout(
                 "fence_wait",
-                "how long a disconnected DRBD Primary tries to reach quorum before it fences itself; default 10s",
+                "how long a disconnected DRBD Primary tries to reach quorum before it fences \
+                 itself; default 10s",
                 10_000,
             ),
             fence_handicap: read_timeout(
                 "fence_handicap",
-                "how long a DRBD Secondary waits before it requests votes, so that the Primary can request them first; \
-                 default 500ms",
+                "how long a DRBD Secondary waits before it requests votes, so that the Primary can \
+                 request them first; default 500ms",
                 500,
             ),
             reserve_mib: None,
@@ -166,19 +211,37 @@ impl RawHaConfig {
             warm_standby: WarmStandbyMode::default(),
             group_commit: GroupCommitMode::default(),
         };
-        let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; \
-         default 5 % of the volume, 8MiB to 4GiB";
-        values.reserve_mib =
-            f.key("reserve", about).read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]), read_reserve_mib);
-        let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent stays frozen; default false";
+        let about = "space reserved on the metadata volume and released when it is full, so that \
+                     changes can still be written; default 5 % of the volume, 8MiB to 4GiB";
+        values.reserve_mib = f.key("reserve", about).read_with(
+            ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]),
+            read_reserve_mib,
+        );
+        let about = "arm /dev/watchdog on the active master, so that it reboots if its HA agent \
+                     stays frozen; default false";
         values.watchdog = f.key("watchdog", about).bool().unwrap_or(false);
-        let about = "whether the standby keeps the metadata in memory; default auto: only if loading takes more than 2 seconds";
-        let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(WARM_STANDBY_KEYWORDS), ValueShape::Bool]);
-        values.warm_standby = f.key("warm_standby", about).read_with(shape, read_warm_standby_mode).unwrap_or_default();
-        let about = "whether one disk flush covers all pending metadata changes; default auto: if the installed mfsmaster passes a test";
-        let shape = ValueShape::AnyOf(vec![ValueShape::OneOf(GROUP_COMMIT_KEYWORDS), ValueShape::Bool]);
-        values.group_commit = f.key("group_commit", about).read_with(shape, read_group_commit_mode).unwrap_or_default();
-        Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
+        let about = "whether the standby keeps the metadata in memory; default auto: only if \
+                     loading takes more than 2 seconds";
+        let shape =
+            ValueShape::AnyOf(vec![ValueShape::OneOf(WARM_STANDBY_KEYWORDS), ValueShape::Bool]);
+        values.warm_standby = f
+            .key("warm_standby", about)
+            .read_with(shape, read_warm_standby_mode)
+            .unwrap_or_default();
+        let about = "whether one disk flush covers all pending metadata changes; default auto: if \
+                     the installed mfsmaster passes a test";
+        let shape =
+            ValueShape::AnyOf(vec![ValueShape::OneOf(GROUP_COMMIT_KEYWORDS), ValueShape::Bool]);
+        values.group_commit = f
+            .key("group_commit", about)
+            .read_with(shape, read_group_commit_mode)
+            .unwrap_or_default();
+        Self {
+            values,
+            witnesses,
+            port_at: f.position_of("witness_port"),
+            has_secret_key: f.get("witness_secret").is_some(),
+        }
     }
 }
 
@@ -187,7 +250,11 @@ fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) 
     match &tree.kind {
         YamlValue::Scalar { text, .. } if text == "none" => Some(0),
         // Existing inventories may have bytes without a unit here, and their clusters work.
-        YamlValue::Scalar { text, .. } if text.parse().is_ok_and(|bytes: u64| (1..unit::MIN_UNITLESS_BYTES).contains(&bytes)) => {
+        YamlValue::Scalar { text, .. }
+            if text
+                .parse()
+                .is_ok_and(|bytes: u64| (1..unit::MIN_UNITLESS_BYTES).contains(&bytes)) =>
+        {
             let text = reader.read_text(tree, label)?;
             reader.warn_if_unitless(&text, label);
             text.value.parse::<u64>().ok().map(|bytes| bytes.div_ceil(1024 * 1024))
@@ -197,7 +264,8 @@ fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) 
     }
 }
 
-/// Returns the value of an unquoted boolean. Keys with `yes` or `no` accept those too, because YAML 1.1 tools rewrite the words to them.
+/// Returns the value of an unquoted boolean. Keys with `yes` or `no` accept those too, because YAML
+/// 1.1 tools rewrite the words to them.
 fn as_plain_boolean(tree: &YamlNode) -> Option<bool> {
     let YamlValue::Scalar { text, plain: true } = &tree.kind else { return None };
     match text.as_str() {
@@ -208,22 +276,36 @@ fn as_plain_boolean(tree: &YamlNode) -> Option<bool> {
 }
 
 /// Reads `auto`, `yes`, `no` or a boolean.
-fn read_warm_standby_mode(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<WarmStandbyMode> {
+fn read_warm_standby_mode(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<WarmStandbyMode> {
     let keyword = match as_plain_boolean(tree) {
         Some(true) => "yes",
         Some(false) => "no",
         None => reader.read_choice(tree, label, WARM_STANDBY_KEYWORDS)?,
     };
-    [WarmStandbyMode::Auto, WarmStandbyMode::Yes, WarmStandbyMode::No].into_iter().find(|mode| mode.as_str() == keyword)
+    [WarmStandbyMode::Auto, WarmStandbyMode::Yes, WarmStandbyMode::No]
+        .into_iter()
+        .find(|mode| mode.as_str() == keyword)
 }
 
 /// Reads `auto`, `no` or a boolean. `true` means `auto`, because nothing overrides a failed trial.
-fn read_group_commit_mode(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<GroupCommitMode> {
-    let is_wanted = as_plain_boolean(tree).or_else(|| Some(reader.read_choice(tree, label, GROUP_COMMIT_KEYWORDS)? == "auto"))?;
+fn read_group_commit_mode(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<GroupCommitMode> {
+    let is_wanted = as_plain_boolean(tree)
+        .or_else(|| Some(reader.read_choice(tree, label, GROUP_COMMIT_KEYWORDS)? == "auto"))?;
     Some(if is_wanted { GroupCommitMode::Auto } else { GroupCommitMode::No })
 }
 
 /// Serializes a duration in inventory notation, such as `1m30s`.
-fn serialize_duration<S: serde::Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_duration<S: serde::Serializer>(
+    value: &Duration,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&unit::format_compact_duration(*value))
 }

@@ -1,4 +1,5 @@
-//! The `nodes` and `groups` sections, and the settings that a node can inherit. Start with [`SettingsLayer`].
+//! The `nodes` and `groups` sections, and the settings that a node can inherit. Start with
+//! [`SettingsLayer`].
 
 use super::*;
 
@@ -43,7 +44,10 @@ pub struct RawNode {
 impl NodeGroup {
     /// Reads one entry of `groups`.
     pub fn read(f: &mut FieldReader<'_, '_>, name: Located<String>) -> Self {
-        let nodes = f.required_key("nodes", "names of the nodes in the group").text_list().unwrap_or_default();
+        let nodes = f
+            .required_key("nodes", "names of the nodes in the group")
+            .text_list()
+            .unwrap_or_default();
         Self { name: name.value, nodes, layer: SettingsLayer::read(f, false) }
     }
 }
@@ -51,8 +55,9 @@ impl NodeGroup {
 impl RawNode {
     /// Reads one entry of `nodes`.
     pub fn read(f: &mut FieldReader<'_, '_>, name: Located<String>) -> Self {
-        let address =
-            f.required_key("address", "IPv4 address in the cluster's network").read_with(ValueShape::Text, vip::read_host_address);
+        let address = f
+            .required_key("address", "IPv4 address in the cluster's network")
+            .read_with(ValueShape::Text, vip::read_host_address);
         Self { name, address, layer: SettingsLayer::read(f, true) }
     }
 }
@@ -61,33 +66,61 @@ impl SettingsLayer {
     /// Reads the keys that groups and nodes have in common, and `priority` if `is_node` is set.
     fn read(f: &mut FieldReader<'_, '_>, is_node: bool) -> Self {
         let before = f.reader.diagnostics.error_count();
-        let roles = f.key("roles", "roles of the node").read_with(ValueShape::list(ValueShape::OneOf(NodeRole::NAMES)), read_roles);
+        let roles = f
+            .key("roles", "roles of the node")
+            .read_with(ValueShape::list(ValueShape::OneOf(NodeRole::NAMES)), read_roles);
         let has_invalid_roles = f.has_wrong_type || f.reader.diagnostics.error_count() > before;
         let ssh = f.key("ssh", "SSH settings of the node").section("ssh", NodeSshConfig::read);
-        let storage = f.key("storage", "masters: overrides the shared storage settings").section("storage", RawMasterStorage::read);
+        let storage = f
+            .key("storage", "masters: overrides the shared storage settings")
+            .section("storage", RawMasterStorage::read);
         let priority = is_node.then(|| {
-            f.key("priority", "masters: keepalived priority; default 150 for the preferred one, 100 for the other")
-                .read_with(ValueShape::Int(1, 253), |reader, tree, _| {
-                    Some(Located::new(reader.read_int(tree, "priority", 1, 253)?, tree.at))
-                })
+            f.key(
+                "priority",
+                "masters: keepalived priority; default 150 for the preferred one, 100 for the \
+                 other",
+            )
+            .read_with(ValueShape::Int(1, 253), |reader, tree, _| {
+                Some(Located::new(reader.read_int(tree, "priority", 1, 253)?, tree.at))
+            })
         });
         let before = f.reader.diagnostics.error_count();
-        let disks = f.key("disks", "chunkservers: data directories, instead of the shared ones").disks();
+        let disks =
+            f.key("disks", "chunkservers: data directories, instead of the shared ones").disks();
         let has_invalid_disks = f.reader.diagnostics.error_count() > before;
-        let mounts = f.key("mounts", "clients: mounts, instead of the shared ones; tenants' mounts are added").mounts();
+        let mounts = f
+            .key("mounts", "clients: mounts, instead of the shared ones; tenants' mounts are added")
+            .mounts();
         let chunkserver = f
-            .key("chunkserver", "settings of mfschunkserver.cfg, which override the shared settings")
+            .key(
+                "chunkserver",
+                "settings of mfschunkserver.cfg, which override the shared settings",
+            )
             .daemon_settings(MooseFsDaemon::Chunkserver);
         let metalogger = f
             .key("metalogger", "settings of mfsmetalogger.cfg, which override the shared settings")
             .daemon_settings(MooseFsDaemon::Metalogger);
         let priority = priority.flatten();
-        Self { roles, ssh, storage, priority, disks, mounts, chunkserver, metalogger, has_invalid_roles, has_invalid_disks }
+        Self {
+            roles,
+            ssh,
+            storage,
+            priority,
+            disks,
+            mounts,
+            chunkserver,
+            metalogger,
+            has_invalid_roles,
+            has_invalid_disks,
+        }
     }
 
-    /// Returns this layer with the more specific layer `over` applied. Lists are replaced, and settings are merged by key.
+    /// Returns this layer with the more specific layer `over` applied. Lists are replaced, and
+    /// settings are merged by key.
     pub fn overridden_by(&self, over: &Self) -> Self {
-        let merged = |base: &LocatedSettings, over: &LocatedSettings| base.clone().into_iter().chain(over.clone()).collect();
+        let merged = |base: &LocatedSettings, over: &LocatedSettings| {
+            base.clone().into_iter().chain(over.clone()).collect()
+        };
         Self {
             roles: over.roles.clone().or_else(|| self.roles.clone()),
             ssh: self.ssh.overridden_by(&over.ssh),
@@ -97,8 +130,16 @@ impl SettingsLayer {
             mounts: over.mounts.clone().or_else(|| self.mounts.clone()),
             chunkserver: merged(&self.chunkserver, &over.chunkserver),
             metalogger: merged(&self.metalogger, &over.metalogger),
-            has_invalid_roles: if over.roles.is_some() { over.has_invalid_roles } else { self.has_invalid_roles || over.has_invalid_roles },
-            has_invalid_disks: if over.disks.is_some() { over.has_invalid_disks } else { self.has_invalid_disks || over.has_invalid_disks },
+            has_invalid_roles: if over.roles.is_some() {
+                over.has_invalid_roles
+            } else {
+                self.has_invalid_roles || over.has_invalid_roles
+            },
+            has_invalid_disks: if over.disks.is_some() {
+                over.has_invalid_disks
+            } else {
+                self.has_invalid_disks || over.has_invalid_disks
+            },
         }
     }
 }
@@ -119,8 +160,13 @@ impl KeyReader<'_, '_, '_> {
 fn read_roles(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Vec<NodeRole>> {
     let mut roles: Vec<NodeRole> = Vec::new();
     for item in reader.read_list(tree, label) {
-        let Some(word) = reader.read_choice(item, &format!("one of {label}"), NodeRole::NAMES) else { continue };
-        let Some(role) = NodeRole::ALL.into_iter().find(|role| role.as_str() == word) else { continue };
+        let Some(word) = reader.read_choice(item, &format!("one of {label}"), NodeRole::NAMES)
+        else {
+            continue;
+        };
+        let Some(role) = NodeRole::ALL.into_iter().find(|role| role.as_str() == word) else {
+            continue;
+        };
         if roles.contains(&role) {
             reader.error(item.at, format!("{word:?} is written twice in {label}"), "keep one");
         }

@@ -1,4 +1,5 @@
-//! The `moosefs` section of the inventory: version, secret and daemon settings. See [`MooseFsConfig`].
+//! The `moosefs` section of the inventory: version, secret and daemon settings. See
+//! [`MooseFsConfig`].
 
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
@@ -33,63 +34,105 @@ pub fn strip_positions(settings: &LocatedSettings) -> DaemonSettings {
 }
 
 impl RawMooseFsConfig {
-    /// Reads the `moosefs` section. Returns it, unless the version or the secret is unusable, followed by the settings shared by all
-    /// metaloggers and by all chunkservers.
+    /// Reads the `moosefs` section. Returns it, unless the version or the secret is unusable,
+    /// followed by the settings shared by all metaloggers and by all chunkservers.
     pub fn read(f: &mut FieldReader<'_, '_>) -> (Option<Self>, LocatedSettings, LocatedSettings) {
         let auth = f
             .required_key("auth", "AUTH_CODE shared by master and chunkservers")
             .cluster_secret(SecretKind::AuthCode, rule::validate_auth_code);
-        let version = f
-            .key("version", "release series: 2.0, 3.0 (default) or 4")
-            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Number]), read_version_line);
+        let version = f.key("version", "release series: 2.0, 3.0 (default) or 4").read_with(
+            ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Number]),
+            read_version_line,
+        );
         let data_dir = f
             .key("data_dir", "directory under the mount point that holds the metadata; default mfs")
             .text(rule::validate_relative_directory);
         let cgi_port = f.key("cgi_port", "port of the web monitor; default 9425").port();
-        let master = f.key("master", "additional settings of mfsmaster.cfg").daemon_settings(MooseFsDaemon::Master);
-        let metalogger =
-            f.key("metalogger", "additional settings of mfsmetalogger.cfg on every metalogger").daemon_settings(MooseFsDaemon::Metalogger);
+        let master = f
+            .key("master", "additional settings of mfsmaster.cfg")
+            .daemon_settings(MooseFsDaemon::Master);
+        let metalogger = f
+            .key("metalogger", "additional settings of mfsmetalogger.cfg on every metalogger")
+            .daemon_settings(MooseFsDaemon::Metalogger);
         let chunkserver = f
             .key("chunkserver", "additional settings of mfschunkserver.cfg on every chunkserver")
             .daemon_settings(MooseFsDaemon::Chunkserver);
         if let Some(mode) = master.get("CHANGELOG_SAVE_MODE").filter(|mode| mode.value != "2") {
-            let message = format!("CHANGELOG_SAVE_MODE = {} loses acknowledged changes when the active master loses power", mode.value);
-            f.reader.diagnostics.warn(mode.at, message, "remove the setting: mfsctl sets 2, which lost nothing in tests");
+            let message = format!(
+                "CHANGELOG_SAVE_MODE = {} loses acknowledged changes when the active master loses \
+                 power",
+                mode.value
+            );
+            f.reader.diagnostics.warn(
+                mode.at,
+                message,
+                "remove the setting: mfsctl sets 2, which lost nothing in tests",
+            );
         }
         let version = if f.get("version").is_some() { version } else { Some(VersionLine::V3) };
         let data_dir = data_dir.unwrap_or("mfs".into());
         let cgi_port = cgi_port.unwrap_or(9425);
-        let values =
-            version.zip(auth).map(|(version, auth)| MooseFsConfig { version, auth, master: strip_positions(&master), data_dir, cgi_port });
-        (values.map(|values| Self { values, master, cgi_port_at: f.position_of("cgi_port") }), metalogger, chunkserver)
+        let values = version.zip(auth).map(|(version, auth)| MooseFsConfig {
+            version,
+            auth,
+            master: strip_positions(&master),
+            data_dir,
+            cgi_port,
+        });
+        (
+            values.map(|values| Self { values, master, cgi_port_at: f.position_of("cgi_port") }),
+            metalogger,
+            chunkserver,
+        )
     }
 }
 
 /// Reads a MooseFS version line, such as `3.0` or `4`.
-fn read_version_line(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<VersionLine> {
+fn read_version_line(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<VersionLine> {
     let text = reader.read_text(tree, label)?;
     match text.value.as_str() {
         "2" | "2.0" => Some(VersionLine::V2),
         "3" | "3.0" => Some(VersionLine::V3),
         "4" | "4.x" | "4.0" => Some(VersionLine::V4),
         other => {
-            reader.error(text.at, format!("unknown MooseFS version {other:?}"), "supported versions: 2.0, 3.0, 4");
+            reader.error(
+                text.at,
+                format!("unknown MooseFS version {other:?}"),
+                "supported versions: 2.0, 3.0, 4",
+            );
             None
         }
     }
 }
 
 impl KeyReader<'_, '_, '_> {
-    /// Reads the free-form settings of a daemon. Malformed settings and those that mfsctl manages itself are errors.
+    /// Reads the free-form settings of a daemon. Malformed settings and those that mfsctl manages
+    /// itself are errors.
     pub fn daemon_settings(self, daemon: MooseFsDaemon) -> LocatedSettings {
         let settings = self.read_with(ValueShape::Settings, |reader, tree, label| {
             let mut settings = IndexMap::new();
             for (key, value) in reader.read_entries(tree, label) {
                 if let Some(instead) = daemon.managed_setting_hint(&key.value) {
-                    reader.error(key.at, format!("{} cannot be set in {label}", key.value), instead);
+                    reader.error(
+                        key.at,
+                        format!("{} cannot be set in {label}", key.value),
+                        instead,
+                    );
                 } else if let Err(rule) = rule::validate_setting_key(&key.value) {
-                    reader.error(key.at, format!("invalid setting name {:?} in {label}", key.value), rule);
-                } else if let Some(text) = reader.read_valid_text(value, &format!("value of {}", key.value), rule::validate_setting_value) {
+                    reader.error(
+                        key.at,
+                        format!("invalid setting name {:?} in {label}", key.value),
+                        rule,
+                    );
+                } else if let Some(text) = reader.read_valid_text(
+                    value,
+                    &format!("value of {}", key.value),
+                    rule::validate_setting_value,
+                ) {
                     settings.insert(key.value.clone(), Located::new(text.value, key.at));
                 }
             }

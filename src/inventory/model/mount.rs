@@ -5,7 +5,8 @@ pub use mount_option::MountForm;
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
 
-/// The default port on which mfsmaster listens for clients and to which mfsmount connects (see `man mfsmaster.cfg`).
+/// The default port on which mfsmaster listens for clients and to which mfsmount connects (see
+/// `man mfsmaster.cfg`).
 pub const CLIENT_PORT: u16 = 9421;
 
 /// A mount of the MooseFS directory `folder` at the local `path` of a client.
@@ -35,19 +36,35 @@ impl ClientMount {
         }
     }
 
-    /// Reads one entry of `mounts`, located at its path. Returns `None` if the path is missing or invalid.
+    /// Reads one entry of `mounts`, located at its path. Returns `None` if the path is missing or
+    /// invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
-        let path = f.required_key("path", "mount point, e.g. /mnt/mfs").located_text(rule::validate_client_mount_path);
-        let folder = f.key("folder", "MooseFS directory to mount; default /").text(rule::validate_path).unwrap_or("/".into());
-        let port = f.key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421").port().unwrap_or(CLIENT_PORT);
+        let path = f
+            .required_key("path", "mount point, e.g. /mnt/mfs")
+            .located_text(rule::validate_client_mount_path);
+        let folder = f
+            .key("folder", "MooseFS directory to mount; default /")
+            .text(rule::validate_path)
+            .unwrap_or("/".into());
+        let port = f
+            .key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421")
+            .port()
+            .unwrap_or(CLIENT_PORT);
         let written = f
             .key("options", "additional mfsmount options")
-            .read_with(ValueShape::text_or_list(), |r, tree, what| Some(r.read_texts(tree, what, true)));
+            .read_with(ValueShape::text_or_list(), |r, tree, what| {
+                Some(r.read_texts(tree, what, true))
+            });
+        let password = f
+            .key("password", "password of the export; never written into fstab")
+            .warn_if_swallowed("the mount sends no password");
         let password =
-            f.key("password", "password of the export; never written into fstab").warn_if_swallowed("the mount sends no password");
-        let password = password.cluster_secret(SecretKind::ExportPassword, rule::validate_export_password);
+            password.cluster_secret(SecretKind::ExportPassword, rule::validate_export_password);
         let form = MountForm::read(f);
-        let present = f.key("present", "whether the mount should exist; false unmounts it; default true").bool().unwrap_or(true);
+        let present = f
+            .key("present", "whether the mount should exist; false unmounts it; default true")
+            .bool()
+            .unwrap_or(true);
         let mut options = Vec::new();
         for option in written.unwrap_or_default() {
             match mount_option::check_mount_option(&option.value, form) {

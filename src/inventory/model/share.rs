@@ -26,8 +26,14 @@ pub struct TopologyEntry {
 impl ExportRule {
     /// Reads one entry of `exports`. Returns `None` if the path is missing or invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
-        let network = read_network(f, "clients that may mount the export: *, an address, a.b.c.d/len or from-to; default *");
-        let path = f.required_key("path", "exported directory: /, /sub/directory, or . for the trash and meta file system");
+        let network = read_network(
+            f,
+            "clients that may mount the export: *, an address, a.b.c.d/len or from-to; default *",
+        );
+        let path = f.required_key(
+            "path",
+            "exported directory: /, /sub/directory, or . for the trash and meta file system",
+        );
         let path = path.text(|path| if path == "." { Ok(()) } else { rule::validate_path(path) });
         let options = f
             .key("options", "mfsexports options; default: none, which means read-only")
@@ -36,14 +42,19 @@ impl ExportRule {
             .key("password", "password a client must give")
             .warn_if_empty("clients need no password")
             .cluster_secret(SecretKind::ExportPassword, rule::validate_export_password);
-        Some(Located::new(Self { network, path: path?, options: options.unwrap_or_default(), password }, f.at))
+        Some(Located::new(
+            Self { network, path: path?, options: options.unwrap_or_default(), password },
+            f.at,
+        ))
     }
 }
 
 impl TopologyEntry {
     /// Reads one entry of `topology`. Returns `None` if a key is missing or invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
-        let network = f.required_key("network", "*, an address, a.b.c.d/len or from-to").text(validate_network);
+        let network = f
+            .required_key("network", "*, an address, a.b.c.d/len or from-to")
+            .text(validate_network);
         let switch = f.required_key("switch", "number of the switch (rack)").int(0, 4_294_967_295);
         Some(Self { network: network?, switch: switch? })
     }
@@ -51,38 +62,67 @@ impl TopologyEntry {
 
 /// Reads the `network` key, which limits who may mount. It defaults to `*`, which admits everybody.
 pub fn read_network(f: &mut FieldReader<'_, '_>, about: &'static str) -> String {
-    f.key("network", about).warn_if_empty("every address is allowed").text(validate_network).unwrap_or_else(|| "*".to_owned())
+    f.key("network", about)
+        .warn_if_empty("every address is allowed")
+        .text(validate_network)
+        .unwrap_or_else(|| "*".to_owned())
 }
 
 /// Validates a network in the notation of mfsexports.cfg.
 fn validate_network(text: &str) -> rule::ValidationResult {
-    rule::parse_network_range(text).map(drop).ok_or("write *, an address, a.b.c.d/len, a.b.c.d/mask or from-to")
+    rule::parse_network_range(text)
+        .map(drop)
+        .ok_or("write *, an address, a.b.c.d/len, a.b.c.d/mask or from-to")
 }
 
 /// Options of mfsexports.cfg, from the 3.0 and 4.x manuals; `=` marks those with a value.
-const KNOWN_EXPORT_OPTIONS: &str = "rw ro readwrite readonly alldirs dynamicip ignoregid admin canchangequota maproot= mapall= minversion= mingoal= \
-    maxgoal= mintrashtime= maxtrashtime= mintrashretention= maxtrashretention= sclassgroups= disable= umask=";
+const KNOWN_EXPORT_OPTIONS: &str = "rw ro readwrite readonly alldirs dynamicip ignoregid admin \
+                                    canchangequota maproot= mapall= minversion= mingoal= maxgoal= \
+                                    mintrashtime= maxtrashtime= mintrashretention= \
+                                    maxtrashretention= sclassgroups= disable= umask=";
 
-/// Reads the options of an export. Unsafe options, passwords and invalid goals are errors, and unknown options cause a warning.
-pub fn read_export_options(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<Vec<String>> {
+/// Reads the options of an export. Unsafe options, passwords and invalid goals are errors, and
+/// unknown options cause a warning.
+pub fn read_export_options(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    _: &str,
+) -> Option<Vec<String>> {
     let known: Vec<&str> = KNOWN_EXPORT_OPTIONS.split_whitespace().collect();
     let mut options = Vec::new();
     for option in reader.read_texts(tree, "export options", true) {
-        let (name, value) = option.value.split_once('=').map_or((option.value.as_str(), None), |(n, v)| (n, Some(v)));
+        let (name, value) = option
+            .value
+            .split_once('=')
+            .map_or((option.value.as_str(), None), |(n, v)| (n, Some(v)));
         let full = if value.is_some() { format!("{name}=") } else { name.to_owned() };
         if matches!(name, "password" | "md5pass") {
-            reader.error(option.at, format!("export option {name} cannot be set here"), "write `password:` beside `options:`");
+            reader.error(
+                option.at,
+                format!("export option {name} cannot be set here"),
+                "write `password:` beside `options:`",
+            );
         } else if let Err(rule) = rule::validate_export_option(&option.value) {
             reader.error(option.at, format!("unsafe export option {name:?}"), rule);
-        } else if matches!(name, "mingoal" | "maxgoal") && !value.is_some_and(|v| v.len() == 1 && ("1"..="9").contains(&v)) {
-            reader.error(option.at, format!("{name} must be a goal"), "a goal is a number from 1 to 9");
+        } else if matches!(name, "mingoal" | "maxgoal")
+            && !value.is_some_and(|v| v.len() == 1 && ("1"..="9").contains(&v))
+        {
+            reader.error(
+                option.at,
+                format!("{name} must be a goal"),
+                "a goal is a number from 1 to 9",
+            );
         } else {
             if !known.contains(&full.as_str()) {
-                let hint =
-                    closest_match(&full, &known).map_or_else(|| format!("known: {}", known.join(", ")), |o| format!("did you mean {o:?}?"));
+                let hint = closest_match(&full, &known).map_or_else(
+                    || format!("known: {}", known.join(", ")),
+                    |o| format!("did you mean {o:?}?"),
+                );
                 reader.diagnostics.warn(
                     option.at,
-                    format!("unknown export option {full:?}: the master ignores it or the whole line"),
+                    format!(
+                        "unknown export option {full:?}: the master ignores it or the whole line"
+                    ),
                     hint,
                 );
             }

@@ -1,9 +1,10 @@
-//! The storage settings of the inventory: the masters' metadata volume ([`MasterStorage`]) and the chunkservers' disks ([`ChunkDisk`]).
+//! The storage settings of the inventory: the masters' metadata volume ([`MasterStorage`]) and the
+//! chunkservers' disks ([`ChunkDisk`]).
 
 use super::*;
 
-/// The minimum size of the metadata volume. Since xfsprogs 5.19, mkfs.xfs refuses anything below 300 MiB, and DRBD keeps its own metadata
-/// at the end of the volume.
+/// The minimum size of the metadata volume. Since xfsprogs 5.19, mkfs.xfs refuses anything below
+/// 300 MiB, and DRBD keeps its own metadata at the end of the volume.
 pub const MIN_VOLUME_BYTES: u64 = 320 << 20;
 
 /// How the disk under the metadata volume is laid out.
@@ -51,9 +52,15 @@ pub struct RawMasterStorage {
 impl RawMasterStorage {
     /// Reads the storage keys of the `masters` section or of a `storage` section.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
-        let disk = f.key("disk", "dedicated metadata disk of each master, e.g. /dev/sdb").located_text(rule::validate_device_path);
+        let disk = f
+            .key("disk", "dedicated metadata disk of each master, e.g. /dev/sdb")
+            .located_text(rule::validate_device_path);
         let layout = f
-            .key("layout", "partition (default): one LVM partition; whole-disk: PV on the disk; existing-vg: only use the volume group")
+            .key(
+                "layout",
+                "partition (default): one LVM partition; whole-disk: PV on the disk; existing-vg: \
+                 only use the volume group",
+            )
             .one_of(&["partition", "whole-disk", "existing-vg"]);
         Self {
             // An invalid disk has been reported here and must not also be reported as missing.
@@ -66,8 +73,14 @@ impl RawMasterStorage {
             vg: f.key("vg", "volume group; default vgdrbr").text(rule::validate_lvm_name),
             lv: f.key("lv", "logical volume; default mfs").text(rule::validate_lvm_name),
             size: f
-                .key("size", "size of the logical volume, e.g. 20GiB; default all: every free extent")
-                .read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["all"]), ValueShape::Size]), read_volume_size),
+                .key(
+                    "size",
+                    "size of the logical volume, e.g. 20GiB; default all: every free extent",
+                )
+                .read_with(
+                    ValueShape::AnyOf(vec![ValueShape::OneOf(&["all"]), ValueShape::Size]),
+                    read_volume_size,
+                ),
         }
     }
 
@@ -85,15 +98,22 @@ impl RawMasterStorage {
     }
 }
 
-/// Reads the size of the metadata volume in bytes, where an inner `None` stands for `all`. Warns if it is too small.
-fn read_volume_size(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Located<Option<u64>>> {
+/// Reads the size of the metadata volume in bytes, where an inner `None` stands for `all`. Warns if
+/// it is too small.
+fn read_volume_size(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<Located<Option<u64>>> {
     if matches!(&tree.kind, YamlValue::Scalar { text, .. } if text == "all") {
         return Some(Located::new(None, tree.at));
     }
     let size = reader.read_size(tree, label)?;
     if size.value < MIN_VOLUME_BYTES {
-        // Older xfsprogs created such volumes, and their clusters work. A new one is refused when it would be created.
-        let fix = "XFS needs 300 MiB, and DRBD and the metadata need additional space: use 1GiB or more";
+        // Older xfsprogs created such volumes, and their clusters work. A new one is refused when
+        // it would be created.
+        let fix = "XFS needs 300 MiB, and DRBD and the metadata need additional space: use 1GiB or \
+                   more";
         reader.diagnostics.warn(size.at, format!("{label}: the metadata volume is too small"), fix);
     }
     Some(Located::new(Some(size.value), size.at))
@@ -114,37 +134,68 @@ pub struct ChunkDisk {
 }
 
 impl ChunkDisk {
-    /// Reads one entry of `disks`, located at its path. Returns `None` if the path is missing or invalid.
+    /// Reads one entry of `disks`, located at its path. Returns `None` if the path is missing or
+    /// invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
-        let path = f.required_key("path", "directory, e.g. /mnt/mfs1").located_text(rule::validate_chunk_path);
-        let limit =
-            f.key("limit", "limit as in mfshdd.cfg: 100GiB (use at most), -5GiB (leave free)").read_with(ValueShape::Text, read_disk_limit);
-        let mark = f.key("mark", "mark as in mfshdd.cfg; * empties the disk for removal").one_of(&["*", "<", ">"]);
-        let device =
-            f.key("device", "block device mounted at the path; default: the directory is used as it is").text(rule::validate_device_path);
-        let lvm = f.key("lvm", "create this logical volume on the device, `vg/lv`").text(rule::validate_lvm_pair);
-        let fs = f.key("fs", "file system created on the device; default xfs").one_of(&["xfs", "ext4"]);
+        let path = f
+            .required_key("path", "directory, e.g. /mnt/mfs1")
+            .located_text(rule::validate_chunk_path);
+        let limit = f
+            .key("limit", "limit as in mfshdd.cfg: 100GiB (use at most), -5GiB (leave free)")
+            .read_with(ValueShape::Text, read_disk_limit);
+        let mark = f
+            .key("mark", "mark as in mfshdd.cfg; * empties the disk for removal")
+            .one_of(&["*", "<", ">"]);
+        let device = f
+            .key(
+                "device",
+                "block device mounted at the path; default: the directory is used as it is",
+            )
+            .text(rule::validate_device_path);
+        let lvm = f
+            .key("lvm", "create this logical volume on the device, `vg/lv`")
+            .text(rule::validate_lvm_pair);
+        let fs =
+            f.key("fs", "file system created on the device; default xfs").one_of(&["xfs", "ext4"]);
         if let (Some(tree), None) = (f.get("lvm"), f.get("device")) {
-            f.reader.error(tree.at, "lvm without a device", "add `device: /dev/…`: the volume is created on it");
+            f.reader.error(
+                tree.at,
+                "lvm without a device",
+                "add `device: /dev/…`: the volume is created on it",
+            );
         }
         let Located { value: path, at } = path?;
-        let lvm = lvm.and_then(|pair| pair.split_once('/').map(|(vg, lv)| (vg.to_owned(), lv.to_owned())));
+        let lvm = lvm
+            .and_then(|pair| pair.split_once('/').map(|(vg, lv)| (vg.to_owned(), lv.to_owned())));
         let mark = mark.and_then(|mark| mark.chars().next());
-        Some(Located::new(Self { path, limit, mark, device, lvm, fs: fs.unwrap_or("xfs").to_owned() }, at))
+        Some(Located::new(
+            Self { path, limit, mark, device, lvm, fs: fs.unwrap_or("xfs").to_owned() },
+            at,
+        ))
     }
 }
 
-/// Reads the size limit of a chunk disk in the notation of mfshdd.cfg. Warns about numbers without a unit.
+/// Reads the size limit of a chunk disk in the notation of mfshdd.cfg. Warns about numbers without
+/// a unit.
 fn read_disk_limit(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<String> {
     let text = reader.read_text(tree, label)?;
-    // Existing inventories have such values. mfschunkserver reads a fraction as zero bytes, which means no limit, and leaves five bytes
-    // free for -5. It takes what it cannot parse, such as `1e-3`, for a part of the path.
+    // Existing inventories have such values. mfschunkserver reads a fraction as zero bytes, which
+    // means no limit, and leaves five bytes free for -5. It takes what it cannot parse, such as
+    // `1e-3`, for a part of the path.
     let is_parsable = text.value.chars().all(|c| c.is_ascii_digit() || matches!(c, '.' | '-'));
     let number = text.value.parse::<f64>().unwrap_or_default();
     if is_parsable && number != 0.0 && number < 1.0 && number > -(unit::MIN_UNITLESS_BYTES as f64) {
-        let reason = if number < 0.0 { "without a unit it is in bytes" } else { "MooseFS has no limits in percent" };
+        let reason = if number < 0.0 {
+            "without a unit it is in bytes"
+        } else {
+            "MooseFS has no limits in percent"
+        };
         let message = format!("{label} {} has no effect: {reason}", text.value);
-        reader.diagnostics.warn(text.at, message, "write a size: 100GiB to use at most, -5GiB to leave free");
+        reader.diagnostics.warn(
+            text.at,
+            message,
+            "write a size: 100GiB to use at most, -5GiB to leave free",
+        );
         return Some(text.value);
     }
     let limit = reader.read_valid_text(tree, label, rule::validate_disk_limit)?;

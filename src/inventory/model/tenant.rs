@@ -11,7 +11,8 @@ pub struct Tenant {
     pub owner: Option<String>,
     #[serde(serialize_with = "serialize_octal")]
     pub mode: u32,
-    /// Whether the inventory gives no mode. The default then applies only to a new directory, and an existing one keeps its mode.
+    /// Whether the inventory gives no mode. The default then applies only to a new directory, and
+    /// an existing one keeps its mode.
     #[serde(skip)]
     pub keeps_mode: bool,
     pub goal: Option<u8>,
@@ -37,15 +38,19 @@ pub struct RawTenant {
     pub mount: Located<ClientMount>,
 }
 
-/// The space that mfsmaster requires below a hard size quota before it allows a chunk to be written. Measured on 3.0.117: a write of five
-/// bytes is refused under a quota of 8 MiB, and a file of one block counts as 65,536 bytes plus a header of 8,192.
+/// The space that mfsmaster requires below a hard size quota before it allows a chunk to be
+/// written. Measured on 3.0.117: a write of five bytes is refused under a quota of 8 MiB, and a
+/// file of one block counts as 65,536 bytes plus a header of 8,192.
 const CHUNK_WITH_HEADER_BYTES: u64 = 67_117_056;
 
 impl RawTenant {
-    /// Reads one entry of `tenants` and derives its export and mount. Returns `None` if the name is missing or invalid.
+    /// Reads one entry of `tenants` and derives its export and mount. Returns `None` if the name is
+    /// missing or invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
         let name = f.required_key("name", "name of the tenant").text(rule::validate_plain_name);
-        let folder = f.key("folder", "the tenant's directory in MooseFS; default /NAME").located_text(rule::validate_path);
+        let folder = f
+            .key("folder", "the tenant's directory in MooseFS; default /NAME")
+            .located_text(rule::validate_path);
         if let Some(folder) = folder.as_ref().filter(|f| f.value == "/") {
             f.reader.error(
                 folder.at,
@@ -53,10 +58,19 @@ impl RawTenant {
                 "give the tenant its own directory, e.g. /business1",
             );
         }
-        let owner = f.key("owner", "owner of the directory, `user:group` or `uid:gid`").text(rule::validate_owner);
+        let owner = f
+            .key("owner", "owner of the directory, `user:group` or `uid:gid`")
+            .text(rule::validate_owner);
         let mode = f
-            .key("mode", "permissions of the directory, in octal; default 0770, or the current permissions if the directory exists")
-            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 7777)]), read_permissions);
+            .key(
+                "mode",
+                "permissions of the directory, in octal; default 0770, or the current permissions \
+                 if the directory exists",
+            )
+            .read_with(
+                ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 7777)]),
+                read_permissions,
+            );
         let network = share::read_network(f, "addresses that may mount the directory; default *");
         let password = f
             .key("password", "password of the tenant's export")
@@ -65,9 +79,19 @@ impl RawTenant {
         let options = f
             .key("options", "options of the tenant's export; default rw,alldirs,maproot=0")
             .read_with(ValueShape::text_or_list(), share::read_export_options);
-        let goal = f.key("goal", "number of replicas of each chunk of new files; default: inherited from the parent directory").int(1, 9);
+        let goal = f
+            .key(
+                "goal",
+                "number of replicas of each chunk of new files; default: inherited from the parent \
+                 directory",
+            )
+            .int(1, 9);
         let class = f
-            .key("class", "storage class of new files, e.g. EC4+1, instead of a goal; default: inherited from the parent directory")
+            .key(
+                "class",
+                "storage class of new files, e.g. EC4+1, instead of a goal; default: inherited \
+                 from the parent directory",
+            )
             .located_text(rule::validate_storage_class);
         if let Some(class) = class.as_ref().filter(|_| goal.is_some()) {
             f.reader.error(
@@ -77,13 +101,20 @@ impl RawTenant {
             );
         }
         let trashtime = f
-            .key("trashtime", "how long deleted files stay in the trash: seconds, or 36h, 7d; default: inherited from the parent directory")
-            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]), read_trashtime);
+            .key(
+                "trashtime",
+                "how long deleted files stay in the trash: seconds, or 36h, 7d; default: inherited \
+                 from the parent directory",
+            )
+            .read_with(
+                ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]),
+                read_trashtime,
+            );
         let quota = f
             .key(
                 "quota",
-                "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be used; the export of / needs the \
-             option `admin`",
+                "hard limit on the directory's size, e.g. 500GiB, of which 64 MiB cannot be used; \
+                 the export of / needs the option `admin`",
             )
             .warn_if_empty("the tenant can fill the cluster")
             .read_with(ValueShape::Size, ValueReader::read_size);
@@ -91,19 +122,30 @@ impl RawTenant {
             f.reader.error(
                 small.at,
                 "with this quota nothing could be written",
-                "before each write MooseFS needs free space for a whole chunk (64 MiB and its header): set the quota 64 MiB higher than the \
-                 data",
+                "before each write MooseFS needs free space for a whole chunk (64 MiB and its \
+                 header): set the quota 64 MiB higher than the data",
             );
         }
-        let clients = f.key("clients", "client nodes that mount the directory").text_list().unwrap_or_default();
-        let mount = f.key("mount", "mount point on the tenant's clients; default /mnt/NAME").located_text(rule::validate_mount_path);
+        let clients = f
+            .key("clients", "client nodes that mount the directory")
+            .text_list()
+            .unwrap_or_default();
+        let mount = f
+            .key("mount", "mount point on the tenant's clients; default /mnt/NAME")
+            .located_text(rule::validate_mount_path);
         let form = MountForm::read(f);
         let name = name?;
         let folder = folder.map_or_else(|| format!("/{name}"), |f| f.value);
-        let point = mount.unwrap_or_else(|| Located::new(format!("/mnt/{name}"), f.position_of("name")));
-        let mount =
-            ClientMount { folder: folder.clone(), password: password.clone(), form, ..ClientMount::with_defaults(point.value.clone()) };
-        let options = options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
+        let point =
+            mount.unwrap_or_else(|| Located::new(format!("/mnt/{name}"), f.position_of("name")));
+        let mount = ClientMount {
+            folder: folder.clone(),
+            password: password.clone(),
+            form,
+            ..ClientMount::with_defaults(point.value.clone())
+        };
+        let options =
+            options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
         let tenant = Tenant {
             name,
             folder: folder.clone(),
@@ -125,7 +167,10 @@ impl RawTenant {
 impl Tenant {
     /// Returns whether the tenant has a goal, a storage class, a trash time or a quota.
     pub fn has_settings(&self) -> bool {
-        self.goal.is_some() || self.class.is_some() || self.trashtime.is_some() || self.quota.is_some()
+        self.goal.is_some()
+            || self.class.is_some()
+            || self.trashtime.is_some()
+            || self.quota.is_some()
     }
 
     /// Returns whether `directory` is the tenant's directory or lies inside it.
@@ -134,20 +179,36 @@ impl Tenant {
     }
 }
 
-/// Reads a trash time in seconds, rounded up to whole hours as the master does. A time longer than the master can store is capped with a
-/// warning, because existing inventories may have one and their clusters work.
+/// Reads a trash time in seconds, rounded up to whole hours as the master does. A time longer than
+/// the master can store is capped with a warning, because existing inventories may have one and
+/// their clusters work.
 fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<u32> {
     let text = reader.read_text(tree, "trash time")?;
     let Some(seconds) = unit::parse_trashtime(&text.value) else {
-        reader.error(text.at, format!("trash time {:?} is not a duration", text.value), "write seconds, 36h, 7d or 2w, at most 2730d");
+        reader.error(
+            text.at,
+            format!("trash time {:?} is not a duration", text.value),
+            "write seconds, 36h, 7d or 2w, at most 2730d",
+        );
         return None;
     };
     if seconds > unit::MAX_TRASHTIME_SECS {
-        reader.diagnostics.warn(text.at, format!("trash time {:?} exceeds the MooseFS maximum: 2730d is used", text.value), "write 2730d");
+        reader.diagnostics.warn(
+            text.at,
+            format!("trash time {:?} exceeds the MooseFS maximum: 2730d is used", text.value),
+            "write 2730d",
+        );
     }
     if unit::is_missing_time_unit(&text.value) {
-        let message = format!("trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted files for an hour");
-        reader.diagnostics.warn(text.at, message, format!("write {seconds}d for days, {seconds}h for hours, or 1h"));
+        let message = format!(
+            "trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted \
+             files for an hour"
+        );
+        reader.diagnostics.warn(
+            text.at,
+            message,
+            format!("write {seconds}d for days, {seconds}h for hours, or 1h"),
+        );
     }
     if let Some((warning, advice)) = unit::describe_minutes_meant_as_months(&text.value) {
         reader.diagnostics.warn(text.at, warning, advice);
@@ -159,19 +220,34 @@ fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Opt
 fn read_permissions(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<u32> {
     let text = reader.read_text(tree, "mode")?;
     let digits = text.value.strip_prefix("0o").unwrap_or(&text.value);
-    let mode = u32::from_str_radix(digits, 8).ok().filter(|m| *m <= 0o7777 && digits.len() >= 3 && !digits.starts_with('+'));
+    let mode = u32::from_str_radix(digits, 8)
+        .ok()
+        .filter(|m| *m <= 0o7777 && digits.len() >= 3 && !digits.starts_with('+'));
     // A program that reads 0770 as an octal number writes it back as 504.
-    let is_number = matches!(tree.kind, YamlValue::Scalar { plain: true, .. }) && !text.value.starts_with('0');
-    let as_decimal = text.value.parse().ok().filter(|as_decimal: &u32| is_number && *as_decimal <= 0o7777 && as_decimal & 0o700 == 0o700);
+    let is_number =
+        matches!(tree.kind, YamlValue::Scalar { plain: true, .. }) && !text.value.starts_with('0');
+    let as_decimal = text.value.parse().ok().filter(|as_decimal: &u32| {
+        is_number && *as_decimal <= 0o7777 && as_decimal & 0o700 == 0o700
+    });
     let hint = match as_decimal {
-        Some(as_decimal) => format!("{} is {as_decimal:04o} as a decimal number: write {as_decimal:04o}", text.value),
+        Some(as_decimal) => format!(
+            "{} is {as_decimal:04o} as a decimal number: write {as_decimal:04o}",
+            text.value
+        ),
         None => "write 0770".to_owned(),
     };
     match mode {
-        None => reader.error(text.at, format!("mode {:?} is not octal permissions", text.value), hint),
+        None => {
+            reader.error(text.at, format!("mode {:?} is not octal permissions", text.value), hint)
+        }
         Some(mode) if mode & 0o700 != 0o700 && as_decimal.is_some() => {
-            let message = format!("mode {mode:o} does not give the owner full access to the directory");
-            reader.diagnostics.warn(text.at, message, format!("{hint}; or {mode:04o}, if you mean that"));
+            let message =
+                format!("mode {mode:o} does not give the owner full access to the directory");
+            reader.diagnostics.warn(
+                text.at,
+                message,
+                format!("{hint}; or {mode:04o}, if you mean that"),
+            );
         }
         Some(_) => {}
     }

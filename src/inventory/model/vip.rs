@@ -26,22 +26,37 @@ pub struct VipCommand {
 
 impl VipCommand {
     fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
-        let run =
-            f.key("command", "shell command that runs when a master gains or loses the virtual IP, for networks where ARP cannot move it");
+        let run = f.key(
+            "command",
+            "shell command that runs when a master gains or loses the virtual IP, for networks \
+             where ARP cannot move it",
+        );
         let run = run.secret(rule::validate_shell_command);
-        let timeout = f.key("command_timeout", "timeout for one run of `command`; default 30s").duration();
-        Some(Self { run: run?, timeout_seconds: timeout.map_or(30, |timeout| timeout.as_secs().max(1)) })
+        let timeout =
+            f.key("command_timeout", "timeout for one run of `command`; default 30s").duration();
+        Some(Self {
+            run: run?,
+            timeout_seconds: timeout.map_or(30, |timeout| timeout.as_secs().max(1)),
+        })
     }
 }
 
 impl VirtualIp {
-    /// Reads the `vip` section, located at its address. Returns `None` if the address is missing or invalid.
+    /// Reads the `vip` section, located at its address. Returns `None` if the address is missing or
+    /// invalid.
     pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
-        let address =
-            f.required_key("address", "unused IPv4 address in the masters' network").read_with(ValueShape::Text, read_host_address);
-        let prefix =
-            f.key("prefix", "network prefix length, used if it cannot be derived from the masters' own addresses; default 24").int(1, 32);
-        let interface = "interface on the masters; default: the one that carries the node's own address";
+        let address = f
+            .required_key("address", "unused IPv4 address in the masters' network")
+            .read_with(ValueShape::Text, read_host_address);
+        let prefix = f
+            .key(
+                "prefix",
+                "network prefix length, used if it cannot be derived from the masters' own \
+                 addresses; default 24",
+            )
+            .int(1, 32);
+        let interface = "interface on the masters; default: the one that carries the node's own \
+                         address";
         let interface = f.key("interface", interface).text(rule::validate_interface_name);
         let name = f
             .key("name", "host name of the virtual IP on all nodes; default mfsmaster")
@@ -49,12 +64,27 @@ impl VirtualIp {
             .unwrap_or("mfsmaster".into());
         let command = VipCommand::read(f);
         let Located { value: address, at } = address?;
-        Some(Located::new(Self { address, prefix: prefix.unwrap_or(24), has_prefix: prefix.is_some(), interface, name, command }, at))
+        Some(Located::new(
+            Self {
+                address,
+                prefix: prefix.unwrap_or(24),
+                has_prefix: prefix.is_some(),
+                interface,
+                name,
+                command,
+            },
+            at,
+        ))
     }
 }
 
-/// Reads an IPv4 address that a machine can have. Loopback, unspecified, multicast and broadcast addresses are errors.
-pub fn read_host_address(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Located<Ipv4Addr>> {
+/// Reads an IPv4 address that a machine can have. Loopback, unspecified, multicast and broadcast
+/// addresses are errors.
+pub fn read_host_address(
+    reader: &mut ValueReader<'_>,
+    tree: &YamlNode,
+    label: &str,
+) -> Option<Located<Ipv4Addr>> {
     let text = reader.read_text(tree, label)?;
     let Ok(address) = text.value.parse::<Ipv4Addr>() else {
         let hint = match text.value.split_once('/') {
@@ -63,15 +93,22 @@ pub fn read_host_address(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &
             }
             // Some programs read `010` as octal 8.
             _ if text.value.split('.').filter(|n| n.parse::<u8>().is_ok()).count() == 4 => {
-                "write the numbers without leading zeros: 172.16.0.41, not 172.016.000.041".to_owned()
+                "write the numbers without leading zeros: 172.16.0.41, not 172.016.000.041"
+                    .to_owned()
             }
-            _ if text.value.matches(':').count() > 1 => "MooseFS supports IPv4 only; `ssh.host` may be an IPv6 address".to_owned(),
+            _ if text.value.matches(':').count() > 1 => {
+                "MooseFS supports IPv4 only; `ssh.host` may be an IPv6 address".to_owned()
+            }
             _ => "write four numbers from 0 to 255, e.g. 172.16.0.41".to_owned(),
         };
         reader.error(text.at, format!("{label} is not an IPv4 address: {:?}", text.value), hint);
         return None;
     };
-    if address.is_loopback() || address.is_unspecified() || address.is_multicast() || address.is_broadcast() {
+    if address.is_loopback()
+        || address.is_unspecified()
+        || address.is_multicast()
+        || address.is_broadcast()
+    {
         reader.error(
             text.at,
             format!("{label} cannot be {address}"),

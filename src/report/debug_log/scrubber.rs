@@ -1,7 +1,8 @@
 //! Removes secrets from the values of the debug log.
 //!
-//! The log shows text that other programs have quoted, encoded, wrapped or cut off, where a search for the whole secret finds nothing. So
-//! [`Scrubber`] searches for fragments of known secrets, and then applies the rules of [`redact`] for secrets that mfsctl does not know.
+//! The log shows text that other programs have quoted, encoded, wrapped or cut off, where a search
+//! for the whole secret finds nothing. So [`Scrubber`] searches for fragments of known secrets, and
+//! then applies the rules of [`redact`] for secrets that mfsctl does not know.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -14,13 +15,15 @@ use crate::inventory::secret::{MASK, Secret};
 use crate::report::mask::SecretMasker;
 use crate::report::redact;
 
-/// Any run of this many characters of a secret is masked. Shorter runs occur in ordinary text too often.
+/// Any run of this many characters of a secret is masked. Shorter runs occur in ordinary text too
+/// often.
 const FRAGMENT_LENGTH: usize = 8;
 /// A secret with fewer characters is masked only where it is a word of its own.
 const SHORTEST_INSIDE_WORD: usize = 4;
 
 /// Runs of base64 or hexadecimal characters that are long enough to be a key, a token or a digest.
-static LONG_TOKEN: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new("[A-Za-z0-9+/]{32,}").ok());
+static LONG_TOKEN: LazyLock<Option<Regex>> =
+    LazyLock::new(|| Regex::new("[A-Za-z0-9+/]{32,}").ok());
 
 /// Masks known secrets in every form and in part, and whatever looks like an unknown one.
 #[derive(Default)]
@@ -29,7 +32,8 @@ pub(super) struct Scrubber {
     encodings: Vec<Secret>,
     /// Masks those encodings where they are complete.
     masker: SecretMasker,
-    /// Every fragment of every encoding of every known secret, without separators. A short secret is one fragment.
+    /// Every fragment of every encoding of every known secret, without separators. A short secret
+    /// is one fragment.
     fragments: HashSet<Vec<char>>,
 }
 
@@ -38,7 +42,11 @@ impl Scrubber {
     pub(super) fn add_secrets(&mut self, secrets: &[Secret]) {
         for encoded in secrets.iter().flat_map(|secret| list_encodings(secret.expose())) {
             let characters: Vec<char> = encoded.chars().filter(|c| !is_separator(*c)).collect();
-            self.fragments.extend(characters.windows(characters.len().clamp(1, FRAGMENT_LENGTH)).map(<[char]>::to_vec));
+            self.fragments.extend(
+                characters
+                    .windows(characters.len().clamp(1, FRAGMENT_LENGTH))
+                    .map(<[char]>::to_vec),
+            );
             self.encodings.push(Secret::new(encoded));
         }
         self.masker = SecretMasker::from_secrets(self.encodings.clone());
@@ -49,30 +57,39 @@ impl Scrubber {
         self.scrub_with(text, redact::redact_message)
     }
 
-    /// Returns the output of a command with its secrets masked. It may quote a file, where a secret can follow its key without `=`.
+    /// Returns the output of a command with its secrets masked. It may quote a file, where a secret
+    /// can follow its key without `=`.
     pub(super) fn scrub_output(&self, text: &str) -> String {
         self.scrub_with(text, redact::redact_config_file)
     }
 
     /// Applies both kinds of masking in an order in which neither spoils the other.
     ///
-    /// Whole secrets go first, because the rules would cut one that contains a space or a comma in two. Fragments go after the rules,
-    /// because a fragment such as `password` may also be the key by which the rules find an unknown secret.
+    /// Whole secrets go first, because the rules would cut one that contains a space or a comma in
+    /// two. Fragments go after the rules, because a fragment such as `password` may also be the key
+    /// by which the rules find an unknown secret.
     fn scrub_with(&self, text: &str, rules: fn(&str) -> String) -> String {
         self.mask_fragments(&mask_long_tokens(&rules(&self.masker.mask(text))))
     }
 
-    /// Replaces every run of fragments of known secrets, including the separators inside it, with one mask.
+    /// Replaces every run of fragments of known secrets, including the separators inside it, with
+    /// one mask.
     fn mask_fragments(&self, text: &str) -> String {
-        let (offsets, characters): (Vec<usize>, Vec<char>) = text.char_indices().filter(|(_, c)| !is_separator(*c)).unzip();
+        let (offsets, characters): (Vec<usize>, Vec<char>) =
+            text.char_indices().filter(|(_, c)| !is_separator(*c)).unzip();
         let mut masked = String::new();
         let mut copied = 0;
         for first in 0..characters.len() {
             for last in first..characters.len().min(first + FRAGMENT_LENGTH) {
                 let start = offsets[first];
                 let end = offsets[last] + characters[last].len_utf8();
-                let is_word = || !text[..start].ends_with(char::is_alphanumeric) && !text[end..].starts_with(char::is_alphanumeric);
-                if !self.fragments.contains(&characters[first..=last]) || (last - first + 1 < SHORTEST_INSIDE_WORD && !is_word()) {
+                let is_word = || {
+                    !text[..start].ends_with(char::is_alphanumeric)
+                        && !text[end..].starts_with(char::is_alphanumeric)
+                };
+                if !self.fragments.contains(&characters[first..=last])
+                    || (last - first + 1 < SHORTEST_INSIDE_WORD && !is_word())
+                {
                     continue;
                 }
                 if start >= copied {
@@ -86,36 +103,45 @@ impl Scrubber {
     }
 }
 
-/// Returns whether quoting or line wrapping may insert this character into a secret. The search ignores such characters.
+/// Returns whether quoting or line wrapping may insert this character into a secret. The search
+/// ignores such characters.
 fn is_separator(character: char) -> bool {
     character.is_whitespace() || matches!(character, '\'' | '"' | '\\')
 }
 
-/// Returns the ways in which a secret may be written: as it is, escaped, in hexadecimal (as `od` prints it) and in base64.
+/// Returns the ways in which a secret may be written: as it is, escaped, in hexadecimal (as `od`
+/// prints it) and in base64.
 fn list_encodings(secret: &str) -> Vec<String> {
     let hexadecimal: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     let mut encoded = vec![hexadecimal.to_uppercase(), hexadecimal];
-    // Inside a longer text, base64 depends on the secret's offset modulo 3. The characters at both ends also encode its neighbours.
+    // Inside a longer text, base64 depends on the secret's offset modulo 3. The characters at both
+    // ends also encode its neighbours.
     for offset in 0..3_usize {
         let bytes = [&vec![0; offset], secret.as_bytes()].concat();
         let own = (offset * 8).div_ceil(6)..bytes.len() * 8 / 6;
         encoded.extend(
-            [STANDARD_NO_PAD, URL_SAFE_NO_PAD].iter().filter_map(|engine| Some(engine.encode(&bytes).get(own.clone())?.to_owned())),
+            [STANDARD_NO_PAD, URL_SAFE_NO_PAD]
+                .iter()
+                .filter_map(|engine| Some(engine.encode(&bytes).get(own.clone())?.to_owned())),
         );
     }
     encoded.retain(|text| text.len() >= SHORTEST_INSIDE_WORD);
     [redact::escaped_forms(secret), encoded].concat()
 }
 
-/// Masks long hexadecimal or base64 strings: unknown keys and tokens, and digests from which a weak password could be guessed.
+/// Masks long hexadecimal or base64 strings: unknown keys and tokens, and digests from which a weak
+/// password could be guessed.
 fn mask_long_tokens(text: &str) -> String {
     let Some(pattern) = &*LONG_TOKEN else { return MASK.to_owned() };
     let replace = |found: &Captures| {
         let token = &found[0];
-        let is_hexadecimal = token.split('/').any(|part| part.len() >= 32 && part.chars().all(|c| c.is_ascii_hexdigit()));
+        let is_hexadecimal = token
+            .split('/')
+            .any(|part| part.len() >= 32 && part.chars().all(|c| c.is_ascii_hexdigit()));
         // A path rarely has all three kinds of characters.
-        let is_base64 =
-            [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit].iter().all(|is| token.chars().any(|c| is(&c)));
+        let is_base64 = [char::is_ascii_lowercase, char::is_ascii_uppercase, char::is_ascii_digit]
+            .iter()
+            .all(|is| token.chars().any(|c| is(&c)));
         if is_hexadecimal || is_base64 { MASK } else { token }.to_owned()
     };
     pattern.replace_all(text, replace).into_owned()
@@ -151,7 +177,10 @@ mod tests {
         for variant in variants {
             let masked = scrubber.scrub(&format!("before {variant} after"));
             assert!(masked.starts_with("before ") && masked.ends_with(" after"), "{masked}");
-            assert!(["Zq7", "Kw", "9", "Jv", "密", "Xy41"].iter().all(|part| !masked.contains(part)), "{variant}: {masked}");
+            assert!(
+                ["Zq7", "Kw", "9", "Jv", "密", "Xy41"].iter().all(|part| !masked.contains(part)),
+                "{variant}: {masked}"
+            );
         }
     }
 

@@ -1,4 +1,5 @@
-//! The exporter's metrics about itself, above all the age of the data that it serves. The entry point is [`render_exporter_metrics`].
+//! The exporter's metrics about itself, above all the age of the data that it serves. The entry
+//! point is [`render_exporter_metrics`].
 
 use std::fmt::Write;
 
@@ -23,11 +24,17 @@ pub struct ExporterStats {
 pub fn render_exporter_metrics(stats: &ExporterStats) -> String {
     let mut text = String::new();
     let cluster = escape_label_value(&stats.cluster);
-    let mut metric = |name: &str, kind: &str, help: &str, extra_labels: &str, value: Option<f64>| {
-        if let Some(value) = value {
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{{cluster=\"{cluster}\"{extra_labels}}} {value}");
-        }
-    };
+    let mut metric =
+        |name: &str, kind: &str, help: &str, extra_labels: &str, value: Option<f64>| {
+            if let Some(value) = value {
+                let _ = writeln!(
+                    text,
+                    "# HELP {name} {help}\n\
+                     # TYPE {name} {kind}\n\
+                     {name}{{cluster=\"{cluster}\"{extra_labels}}} {value}"
+                );
+            }
+        };
     metric(
         "mfs_exporter_snapshot_age_seconds",
         "gauge",
@@ -64,6 +71,12 @@ pub fn render_exporter_metrics(stats: &ExporterStats) -> String {
         Some(stats.interval),
     );
     let version = format!(",version=\"{}\"", env!("CARGO_PKG_VERSION"));
-    metric("mfs_exporter_info", "gauge", "Always 1; the version label is the mfsctl version of the exporter.", &version, Some(1.0));
+    metric(
+        "mfs_exporter_info",
+        "gauge",
+        "Always 1; the version label is the mfsctl version of the exporter.",
+        &version,
+        Some(1.0),
+    );
     text
 }

@@ -1,7 +1,9 @@
-//! The sections that `status -v` adds: the goal matrix, storage classes, quotas and the master's own checks. The entry point is
-//! [`render_optional_stats`].
+//! The sections that `status -v` adds: the goal matrix, storage classes, quotas and the master's
+//! own checks. The entry point is [`render_optional_stats`].
 
-use moosefs::protocol::{ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage};
+use moosefs::protocol::{
+    ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage,
+};
 
 use super::storage::{render_usage_bar, usage_tone};
 use super::{TableCell, dash_cell, format_time_ago, text_cell};
@@ -11,51 +13,76 @@ use crate::report::table::{CellTone, named_row, render_table_within};
 
 const MAX_LISTED_MISSING_CHUNKS: usize = 5;
 
-/// Renders all sections that `status -v` adds. Returns an empty string if the master did not respond.
+/// Renders all sections that `status -v` adds. Returns an empty string if the master did not
+/// respond.
 pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<u16>) -> String {
     let Some(master) = report.master_report() else { return String::new() };
     let wrap_width = usize::from(width.unwrap_or(100));
-    let table =
-        |title: &str, headers: &[&str], rows: &[Vec<TableCell>]| format!("\n{}", render_table_within(title, headers, rows, color, width));
+    let table = |title: &str, headers: &[&str], rows: &[Vec<TableCell>]| {
+        format!("\n{}", render_table_within(title, headers, rows, color, width))
+    };
     let (headers, rows) = goal_matrix_table(&master.chunks);
     let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
     let mut out = table("Chunks by goal (rows) and existing replicas (columns)", &headers, &rows);
     out += &wrap_paragraph("  ", &describe_counting_progress(master), wrap_width);
     let OptionalStats { quotas, classes, .. } = &master.optional_stats;
     if let Some(classes) = classes {
-        let used = classes.iter().filter(|c| c.files > 0 || c.directories > 0 || c.under + c.exact + c.over > 0);
+        let used = classes
+            .iter()
+            .filter(|c| c.files > 0 || c.directories > 0 || c.under + c.exact + c.over > 0);
         let rows: Vec<Vec<TableCell>> = used
             .map(|c| {
                 vec![
                     text_cell(&c.name, CellTone::Plain),
                     text_cell(
-                        c.archive_ec.map_or_else(|| c.copies.to_string(), |ec| format!("{}, archived {ec}", c.copies)),
+                        c.archive_ec.map_or_else(
+                            || c.copies.to_string(),
+                            |ec| format!("{}, archived {ec}", c.copies),
+                        ),
                         CellTone::Plain,
                     ),
                     match c.keep_fulfillment {
                         ClassFulfillment::Yes => text_cell("yes", CellTone::Good),
                         ClassFulfillment::No => text_cell("NO: too few servers", CellTone::Bad),
                         ClassFulfillment::NoSpace => text_cell("NO: no space", CellTone::Bad),
-                        ClassFulfillment::Overloaded => text_cell("not now: overloaded", CellTone::Warn),
+                        ClassFulfillment::Overloaded => {
+                            text_cell("not now: overloaded", CellTone::Warn)
+                        }
                     },
                     text_cell(format_number(u64::from(c.files)), CellTone::Plain),
                     text_cell(format_number(u64::from(c.directories)), CellTone::Plain),
-                    text_cell(format_number(c.under), if c.under == 0 { CellTone::Plain } else { CellTone::Warn }),
+                    text_cell(
+                        format_number(c.under),
+                        if c.under == 0 { CellTone::Plain } else { CellTone::Warn },
+                    ),
                     text_cell(format_number(c.exact), CellTone::Plain),
                     text_cell(format_number(c.over), CellTone::Plain),
                 ]
             })
             .collect();
-        let headers = ["class", "replicas", "achievable", "files", "directories", "under", "exact", "over"];
+        let headers =
+            ["class", "replicas", "achievable", "files", "directories", "under", "exact", "over"];
         out += &table("Storage classes in use", &headers, &rows);
     }
     if let Some(quotas) = quotas.as_ref().filter(|q| !q.is_empty()) {
         let rows: Vec<Vec<TableCell>> = quotas.iter().map(quota_row).collect();
-        out += &table("Quotas", &["directory", "nearest limit", "inodes", "length", "size", "all replicas", "state"], &rows);
+        out += &table(
+            "Quotas",
+            &["directory", "nearest limit", "inodes", "length", "size", "all replicas", "state"],
+            &rows,
+        );
     }
     out += "\n";
-    out += &wrap_paragraph("Check of all files: ", &describe_file_check_loop(&master.optional_stats, report.observed_at), wrap_width);
-    out += &wrap_paragraph("Chunk replication: ", &describe_chunk_loop(&master.optional_stats, report.observed_at), wrap_width);
+    out += &wrap_paragraph(
+        "Check of all files: ",
+        &describe_file_check_loop(&master.optional_stats, report.observed_at),
+        wrap_width,
+    );
+    out += &wrap_paragraph(
+        "Chunk replication: ",
+        &describe_chunk_loop(&master.optional_stats, report.observed_at),
+        wrap_width,
+    );
     if let Some(missing) = &master.optional_stats.missing {
         let named: Vec<String> = missing
             .first
@@ -77,7 +104,11 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
     }
     if !master.optional_stats.missing_files.is_empty() {
         let files = master.optional_stats.missing_files.join(", ");
-        out += &wrap_paragraph("Files with missing chunks: ", &format!("{files}; `mfsctl file check` names all"), wrap_width);
+        out += &wrap_paragraph(
+            "Files with missing chunks: ",
+            &format!("{files}; `mfsctl file check` names all"),
+            wrap_width,
+        );
     }
     for reason in &master.optional_stats.decode_errors {
         out += &wrap_paragraph("Could not decode: ", reason, wrap_width);
@@ -85,7 +116,8 @@ pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<
     out
 }
 
-/// Describes whether the master has finished counting chunks, or is still processing chunkservers that connect or disconnect.
+/// Describes whether the master has finished counting chunks, or is still processing chunkservers
+/// that connect or disconnect.
 fn describe_counting_progress(master: &MasterReport) -> String {
     let progress = master.chunks.progress;
     let mut text = match (progress.disconnecting, progress.connecting) {
@@ -100,11 +132,12 @@ fn describe_counting_progress(master: &MasterReport) -> String {
     text
 }
 
-/// Returns the headers and rows of the chunk matrix: a row for each goal that has chunks, and a column for each number of copies up to the
-/// highest needed. Goal 0 is shown as `deleted`.
+/// Returns the headers and rows of the chunk matrix: a row for each goal that has chunks, and a
+/// column for each number of copies up to the highest needed. Goal 0 is shown as `deleted`.
 pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCell>>) {
     let table = &chunks.table;
-    let last = (0..table.len()).rev().find(|copies| table.iter().any(|row| row[*copies] > 0)).unwrap_or(0);
+    let last =
+        (0..table.len()).rev().find(|copies| table.iter().any(|row| row[*copies] > 0)).unwrap_or(0);
     let max_copies = last.max(chunks.highest_goal()).max(1);
     let top = table.len() - 1;
     let number = |n: usize| if n == top { format!("{n}+") } else { n.to_string() };
@@ -113,23 +146,40 @@ pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCel
     let cell = |goal: usize, copies: usize, count: u32| match (goal, copies, count) {
         (_, _, 0) => dash_cell(),
         (1.., 0, n) => text_cell(format_number(u64::from(n)), CellTone::Bad),
-        (goal @ 2.., copies, n) if copies < goal => text_cell(format_number(u64::from(n)), CellTone::Warn),
-        (goal @ 1.., copies, n) if copies == goal => text_cell(format_number(u64::from(n)), CellTone::Good),
+        (goal @ 2.., copies, n) if copies < goal => {
+            text_cell(format_number(u64::from(n)), CellTone::Warn)
+        }
+        (goal @ 1.., copies, n) if copies == goal => {
+            text_cell(format_number(u64::from(n)), CellTone::Good)
+        }
         (_, _, n) => text_cell(format_number(u64::from(n)), CellTone::Plain),
     };
-    let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(|(goal, row)| {
-        let name = if goal == 0 { "deleted".to_owned() } else { number(goal) };
-        let cells = row.iter().take(max_copies + 1).enumerate().map(|(copies, n)| cell(goal, copies, *n));
-        named_row(&name, cells)
-    });
+    let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(
+        |(goal, row)| {
+            let name = if goal == 0 { "deleted".to_owned() } else { number(goal) };
+            let cells = row
+                .iter()
+                .take(max_copies + 1)
+                .enumerate()
+                .map(|(copies, n)| cell(goal, copies, *n));
+            named_row(&name, cells)
+        },
+    );
     (headers, rows.collect())
 }
 
-/// Returns the row of one quota: how close it is to a limit, the usage of each resource, and whether writes are blocked.
+/// Returns the row of one quota: how close it is to a limit, the usage of each resource, and
+/// whether writes are blocked.
 fn quota_row(quota: &DirectoryQuota) -> Vec<TableCell> {
     let usage_cell = |bound: &QuotaUsage, format: fn(u64) -> String| {
-        let limits: Vec<String> = bound.soft.map(|s| format!("soft {}", format(s))).into_iter().chain(bound.hard.map(&format)).collect();
-        let limits = if limits.is_empty() { String::new() } else { format!(" of {}", limits.join(", ")) };
+        let limits: Vec<String> = bound
+            .soft
+            .map(|s| format!("soft {}", format(s)))
+            .into_iter()
+            .chain(bound.hard.map(&format))
+            .collect();
+        let limits =
+            if limits.is_empty() { String::new() } else { format!(" of {}", limits.join(", ")) };
         text_cell(format(bound.used) + &limits, CellTone::Plain)
     };
     let share = quota.state.max_used_fraction().unwrap_or(0.0);
@@ -144,28 +194,40 @@ fn quota_row(quota: &DirectoryQuota) -> Vec<TableCell> {
         match quota.blocked_in {
             None => text_cell("ok", CellTone::Good),
             Some(0) => text_cell("EXCEEDED: no more can be written", CellTone::Bad),
-            Some(left) => text_cell(format!("soft limit exceeded: blocked in {}", format_duration(u64::from(left))), CellTone::Warn),
+            Some(left) => text_cell(
+                format!("soft limit exceeded: blocked in {}", format_duration(u64::from(left))),
+                CellTone::Warn,
+            ),
         },
     ]
 }
 
-/// Describes when a background loop of the master last finished and how long it took. All arguments are Unix times.
+/// Describes when a background loop of the master last finished and how long it took. All arguments
+/// are Unix times.
 fn describe_loop_timing(started: Option<u32>, ended: Option<u32>, now: i64) -> String {
     let Some(ended) = ended else { return "none finished since the master started".to_owned() };
-    let when = format_time_ago(now, i64::from(ended)).map_or_else(|| "ended".to_owned(), |a| format!("ended {a}"));
+    let when = format_time_ago(now, i64::from(ended))
+        .map_or_else(|| "ended".to_owned(), |a| format!("ended {a}"));
     match started {
-        Some(started) => format!("{when}, took {}", format_duration(u64::from(ended.saturating_sub(started)))),
+        Some(started) => {
+            format!("{when}, took {}", format_duration(u64::from(ended.saturating_sub(started))))
+        }
         None => when,
     }
 }
 
-/// Summarizes the master's last check of all files: its timing, and the files and chunks that were under goal or missing.
+/// Summarizes the master's last check of all files: its timing, and the files and chunks that were
+/// under goal or missing.
 fn describe_file_check_loop(stats: &OptionalStats, now: i64) -> String {
     let Some(check) = &stats.check_loop else { return "not known".to_owned() };
     if check.ended.is_none() || check.files == 0 {
         return "no full check finished since the master started".to_owned();
     }
-    let text = if check.messages.is_empty() { String::new() } else { format!(" · it says: {}", check.messages.join("; ")) };
+    let text = if check.messages.is_empty() {
+        String::new()
+    } else {
+        format!(" · it says: {}", check.messages.join("; "))
+    };
     format!(
         "{} · files {}, under goal {}, missing {} · chunks {}, under goal {}, missing {}{text}",
         describe_loop_timing(check.started, check.ended, now),
@@ -178,10 +240,12 @@ fn describe_file_check_loop(stats: &OptionalStats, now: i64) -> String {
     )
 }
 
-/// Summarizes the master's last pass over all chunks: its timing, and how many chunks it copied, moved and deleted.
+/// Summarizes the master's last pass over all chunks: its timing, and how many chunks it copied,
+/// moved and deleted.
 fn describe_chunk_loop(stats: &OptionalStats, now: i64) -> String {
     let Some(work) = &stats.chunk_loop else { return "not known".to_owned() };
-    let undone = work.left_undone.map_or_else(String::new, |n| format!(", not done {}", format_number(n)));
+    let undone =
+        work.left_undone.map_or_else(String::new, |n| format!(", not done {}", format_number(n)));
     let when = describe_loop_timing(work.started, work.ended, now);
     format!(
         "{when} · copied {}, moved {}, deleted {}{undone}",

@@ -1,4 +1,5 @@
-//! The lines of `mfsctl status` about the last backup, rehearsal, switchover and drill. The entry point is [`describe_records`].
+//! The lines of `mfsctl status` about the last backup, rehearsal, switchover and drill. The entry
+//! point is [`describe_records`].
 
 use jobs::{JobResult, JobTask};
 
@@ -8,14 +9,18 @@ use crate::health::OperationRecords;
 use crate::health::job_status::JobStatus;
 use crate::report::format::{format_bytes, format_ms_as_seconds, format_number, sanitize_line};
 
-/// Returns a label and a description for the last backup, rehearsal, switchover and drill. If one is unknown, its description states where
-/// it was searched for or how to run one.
+/// Returns a label and a description for the last backup, rehearsal, switchover and drill. If one
+/// is unknown, its description states where it was searched for or how to run one.
 pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static str, String)> {
     let backups = sanitize_line(&records.backup_location);
     let backup = match &records.backup {
         None => format!("none known (only backups made on this machine are known: {backups})"),
         Some(last) => {
-            let degraded = if last.degraded.is_empty() { String::new() } else { format!("; DEGRADED: {}", last.degraded.join("; ")) };
+            let degraded = if last.degraded.is_empty() {
+                String::new()
+            } else {
+                format!("; DEGRADED: {}", last.degraded.join("; "))
+            };
             let path = last.path.display();
             sanitize_line(&format!(
                 "{}, version {} of {} in {path}{degraded}",
@@ -26,9 +31,13 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
         }
     };
     let rehearsal = match &records.rehearsal {
-        None => format!("none known on this machine ({backups}); `mfsctl restore-meta --rehearse` runs one"),
+        None => format!(
+            "none known on this machine ({backups}); `mfsctl restore-meta --rehearse` runs one"
+        ),
         Some(last) => {
-            let took = last.took_ms.map_or_else(String::new, |ms| format!(", took {}", format_ms_as_seconds(ms)));
+            let took = last
+                .took_ms
+                .map_or_else(String::new, |ms| format!(", took {}", format_ms_as_seconds(ms)));
             sanitize_line(&format!(
                 "{}, version {} from {} restored on {}{took}",
                 format_record_time(&last.time, now),
@@ -39,7 +48,10 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
         }
     };
     let switchover = match &records.switchover {
-        None => format!("none known in the history of {}", sanitize_line(&records.switchover_sources.join(", "))),
+        None => format!(
+            "none known in the history of {}",
+            sanitize_line(&records.switchover_sources.join(", "))
+        ),
         Some(last) => sanitize_line(&format!(
             "{}, {} → {}, {}",
             format_record_time(&last.time, now),
@@ -52,13 +64,22 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
         None => "none known; `mfsctl drill` tests that the standby takes over".to_owned(),
         Some(last) => {
             let kind = if last.crash { ", with a crash" } else { "" };
-            sanitize_line(&format!("{}{kind}, {}", format_record_time(&last.time, now), describe_gap_and_result(last.gap_ms, &last.result)))
+            sanitize_line(&format!(
+                "{}{kind}, {}",
+                format_record_time(&last.time, now),
+                describe_gap_and_result(last.gap_ms, &last.result)
+            ))
         }
     };
     let mut lines = describe_scheduled_jobs(&records.jobs, now);
     if records.jobs.iter().any(|status| matches!(status.job.task, JobTask::Backup(_))) {
         lines.extend(records.backup.as_ref().map(|_| ("Last backup from this machine: ", backup)));
-        lines.extend(records.rehearsal.as_ref().map(|_| ("Last test restore from this machine: ", rehearsal)));
+        lines.extend(
+            records
+                .rehearsal
+                .as_ref()
+                .map(|_| ("Last test restore from this machine: ", rehearsal)),
+        );
     } else {
         lines.extend([("Last backup: ", backup), ("Last test restore: ", rehearsal)]);
     }
@@ -66,26 +87,49 @@ pub fn describe_records(records: &OperationRecords, now: i64) -> Vec<(&'static s
     lines
 }
 
-/// Returns the age of the last successful run of each kind in one line, or `None` if there has been none.
+/// Returns the age of the last successful run of each kind in one line, or `None` if there has been
+/// none.
 pub fn summarize_records(records: &OperationRecords, now: i64) -> Option<String> {
     let manual = |time: Option<&String>| Some(time?.parse::<jiff::Timestamp>().ok()?.as_second());
     let scheduled = |is_kind: fn(&JobTask) -> bool| {
-        records.jobs.iter().filter(|status| is_kind(&status.job.task)).filter_map(|status| Some(status.last_success()?.time)).max()
+        records
+            .jobs
+            .iter()
+            .filter(|status| is_kind(&status.job.task))
+            .filter_map(|status| Some(status.last_success()?.time))
+            .max()
     };
-    let backup = manual(records.backup.as_ref().filter(|last| last.degraded.is_empty()).map(|last| &last.time));
+    let backup = manual(
+        records.backup.as_ref().filter(|last| last.degraded.is_empty()).map(|last| &last.time),
+    );
     let test_restore = manual(records.rehearsal.as_ref().map(|last| &last.time));
     let times = [
         ("backup", backup.max(scheduled(|task| matches!(task, JobTask::Backup(_))))),
-        ("test restore", test_restore.max(scheduled(|task| matches!(task, JobTask::TestRestore(_))))),
+        (
+            "test restore",
+            test_restore.max(scheduled(|task| matches!(task, JobTask::TestRestore(_)))),
+        ),
         ("verification", scheduled(|task| matches!(task, JobTask::Verify { .. }))),
-        ("drill", manual(records.drill.as_ref().filter(|last| last.result == RunResult::Done.as_str()).map(|last| &last.time))),
+        (
+            "drill",
+            manual(
+                records
+                    .drill
+                    .as_ref()
+                    .filter(|last| last.result == RunResult::Done.as_str())
+                    .map(|last| &last.time),
+            ),
+        ),
     ];
-    let parts: Vec<String> =
-        times.into_iter().filter_map(|(kind, time)| Some(format!("{kind} {}", format_time_ago(now, time?)?))).collect();
+    let parts: Vec<String> = times
+        .into_iter()
+        .filter_map(|(kind, time)| Some(format!("{kind} {}", format_time_ago(now, time?)?)))
+        .collect();
     (!parts.is_empty()).then(|| parts.join(" · "))
 }
 
-/// Returns a line for each kind of scheduled job, with its newest result. Jobs that fail or are overdue appear as findings.
+/// Returns a line for each kind of scheduled job, with its newest result. Jobs that fail or are
+/// overdue appear as findings.
 fn describe_scheduled_jobs(jobs: &[JobStatus], now: i64) -> Vec<(&'static str, String)> {
     let label = |status: &JobStatus| match status.job.task {
         JobTask::Backup(_) => Some("Last backup: "),
@@ -95,32 +139,45 @@ fn describe_scheduled_jobs(jobs: &[JobStatus], now: i64) -> Vec<(&'static str, S
         JobTask::BackupCheck(_) | JobTask::Heartbeat => None,
     };
     let describe_group = |group: &[JobStatus]| {
-        let newest = group.iter().max_by_key(|status| status.last_success().map(|result| result.time))?;
-        let mut text = newest.last_success().map_or_else(|| "none yet".to_owned(), |result| describe_job_result(result, now));
+        let newest =
+            group.iter().max_by_key(|status| status.last_success().map(|result| result.time))?;
+        let mut text = newest
+            .last_success()
+            .map_or_else(|| "none yet".to_owned(), |result| describe_job_result(result, now));
         if let Some(offset @ 1..) = newest.record.as_ref().map(|record| record.resume_at) {
             text += &format!("; the current run has compared {}", format_bytes(offset));
         }
         Some((label(newest)?, sanitize_line(&format!("{text} ({})", newest.job.schedule))))
     };
-    jobs.chunk_by(|first, second| label(first) == label(second)).filter_map(describe_group).collect()
+    jobs.chunk_by(|first, second| label(first) == label(second))
+        .filter_map(describe_group)
+        .collect()
 }
 
 fn describe_job_result(result: &JobResult, now: i64) -> String {
     let time = jiff::Timestamp::from_second(result.time).unwrap_or_default().to_string();
     let mut parts = vec![format_record_time(&time, now), format!("on {}", result.node)];
-    parts.extend(result.metadata_version.map(|version| format!("version {}", format_number(version))));
-    parts.extend(result.differing_kib.map(|kib| if kib == 0 { "no differences".to_owned() } else { format!("{kib} KiB differed") }));
+    parts.extend(
+        result.metadata_version.map(|version| format!("version {}", format_number(version))),
+    );
+    parts.extend(result.differing_kib.map(|kib| {
+        if kib == 0 { "no differences".to_owned() } else { format!("{kib} KiB differed") }
+    }));
     parts.extend(result.path.clone());
     parts.join(", ")
 }
 
 /// Formats the service gap of a switchover or drill, followed by its result unless that is `done`.
 fn describe_gap_and_result(gap_ms: Option<u64>, result: &str) -> String {
-    let gap = gap_ms.map_or_else(|| "gap not measured".to_owned(), |ms| format!("gap {}", format_ms_as_seconds(ms)));
+    let gap = gap_ms.map_or_else(
+        || "gap not measured".to_owned(),
+        |ms| format!("gap {}", format_ms_as_seconds(ms)),
+    );
     if result == RunResult::Done.as_str() { gap } else { format!("{gap} ({result})") }
 }
 
-/// Formats an RFC 3339 time with its age: `2026-11-22 13:10 UTC, 2 d 4 h ago`. Text that cannot be parsed is returned unchanged.
+/// Formats an RFC 3339 time with its age: `2026-11-22 13:10 UTC, 2 d 4 h ago`. Text that cannot be
+/// parsed is returned unchanged.
 fn format_record_time(time: &str, now: i64) -> String {
     let Ok(at) = time.parse::<jiff::Timestamp>() else { return time.to_owned() };
     let written = at.strftime("%Y-%m-%d %H:%M UTC").to_string();

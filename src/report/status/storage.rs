@@ -1,4 +1,5 @@
-//! The sections of `mfsctl status` about chunkservers, disks, chunks and space. Start with [`chunkserver_rows`].
+//! The sections of `mfsctl status` about chunkservers, disks, chunks and space. Start with
+//! [`chunkserver_rows`].
 
 use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
 
@@ -8,18 +9,23 @@ use crate::inventory::model::NodeRole;
 use crate::report::format::{format_bytes, format_duration, format_number, format_percent};
 use crate::report::table::CellTone;
 
-pub const DISK_HEADERS: &[&str] = &["node", "disk", "state", "used", "size", "chunks", "last error"];
+pub const DISK_HEADERS: &[&str] =
+    &["node", "disk", "state", "used", "size", "chunks", "last error"];
 
-/// Up to this many disks are always listed. Of more, only those with a problem are, unless all are requested.
+/// Up to this many disks are always listed. Of more, only those with a problem are, unless all are
+/// requested.
 const MAX_DISKS_SHOWN_IN_FULL: usize = 12;
 
 /// Returns the column headers of the chunkserver table, in the wide or the narrow layout.
 pub fn chunkserver_headers(wide: bool) -> &'static [&'static str] {
-    const ALL: &[&str] = &["node", "id", "version", "state", "disks", "used", "chunks", "errors", "queue", "address"];
+    const ALL: &[&str] = &[
+        "node", "id", "version", "state", "disks", "used", "chunks", "errors", "queue", "address",
+    ];
     if wide { ALL } else { &ALL[..7] }
 }
 
-/// Renders `part` of `whole` as a bar of `width` characters: `██░░░░░░░░`. Any usage above zero fills at least one character.
+/// Renders `part` of `whole` as a bar of `width` characters: `██░░░░░░░░`. Any usage above zero
+/// fills at least one character.
 pub fn render_usage_bar(part: u64, whole: u64, width: usize) -> String {
     let share = if whole == 0 { 0.0 } else { (part as f64 / whole as f64).clamp(0.0, 1.0) };
     // `as` saturates
@@ -27,7 +33,8 @@ pub fn render_usage_bar(part: u64, whole: u64, width: usize) -> String {
     "█".repeat(full) + &"░".repeat(width - full)
 }
 
-/// Returns the tone for `part` of `whole` being used, according to the warning and critical thresholds for space.
+/// Returns the tone for `part` of `whole` being used, according to the warning and critical
+/// thresholds for space.
 pub fn usage_tone(part: u64, whole: u64) -> CellTone {
     let share = if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
     match share {
@@ -37,33 +44,55 @@ pub fn usage_tone(part: u64, whole: u64) -> CellTone {
     }
 }
 
-/// Returns a table row for each disk. If there are many and `show_all` is not set, only disks with a problem are included.
+/// Returns a table row for each disk. If there are many and `show_all` is not set, only disks with
+/// a problem are included.
 pub fn disk_rows(report: &ClusterReport, show_all: bool, wide: bool) -> Vec<Vec<TableCell>> {
     let every: Vec<(&NodeView, &ChunkserverDisk)> =
         report.nodes.iter().flat_map(|n| n.disks.iter().flatten().map(move |d| (n, d))).collect();
     let show_all = show_all || every.len() <= MAX_DISKS_SHOWN_IN_FULL;
-    every.into_iter().filter(|(_, d)| show_all || !d.is_ok()).map(|(n, d)| disk_row(report, &n.name, d, wide)).collect()
+    every
+        .into_iter()
+        .filter(|(_, d)| show_all || !d.is_ok())
+        .map(|(n, d)| disk_row(report, &n.name, d, wide))
+        .collect()
 }
 
 /// Returns the row of one disk: its state, usage, number of chunks and last error.
-fn disk_row(report: &ClusterReport, node: &str, disk: &ChunkserverDisk, wide: bool) -> Vec<TableCell> {
+fn disk_row(
+    report: &ClusterReport,
+    node: &str,
+    disk: &ChunkserverDisk,
+    wide: bool,
+) -> Vec<TableCell> {
     let state = match disk {
-        ChunkserverDisk { invalid: true, .. } | ChunkserverDisk { damaged: true, .. } => CellTone::Bad,
+        ChunkserverDisk { invalid: true, .. } | ChunkserverDisk { damaged: true, .. } => {
+            CellTone::Bad
+        }
         ChunkserverDisk { marked_for_removal: true, .. }
         | ChunkserverDisk { scanning: true, .. }
         | ChunkserverDisk { last_error: Some(_), .. } => CellTone::Warn,
         _ => CellTone::Good,
     };
     let error = disk.last_error.map_or_else(dash_cell, |e| {
-        let when = format_time_ago(report.observed_at, i64::from(e.time)).unwrap_or_else(|| format!("{} (epoch)", e.time));
-        text_cell(if wide { format!("{when}, chunk {:016X}", e.chunk) } else { when }, CellTone::Warn)
+        let when = format_time_ago(report.observed_at, i64::from(e.time))
+            .unwrap_or_else(|| format!("{} (epoch)", e.time));
+        text_cell(
+            if wide { format!("{when}, chunk {:016X}", e.chunk) } else { when },
+            CellTone::Warn,
+        )
     });
     let (used, total) = match disk.scanned_percent {
         Some(scanned) => (text_cell(format!("{scanned} % read"), CellTone::Plain), dash_cell()),
         None => {
-            let used =
-                format!("{} {}", render_usage_bar(disk.used, disk.total, if wide { 10 } else { 6 }), format_percent(disk.used, disk.total));
-            ((used, usage_tone(disk.used, disk.total)), text_cell(format_bytes(disk.total), CellTone::Plain))
+            let used = format!(
+                "{} {}",
+                render_usage_bar(disk.used, disk.total, if wide { 10 } else { 6 }),
+                format_percent(disk.used, disk.total)
+            );
+            (
+                (used, usage_tone(disk.used, disk.total)),
+                text_cell(format_bytes(disk.total), CellTone::Plain),
+            )
         }
     };
     vec![
@@ -77,16 +106,23 @@ fn disk_row(report: &ClusterReport, node: &str, disk: &ChunkserverDisk, wide: bo
     ]
 }
 
-/// Returns a table row for each chunkserver of the inventory, followed by those that only the master knows.
+/// Returns a table row for each chunkserver of the inventory, followed by those that only the
+/// master knows.
 pub fn chunkserver_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
-    let mut rows: Vec<Vec<TableCell>> =
-        report.with_role(NodeRole::Chunkserver).map(|n| chunkserver_row(report, &n.name, Some(n), report.chunkserver(n), wide)).collect();
-    rows.extend(report.unknown_chunkservers().map(|s| chunkserver_row(report, &report.name_of(s.address), None, Some(s), wide)));
+    let mut rows: Vec<Vec<TableCell>> = report
+        .with_role(NodeRole::Chunkserver)
+        .map(|n| chunkserver_row(report, &n.name, Some(n), report.chunkserver(n), wide))
+        .collect();
+    rows.extend(
+        report
+            .unknown_chunkservers()
+            .map(|s| chunkserver_row(report, &report.name_of(s.address), None, Some(s), wide)),
+    );
     rows
 }
 
-/// Returns the row of one chunkserver. `node` is `None` if it is not in the inventory, and `server` is `None` if it is not in the master's
-/// list.
+/// Returns the row of one chunkserver. `node` is `None` if it is not in the inventory, and `server`
+/// is `None` if it is not in the master's list.
 fn chunkserver_row(
     report: &ClusterReport,
     name: &str,
@@ -97,7 +133,8 @@ fn chunkserver_row(
     let disks = node.map_or_else(unknown_cell, disk_health_cell);
     let state = chunkserver_state_cell(report, node, server);
     let Some(server) = server else {
-        let mut row = vec![text_cell(name, CellTone::Plain), dash_cell(), dash_cell(), state, disks];
+        let mut row =
+            vec![text_cell(name, CellTone::Plain), dash_cell(), dash_cell(), state, disks];
         row.resize_with(chunkserver_headers(wide).len(), dash_cell);
         return row;
     };
@@ -106,7 +143,8 @@ fn chunkserver_row(
         let same = master == Some(v);
         text_cell(v.to_string(), if same { CellTone::Plain } else { CellTone::Warn })
     });
-    let used = format!("{} of {}", format_percent(server.used, server.total), format_bytes(server.total));
+    let used =
+        format!("{} of {}", format_percent(server.used, server.total), format_bytes(server.total));
     let mut row = vec![
         text_cell(name, CellTone::Plain),
         text_cell(format!("{} {}", server.id, server.labels).trim_end(), CellTone::Plain),
@@ -114,17 +152,27 @@ fn chunkserver_row(
         state,
         disks,
         if wide {
-            (format!("{} {used}", render_usage_bar(server.used, server.total, 10)), usage_tone(server.used, server.total))
+            (
+                format!("{} {used}", render_usage_bar(server.used, server.total, 10)),
+                usage_tone(server.used, server.total),
+            )
         } else {
             text_cell(used, CellTone::Plain)
         },
         text_cell(format_number(u64::from(server.chunks)), CellTone::Plain),
     ];
     if wide {
-        row.push(text_cell(server.errors.to_string(), if server.errors == 0 { CellTone::Plain } else { CellTone::Warn }));
+        row.push(text_cell(
+            server.errors.to_string(),
+            if server.errors == 0 { CellTone::Plain } else { CellTone::Warn },
+        ));
         row.push(text_cell(
             describe_load(server),
-            if server.load == ChunkserverLoad::Overloaded { CellTone::Warn } else { CellTone::Plain },
+            if server.load == ChunkserverLoad::Overloaded {
+                CellTone::Warn
+            } else {
+                CellTone::Plain
+            },
         ));
         row.push(text_cell(server.address.to_string(), CellTone::Dim));
     }
@@ -136,13 +184,20 @@ fn describe_load(server: &ChunkserverInfo) -> String {
     match server.load {
         ChunkserverLoad::Normal => format!("{}", server.queue),
         ChunkserverLoad::Grace(left) => format!("{}, recovering for {left} s", server.queue),
-        ChunkserverLoad::FastRebalance | ChunkserverLoad::Rebalance => format!("{}, rebalancing", server.queue),
+        ChunkserverLoad::FastRebalance | ChunkserverLoad::Rebalance => {
+            format!("{}, rebalancing", server.queue)
+        }
         ChunkserverLoad::Overloaded => format!("{}, OVERLOADED", server.queue),
     }
 }
 
-/// Returns the cell for a chunkserver's state as the master sees it. If the master did not respond, it shows whether the daemon runs.
-pub fn chunkserver_state_cell(report: &ClusterReport, node: Option<&NodeView>, server: Option<&ChunkserverInfo>) -> TableCell {
+/// Returns the cell for a chunkserver's state as the master sees it. If the master did not respond,
+/// it shows whether the daemon runs.
+pub fn chunkserver_state_cell(
+    report: &ClusterReport,
+    node: Option<&NodeView>,
+    server: Option<&ChunkserverInfo>,
+) -> TableCell {
     let Some(server) = server else {
         return match node.and_then(|n| n.chunkserver_running) {
             _ if report.master_report().is_some() => text_cell("never seen", CellTone::Bad),
@@ -162,8 +217,8 @@ pub fn chunkserver_state_cell(report: &ClusterReport, node: Option<&NodeView>, s
     }
 }
 
-/// Returns the cell that shows how many of a node's disks are ok. It is marked as bad if a disk has a problem or an expected disk is
-/// absent.
+/// Returns the cell that shows how many of a node's disks are ok. It is marked as bad if a disk has
+/// a problem or an expected disk is absent.
 pub fn disk_health_cell(node: &NodeView) -> TableCell {
     let Some(disks) = &node.disks else { return unknown_cell() };
     let good = disks.iter().filter(|d| d.is_ok()).count();
@@ -176,11 +231,18 @@ pub fn disk_health_cell(node: &NodeView) -> TableCell {
     }
 }
 
-/// Returns one line with the number of chunks, and how many are missing, endangered, under goal and over goal.
+/// Returns one line with the number of chunks, and how many are missing, endangered, under goal and
+/// over goal.
 pub fn summarize_chunks(report: &ClusterReport) -> String {
-    let Some(master) = report.master_report() else { return "not known, the MooseFS master does not answer".to_owned() };
+    let Some(master) = report.master_report() else {
+        return "not known, the MooseFS master does not answer".to_owned();
+    };
     let sum = &master.chunks.all;
-    let settled = if master.chunks.progress.is_settled() { "" } else { " (still counting: chunkservers are connecting or disconnecting)" };
+    let settled = if master.chunks.progress.is_settled() {
+        ""
+    } else {
+        " (still counting: chunkservers are connecting or disconnecting)"
+    };
     format!(
         "{} · missing {} · endangered {} · under goal {} · over goal {}{settled}",
         format_number(sum.live_chunks()),
@@ -191,7 +253,8 @@ pub fn summarize_chunks(report: &ClusterReport) -> String {
     )
 }
 
-/// Returns one line with the used space, the size of the trash, and the numbers of files and directories.
+/// Returns one line with the used space, the size of the trash, and the numbers of files and
+/// directories.
 pub fn summarize_space(report: &ClusterReport) -> String {
     let Some(master) = report.master_report() else { return "not known".to_owned() };
     let info = &master.info;

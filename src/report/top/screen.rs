@@ -1,4 +1,5 @@
-//! The full-screen view of `mfsctl top`: one table at a time, with the key bindings of `status --watch`. The entry point is [`TopScreen`].
+//! The full-screen view of `mfsctl top`: one table at a time, with the key bindings of
+//! `status --watch`. The entry point is [`TopScreen`].
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout};
@@ -10,7 +11,8 @@ use super::super::format::sanitize_line;
 use super::super::watch::grid::{TextGrid, first_visible_row};
 use super::super::watch::{DashboardEffect, KeyAction};
 use super::{
-    CLIENT_COLUMNS, DISK_COLUMNS, NODE_COLUMNS, aggregate_by_tenant, build_grid, program_directory, program_label, sort_rows, summary_lines,
+    CLIENT_COLUMNS, DISK_COLUMNS, NODE_COLUMNS, aggregate_by_tenant, build_grid, program_directory,
+    program_label, sort_rows, summary_lines,
 };
 use crate::health::usage::{ClientUsage, ClusterUsage};
 
@@ -22,7 +24,8 @@ const KEY_HELP: &str = " Tab table  s sort  j/k row  Enter open  p pause  r refr
 pub struct TopScreen {
     pub cluster: String,
     pub usage: ClusterUsage,
-    /// Index of the table that is shown. `sort` has the sort column of each table, counted from 1; 0 keeps the original order.
+    /// Index of the table that is shown. `sort` has the sort column of each table, counted from 1;
+    /// 0 keeps the original order.
     table: usize,
     sort: [usize; 3],
     selected_row: usize,
@@ -56,10 +59,16 @@ impl TopScreen {
                 self.selected_row = 0;
                 self.details_open = false;
             }
-            KeyAction::Sort => self.sort[self.table] = (self.sort[self.table] + 1) % (self.current_grid().headers.len() + 1),
-            KeyAction::Down | KeyAction::RowDown | KeyAction::Up | KeyAction::RowUp | KeyAction::Top | KeyAction::Bottom => {
-                self.selected_row = key.move_cursor(self.selected_row, rows)
+            KeyAction::Sort => {
+                self.sort[self.table] =
+                    (self.sort[self.table] + 1) % (self.current_grid().headers.len() + 1)
             }
+            KeyAction::Down
+            | KeyAction::RowDown
+            | KeyAction::Up
+            | KeyAction::RowUp
+            | KeyAction::Top
+            | KeyAction::Bottom => self.selected_row = key.move_cursor(self.selected_row, rows),
             KeyAction::Open => self.details_open = !self.details_open && self.table == 0,
             KeyAction::Back | KeyAction::Help => self.details_open = false,
         }
@@ -68,7 +77,11 @@ impl TopScreen {
 
     /// Returns the rows of the client table, aggregated by tenant if that was requested.
     fn client_rows(&self) -> Vec<ClientUsage> {
-        if self.by_tenant { aggregate_by_tenant(&self.usage.clients) } else { self.usage.clients.clone() }
+        if self.by_tenant {
+            aggregate_by_tenant(&self.usage.clients)
+        } else {
+            self.usage.clients.clone()
+        }
     }
 
     /// Returns the name of the column by which the current table is sorted, if any.
@@ -90,25 +103,36 @@ impl TopScreen {
         }
     }
 
-    /// Returns the details of the selected client: its programs and its most frequent requests to the master. Empty unless the details are
-    /// open.
+    /// Returns the details of the selected client: its programs and its most frequent requests to
+    /// the master. Empty unless the details are open.
     fn detail_lines(&self) -> Vec<String> {
         let clients = self.client_rows();
-        let Some(client) =
-            sort_rows(&CLIENT_COLUMNS, &clients, self.sort_column()).get(self.selected_row).copied().filter(|_| self.details_open)
+        let Some(client) = sort_rows(&CLIENT_COLUMNS, &clients, self.sort_column())
+            .get(self.selected_row)
+            .copied()
+            .filter(|_| self.details_open)
         else {
             return Vec::new();
         };
-        let mut lines = vec![String::new(), format!("{} {}", client.client, sanitize_line(&client.mount))];
+        let mut lines =
+            vec![String::new(), format!("{} {}", client.client, sanitize_line(&client.mount))];
         lines.extend(client.programs.iter().map(|program| {
             let rate = program.operations_per_second;
             let operation = sanitize_line(&program.operation);
-            format!("  {:<28} {rate:>7.0}/s, mostly {operation:<12} {}", program_label(program), program_directory(program))
+            format!(
+                "  {:<28} {rate:>7.0}/s, mostly {operation:<12} {}",
+                program_label(program),
+                program_directory(program)
+            )
         }));
         let mut kinds: Vec<(&String, &f64)> = client.operations.iter().collect();
         kinds.sort_by(|a, b| b.1.total_cmp(a.1));
-        let kinds: Vec<String> = kinds.into_iter().take(6).map(|(kind, rate)| format!("{kind} {rate:.0}/s")).collect();
-        lines.push(format!("  master operations: {}", if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") }));
+        let kinds: Vec<String> =
+            kinds.into_iter().take(6).map(|(kind, rate)| format!("{kind} {rate:.0}/s")).collect();
+        lines.push(format!(
+            "  master operations: {}",
+            if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") }
+        ));
         lines
     }
 
@@ -121,15 +145,23 @@ impl TopScreen {
         let details = self.detail_lines();
         let parts = [height(above.len() + 2), Constraint::Min(0), height(details.len()), height(1)];
         let [top, body, below, foot] = Layout::vertical(parts).areas(frame.area());
-        let tables = TABLES.iter().enumerate().map(|(at, name)| if at == self.table { format!("[{name}]") } else { format!(" {name} ") });
+        let tables = TABLES.iter().enumerate().map(|(at, name)| {
+            if at == self.table { format!("[{name}]") } else { format!(" {name} ") }
+        });
         let by = self.sort_column().map_or_else(String::new, |column| format!("  by {column}"));
         let paused = if self.paused { "  PAUSED" } else { "" };
         let mut lines: Vec<Line> = above.into_iter().map(Line::raw).collect();
         lines.push(Line::raw(""));
-        lines.push(Line::styled(format!("{}: {}{by}{paused}", sanitize_line(&self.cluster), tables.collect::<String>()), bold));
+        lines.push(Line::styled(
+            format!("{}: {}{by}{paused}", sanitize_line(&self.cluster), tables.collect::<String>()),
+            bold,
+        ));
         frame.render_widget(Paragraph::new(lines), top);
-        let mut texts =
-            self.current_grid().render_lines(usize::from(body.width).saturating_sub(1)).into_iter().map(|line| format!(" {line}"));
+        let mut texts = self
+            .current_grid()
+            .render_lines(usize::from(body.width).saturating_sub(1))
+            .into_iter()
+            .map(|line| format!(" {line}"));
         let mut lines = vec![Line::styled(texts.next().unwrap_or_default(), dim)];
         let visible_rows = usize::from(body.height).saturating_sub(1);
         let from = first_visible_row(self.selected_row, texts.len(), visible_rows);
@@ -141,7 +173,10 @@ impl TopScreen {
             });
         }
         frame.render_widget(Paragraph::new(lines), body);
-        frame.render_widget(Paragraph::new(details.into_iter().map(Line::raw).collect::<Vec<_>>()), below);
+        frame.render_widget(
+            Paragraph::new(details.into_iter().map(Line::raw).collect::<Vec<_>>()),
+            below,
+        );
         frame.render_widget(Paragraph::new(Line::styled(KEY_HELP, dim)), foot);
     }
 }

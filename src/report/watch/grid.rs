@@ -23,16 +23,25 @@ impl TextGrid {
     /// Renders the header and each row as a line of text, fitted to `max_width`.
     pub fn render_lines(&self, max_width: usize) -> Vec<String> {
         let widths = fit_column_widths(self, max_width);
-        let line =
-            |cells: Vec<&str>| cells.iter().zip(&widths).map(|(cell, width)| pad_or_truncate(cell, *width)).collect::<Vec<_>>().join(" ");
-        let rows = self.rows.iter().map(|row| row.cells.iter().map(|(text, _)| text.as_str()).collect());
+        let line = |cells: Vec<&str>| {
+            cells
+                .iter()
+                .zip(&widths)
+                .map(|(cell, width)| pad_or_truncate(cell, *width))
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let rows =
+            self.rows.iter().map(|row| row.cells.iter().map(|(text, _)| text.as_str()).collect());
         std::iter::once(self.headers.clone()).chain(rows).map(line).collect()
     }
 }
 
-/// Returns column widths that fit into `max_width` with one space between columns, as far as possible without shrinking a column below 3.
+/// Returns column widths that fit into `max_width` with one space between columns, as far as
+/// possible without shrinking a column below 3.
 ///
-/// The widest column is shrunk first. The first column is shrunk last, because it identifies the row.
+/// The widest column is shrunk first. The first column is shrunk last, because it identifies the
+/// row.
 pub fn fit_column_widths(grid: &TextGrid, max_width: usize) -> Vec<usize> {
     let mut widths: Vec<usize> = grid.headers.iter().map(|h| display_width(h)).collect();
     for row in &grid.rows {
@@ -42,23 +51,29 @@ pub fn fit_column_widths(grid: &TextGrid, max_width: usize) -> Vec<usize> {
     }
     let total = |widths: &[usize]| widths.iter().sum::<usize>() + widths.len().saturating_sub(1);
     while total(&widths) > max_width {
-        let shrink_widest = |widths: &mut [usize], min_width: usize| match widths.iter_mut().max_by_key(|w| **w) {
-            Some(widest) if *widest > min_width => {
-                *widest -= 1;
-                true
-            }
-            _ => false,
-        };
+        let shrink_widest =
+            |widths: &mut [usize], min_width: usize| match widths.iter_mut().max_by_key(|w| **w) {
+                Some(widest) if *widest > min_width => {
+                    *widest -= 1;
+                    true
+                }
+                _ => false,
+            };
         let one = 1.min(widths.len());
         let (first, rest) = widths.split_at_mut(one);
-        if !shrink_widest(rest, 6) && !shrink_widest(first, 6) && !shrink_widest(rest, 3) && !shrink_widest(first, 3) {
+        if !shrink_widest(rest, 6)
+            && !shrink_widest(first, 6)
+            && !shrink_widest(rest, 3)
+            && !shrink_widest(first, 3)
+        {
             break;
         }
     }
     widths
 }
 
-/// Returns the width of `text` as its number of characters, since every character shown here is one cell wide.
+/// Returns the width of `text` as its number of characters, since every character shown here is one
+/// cell wide.
 pub fn display_width(text: &str) -> usize {
     text.chars().count()
 }
@@ -75,7 +90,8 @@ pub fn pad_or_truncate(text: &str, width: usize) -> String {
     }
 }
 
-/// Returns the index of the first row to show, so that the row `selected` is among the `height` visible ones.
+/// Returns the index of the first row to show, so that the row `selected` is among the `height`
+/// visible ones.
 pub fn first_visible_row(selected: usize, rows: usize, height: usize) -> usize {
     let last = rows.saturating_sub(height);
     selected.saturating_sub(height.saturating_sub(1)).min(last)
@@ -89,14 +105,22 @@ mod tests {
     #[test]
     fn texts_fill_their_cells_exactly() {
         assert_eq!(
-            [pad_or_truncate("abc", 5), pad_or_truncate("abcdef", 4), pad_or_truncate("abc", 0), pad_or_truncate("ä█", 2)],
+            [
+                pad_or_truncate("abc", 5),
+                pad_or_truncate("abcdef", 4),
+                pad_or_truncate("abc", 0),
+                pad_or_truncate("ä█", 2)
+            ],
             ["abc  ", "abc…", "", "ä█"]
         );
     }
 
     #[test]
     fn the_widest_column_shrinks_first() {
-        let row = |a: &str, b: &str| GridRow { cells: vec![plain_cell(a), plain_cell(b)], ..GridRow::default() };
+        let row = |a: &str, b: &str| GridRow {
+            cells: vec![plain_cell(a), plain_cell(b)],
+            ..GridRow::default()
+        };
         let grid = TextGrid { headers: vec!["a", "bb"], rows: vec![row("xxxx", "yyyyyyyyyy")] };
         assert_eq!(fit_column_widths(&grid, 80), [4, 10]);
         assert_eq!(fit_column_widths(&grid, 11), [4, 6]);

@@ -4,7 +4,8 @@ use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use super::update::KeyAction;
 
-/// Translates a terminal key event into its action. Returns `None` for key releases and unbound keys.
+/// Translates a terminal key event into its action. Returns `None` for key releases and unbound
+/// keys.
 pub fn map_key_event(event: KeyEvent) -> Option<KeyAction> {
     if event.kind == KeyEventKind::Release {
         return None;

@@ -1,4 +1,5 @@
-//! The state of the dashboard: what is known about the cluster, and the operator's selection. Start with [`DashboardModel`].
+//! The state of the dashboard: what is known about the cluster, and the operator's selection. Start
+//! with [`DashboardModel`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -96,9 +97,11 @@ pub struct DashboardModel {
     pub poll_states: BTreeMap<String, NodePollState>,
     /// The current state, in which nodes that do not respond are unreachable.
     pub report: ClusterReport,
-    /// The state that is displayed. It keeps the last known values of nodes, and of a master, that do not respond.
+    /// The state that is displayed. It keeps the last known values of nodes, and of a master, that
+    /// do not respond.
     pub displayed: ClusterReport,
-    /// The findings about `report`. Empty until every node has responded or the startup grace period is over.
+    /// The findings about `report`. Empty until every node has responded or the startup grace
+    /// period is over.
     pub findings: Vec<Finding>,
     pub evaluated: bool,
     pub focus: DashboardPane,
@@ -130,8 +133,13 @@ const MAX_SAMPLES: usize = 200;
 impl DashboardModel {
     pub fn new(cluster: Arc<Cluster>, interval: u16, now: f64) -> Self {
         let silent = || MasterQueryResult::silent("not queried yet");
-        let report = ClusterReport::new(&cluster, cluster.nodes.iter().map(NodeView::new).collect(), silent());
-        let poll_states = cluster.nodes.iter().map(|n| (n.name.clone(), NodePollState::default())).collect();
+        let report = ClusterReport::new(
+            &cluster,
+            cluster.nodes.iter().map(NodeView::new).collect(),
+            silent(),
+        );
+        let poll_states =
+            cluster.nodes.iter().map(|n| (n.name.clone(), NodePollState::default())).collect();
         let mut model = Self {
             interval,
             size: (80, 24),
@@ -167,13 +175,14 @@ impl DashboardModel {
             return Some(reason.clone());
         }
         let waited = poll_state.polling_since.map_or(0.0, |since| self.now - since);
-        let is_late =
-            waited > POLL_TIMEOUT_SECONDS || (!poll_state.has_completed_poll && self.now - self.started_at > STARTUP_GRACE_SECONDS);
+        let is_late = waited > POLL_TIMEOUT_SECONDS
+            || (!poll_state.has_completed_poll
+                && self.now - self.started_at > STARTUP_GRACE_SECONDS);
         is_late.then(|| format!("no answer for {waited:.0} s"))
     }
 
-    /// Returns the age in seconds of the displayed view of an unresponsive node. Returns `None` if the node responds or has never
-    /// responded.
+    /// Returns the age in seconds of the displayed view of an unresponsive node. Returns `None` if
+    /// the node responds or has never responded.
     pub fn stale_view_age(&self, node: &str) -> Option<u64> {
         self.unresponsive_reason(node)?;
         let at = self.poll_states.get(node)?.last_good.as_ref()?.1;
@@ -181,7 +190,8 @@ impl DashboardModel {
         Some((self.now - at).max(0.0) as u64)
     }
 
-    /// Returns the age in seconds of the master's displayed report. Returns `None` if the master responds or has never responded.
+    /// Returns the age in seconds of the master's displayed report. Returns `None` if the master
+    /// responds or has never responded.
     pub fn stale_master_age(&self) -> Option<u64> {
         if self.report.master_report().is_some() {
             return None;
@@ -194,7 +204,8 @@ impl DashboardModel {
         self.size.1 >= 36
     }
 
-    /// Rebuilds the current and the displayed report from the state of each node, and evaluates the health checks.
+    /// Rebuilds the current and the displayed report from the state of each node, and evaluates the
+    /// health checks.
     pub fn rebuild_reports(&mut self) {
         let mut nodes = Vec::new();
         let mut displayed = Vec::new();
@@ -206,19 +217,27 @@ impl DashboardModel {
                 Some(reason) => {
                     nodes.push(NodeView::unreachable(node, &reason));
                     displayed.push(match last {
-                        Some(view) => NodeView { reachable: false, unreachable_reason: Some(reason), ..view },
+                        Some(view) => {
+                            NodeView { reachable: false, unreachable_reason: Some(reason), ..view }
+                        }
                         None => NodeView::unreachable(node, reason),
                     });
                 }
                 None => {
                     let view = last.unwrap_or_else(|| NodeView::new(node));
-                    master_replies.extend(poll_state.master_reply.clone().map(|w| (node.name.clone(), view.vip_present, w)));
+                    master_replies.extend(
+                        poll_state
+                            .master_reply
+                            .clone()
+                            .map(|w| (node.name.clone(), view.vip_present, w)),
+                    );
                     nodes.push(view.clone());
                     displayed.push(view);
                 }
             }
         }
-        let master = MasterQueryResult::from_replies(master_replies).unwrap_or(MasterQueryResult::silent("no node could reach it"));
+        let master = MasterQueryResult::from_replies(master_replies)
+            .unwrap_or(MasterQueryResult::silent("no node could reach it"));
         if let MasterQueryResult::Answered { .. } = &master {
             self.displayed.master = master.clone();
         }
@@ -228,22 +247,27 @@ impl DashboardModel {
         // `as` saturates
         self.report.observed_at = self.now as i64;
         self.displayed.observed_at = self.now as i64;
-        self.evaluated = self.poll_states.values().all(|s| s.has_completed_poll) || self.now - self.started_at > STARTUP_GRACE_SECONDS;
-        self.findings = if self.evaluated { health::evaluate_health(&self.report) } else { Vec::new() };
+        self.evaluated = self.poll_states.values().all(|s| s.has_completed_poll)
+            || self.now - self.started_at > STARTUP_GRACE_SECONDS;
+        self.findings =
+            if self.evaluated { health::evaluate_health(&self.report) } else { Vec::new() };
         self.findings.retain(|f| f.severity > health::Severity::Ok);
     }
 
-    /// Stores the session counters of a report that arrived at the time `at`, and derives operation rates from the previous ones. A report
-    /// within half a second of the last is ignored.
+    /// Stores the session counters of a report that arrived at the time `at`, and derives operation
+    /// rates from the previous ones. A report within half a second of the last is ignored.
     pub fn update_session_rates(&mut self, counters: SessionCounters, at: f64) {
         if let Some((before, last)) = &self.counters {
             let seconds = at - before;
             if (0.0..0.5).contains(&seconds) {
                 return;
             }
-            // No rate can be computed across a backward jump of the clock. Measuring resumes from this report.
+            // No rate can be computed across a backward jump of the clock. Measuring resumes from
+            // this report.
             if seconds > 0.0 {
-                let rate = |(id, now): (&u32, &(u64, u64))| Some((*id, operations_between(*last.get(id)?, *now)? as f64 / seconds));
+                let rate = |(id, now): (&u32, &(u64, u64))| {
+                    Some((*id, operations_between(*last.get(id)?, *now)? as f64 / seconds))
+                };
                 self.session_rates = counters.iter().filter_map(rate).collect();
             }
         }
@@ -256,11 +280,16 @@ impl DashboardModel {
             return;
         }
         self.last_sampled = self.now;
-        let operations = (self.report.master_report().is_some() && self.counters.is_some()).then(|| self.total_operation_rate());
+        let operations = (self.report.master_report().is_some() && self.counters.is_some())
+            .then(|| self.total_operation_rate());
         push_sample(&mut self.operation_samples, operations);
-        let syncing = pair::find_running_sync(&self.report).map(|(_, _, sync)| sync.speed_kib_s.unwrap_or(0));
+        let syncing =
+            pair::find_running_sync(&self.report).map(|(_, _, sync)| sync.speed_kib_s.unwrap_or(0));
         let known = self.report.nodes.iter().any(|n| n.drbd.is_some());
-        push_sample(&mut self.resync_samples, if known { Some(syncing.unwrap_or(0)) } else { None });
+        push_sample(
+            &mut self.resync_samples,
+            if known { Some(syncing.unwrap_or(0)) } else { None },
+        );
     }
 
     /// Returns the operations per second of all client sessions together.
@@ -278,10 +307,11 @@ fn push_sample(samples: &mut VecDeque<Option<u64>>, sample: Option<u64>) {
     }
 }
 
-/// Returns the number of operations between two readings of a session's counters (current hour, previous hour).
+/// Returns the number of operations between two readings of a session's counters (current hour,
+/// previous hour).
 ///
-/// At the turn of the hour the first counter becomes the second. Returns `None` if the readings fit neither case, as after a restart of the
-/// master.
+/// At the turn of the hour the first counter becomes the second. Returns `None` if the readings fit
+/// neither case, as after a restart of the master.
 fn operations_between(before: (u64, u64), now: (u64, u64)) -> Option<u64> {
     if now.1 == before.1 && now.0 >= before.0 {
         return Some(now.0 - before.0);

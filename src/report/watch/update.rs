@@ -1,5 +1,5 @@
-//! Applies messages to the dashboard's model. It does no I/O, and even the clock arrives as a message. The entry point is
-//! [`update_dashboard`].
+//! Applies messages to the dashboard's model. It does no I/O, and even the clock arrives as a
+//! message. The entry point is [`update_dashboard`].
 
 use super::model::{DashboardModel, DashboardPane, NodePollResult, OpenDetail};
 use super::{detail, panes};
@@ -31,7 +31,8 @@ pub enum KeyAction {
 }
 
 impl KeyAction {
-    /// Returns the row to which this action moves a cursor from `current`, in a list of `rows` rows. Other actions leave it in place.
+    /// Returns the row to which this action moves a cursor from `current`, in a list of `rows`
+    /// rows. Other actions leave it in place.
     pub fn move_cursor(self, current: usize, rows: usize) -> usize {
         let last = rows.saturating_sub(1);
         match self {
@@ -70,7 +71,12 @@ pub enum DashboardEffect {
 /// The panes of the left and the right column, from top to bottom.
 const PANE_COLUMNS: [&[DashboardPane]; 2] = [
     &[DashboardPane::Pair, DashboardPane::Metaloggers, DashboardPane::Clients],
-    &[DashboardPane::Replication, DashboardPane::Chunks, DashboardPane::Chunkservers, DashboardPane::Findings],
+    &[
+        DashboardPane::Replication,
+        DashboardPane::Chunks,
+        DashboardPane::Chunkservers,
+        DashboardPane::Findings,
+    ],
 ];
 
 /// Applies one message to the model, and returns what the caller has to do.
@@ -122,7 +128,10 @@ fn apply_observation(model: &mut DashboardModel, observation: NodePollResult) {
     if let MasterQueryResult::Answered { through, report, .. } = &model.report.master
         && *through == observation.node
     {
-        model.update_session_rates(report.sessions.iter().map(|s| (s.id, s.operations)).collect(), observation.at);
+        model.update_session_rates(
+            report.sessions.iter().map(|s| (s.id, s.operations)).collect(),
+            observation.at,
+        );
     }
     clamp_cursors(model);
 }
@@ -136,7 +145,8 @@ fn clamp_cursors(model: &mut DashboardModel) {
     }
 }
 
-/// Handles the global keys, and passes the others to the detail view or to the panes. While the help is open, those others are ignored.
+/// Handles the global keys, and passes the others to the detail view or to the panes. While the
+/// help is open, those others are ignored.
 fn handle_key(model: &mut DashboardModel, key: KeyAction) -> DashboardEffect {
     match key {
         KeyAction::Quit => return DashboardEffect::Quit,
@@ -156,7 +166,8 @@ fn handle_key(model: &mut DashboardModel, key: KeyAction) -> DashboardEffect {
     DashboardEffect::None
 }
 
-/// Applies a key to the detail view, by scrolling or switching to another node. Returns the new view, or `None` if the key closes it.
+/// Applies a key to the detail view, by scrolling or switching to another node. Returns the new
+/// view, or `None` if the key closes it.
 fn navigate_detail(model: &DashboardModel, open: OpenDetail, key: KeyAction) -> Option<OpenDetail> {
     let nodes = &model.cluster.nodes;
     let step = match key {
@@ -164,14 +175,19 @@ fn navigate_detail(model: &DashboardModel, open: OpenDetail, key: KeyAction) -> 
         KeyAction::Next | KeyAction::Right => 1,
         KeyAction::Previous | KeyAction::Left => nodes.len() - 1,
         _ => {
-            return Some(OpenDetail { scroll: key.move_cursor(open.scroll, detail::render_detail_lines(model, &open.node).len()), ..open });
+            return Some(OpenDetail {
+                scroll: key
+                    .move_cursor(open.scroll, detail::render_detail_lines(model, &open.node).len()),
+                ..open
+            });
         }
     };
     let at = nodes.iter().position(|n| n.name == open.node).unwrap_or(0);
     Some(OpenDetail { node: nodes[(at + step) % nodes.len()].name.clone(), scroll: 0 })
 }
 
-/// Applies a key to the panes: moves the focus or the cursor, changes the sort order, or opens the selected row.
+/// Applies a key to the panes: moves the focus or the cursor, changes the sort order, or opens the
+/// selected row.
 fn navigate_panes(model: &mut DashboardModel, key: KeyAction) {
     let at = model.focus.index();
     let column = usize::from(PANE_COLUMNS[1].contains(&model.focus));
@@ -179,17 +195,32 @@ fn navigate_panes(model: &mut DashboardModel, key: KeyAction) {
     let targets = panes::pane_row_nodes(model, model.focus);
     match key {
         KeyAction::Next => model.focus = DashboardPane::ALL[(at + 1) % DashboardPane::ALL.len()],
-        KeyAction::Previous => model.focus = DashboardPane::ALL[(at + DashboardPane::ALL.len() - 1) % DashboardPane::ALL.len()],
+        KeyAction::Previous => {
+            model.focus =
+                DashboardPane::ALL[(at + DashboardPane::ALL.len() - 1) % DashboardPane::ALL.len()]
+        }
         KeyAction::Left | KeyAction::Right => {
             let other = PANE_COLUMNS[usize::from(key == KeyAction::Right)];
             model.focus = other[row.min(other.len() - 1)];
         }
-        KeyAction::Up | KeyAction::Down => model.focus = PANE_COLUMNS[column][key.move_cursor(row, PANE_COLUMNS[column].len())],
+        KeyAction::Up | KeyAction::Down => {
+            model.focus = PANE_COLUMNS[column][key.move_cursor(row, PANE_COLUMNS[column].len())]
+        }
         KeyAction::RowDown | KeyAction::RowUp | KeyAction::Top | KeyAction::Bottom => {
             model.cursor[at] = key.move_cursor(model.cursor[at], targets.len())
         }
-        KeyAction::Sort => model.sort[at] = (model.sort[at] + 1) % model.focus.sort_orders().len().max(1),
-        KeyAction::Open => model.detail = targets.get(model.cursor[at]).map(|node| OpenDetail { node: node.clone(), scroll: 0 }),
-        KeyAction::Back | KeyAction::Pause | KeyAction::Refresh | KeyAction::Help | KeyAction::Quit => {}
+        KeyAction::Sort => {
+            model.sort[at] = (model.sort[at] + 1) % model.focus.sort_orders().len().max(1)
+        }
+        KeyAction::Open => {
+            model.detail = targets
+                .get(model.cursor[at])
+                .map(|node| OpenDetail { node: node.clone(), scroll: 0 })
+        }
+        KeyAction::Back
+        | KeyAction::Pause
+        | KeyAction::Refresh
+        | KeyAction::Help
+        | KeyAction::Quit => {}
     }
 }

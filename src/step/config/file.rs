@@ -1,4 +1,5 @@
-//! Files that a step manages. Each is compared with the surveyed file and written only if it differs. The entry point is [`ensure_file`].
+//! Files that a step manages. Each is compared with the surveyed file and written only if it
+//! differs. The entry point is [`ensure_file`].
 
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
@@ -9,7 +10,8 @@ use crate::step::{ActionKind, HostAction, StepRefusal, StepView};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct ManagedFile {
-    /// Absolute path. It must be one of the surveyed paths (`survey::files`). Missing parent directories are created with mode 0755.
+    /// Absolute path. It must be one of the surveyed paths (`survey::files`). Missing parent
+    /// directories are created with mode 0755.
     pub path: String,
     pub content: String,
     /// The content that the write replaces, for the diff. `None` if there is no file.
@@ -57,19 +59,24 @@ impl ManagedFile {
         self
     }
 
-    /// Adds a marker to set on the node before the file changes, so that an interrupted run does not lose the reload or restart that must
-    /// follow.
+    /// Adds a marker to set on the node before the file changes, so that an interrupted run does
+    /// not lose the reload or restart that must follow.
     pub fn with_marker(mut self, marker: impl Into<String>) -> Self {
         self.markers.push(marker.into());
         self
     }
 }
 
-/// Returns the action that writes `file`, or `None` if the node already has it with the same content, mode and owner.
+/// Returns the action that writes `file`, or `None` if the node already has it with the same
+/// content, mode and owner.
 ///
 /// # Errors
-/// Refuses if the path was not surveyed, is not a regular file, is on a read-only file system or is itself a mount point.
-pub fn ensure_file(view: &StepView, mut file: ManagedFile) -> Result<Option<HostAction>, StepRefusal> {
+/// Refuses if the path was not surveyed, is not a regular file, is on a read-only file system or is
+/// itself a mount point.
+pub fn ensure_file(
+    view: &StepView,
+    mut file: ManagedFile,
+) -> Result<Option<HostAction>, StepRefusal> {
     let fact = view.facts.files.get(&file.path).ok_or_else(|| StepRefusal {
         found: format!("{} was not part of the survey", file.path),
         fix: "this is a bug in mfsctl: please report it".to_owned(),
@@ -77,7 +84,11 @@ pub fn ensure_file(view: &StepView, mut file: ManagedFile) -> Result<Option<Host
     let existing_content = match fact {
         FileFact::Missing => None,
         FileFact::Regular { content, meta } => {
-            if *content == file.content && meta.mode == file.mode && meta.owner == file.owner && meta.group == file.group {
+            if *content == file.content
+                && meta.mode == file.mode
+                && meta.owner == file.owner
+                && meta.group == file.group
+            {
                 return Ok(None);
             }
             Some(content)
@@ -85,62 +96,94 @@ pub fn ensure_file(view: &StepView, mut file: ManagedFile) -> Result<Option<Host
         FileFact::Directory(_) => return Err(not_a_file_refusal(&file.path, "a directory")),
         FileFact::Other(kind) => return Err(not_a_file_refusal(&file.path, kind)),
     };
-    if let Some(mount) = view.facts.mounts.containing_mount(&file.path).filter(|mount| mount.is_read_only()) {
+    if let Some(mount) =
+        view.facts.mounts.containing_mount(&file.path).filter(|mount| mount.is_read_only())
+    {
         let mount_point = &mount.target;
         return Err(StepRefusal {
-            found: format!("{mount_point} on {} is read-only, and mfsctl must write {}", view.node.name, file.path),
+            found: format!(
+                "{mount_point} on {} is read-only, and mfsctl must write {}",
+                view.node.name, file.path
+            ),
             fix: format!(
-                "run `mount -o remount,rw {mount_point}` on the node, then run this command again; after a disk error (`dmesg`), reboot \
-                 instead"
+                "run `mount -o remount,rw {mount_point}` on the node, then run this command again; \
+                 after a disk error (`dmesg`), reboot instead"
             ),
         });
     }
     if view.facts.mounts.mounted_at(&file.path).is_some() {
         let path = &file.path;
         return Err(StepRefusal {
-            found: format!("{path} on {} is a bind mount (common in containers) and cannot be replaced", view.node.name),
-            fix: format!("edit the source file of the mount (see `findmnt {path}`) as `--dry-run --diff` shows, or run `umount {path}`"),
+            found: format!(
+                "{path} on {} is a bind mount (common in containers) and cannot be replaced",
+                view.node.name
+            ),
+            fix: format!(
+                "edit the source file of the mount (see `findmnt {path}`) as `--dry-run --diff` \
+                 shows, or run `umount {path}`"
+            ),
         });
     }
     let title = match existing_content {
         None => format!("write {}", file.path),
-        Some(text) if *text == file.content => format!("set mode {:04o} {}:{} on {}", file.mode, file.owner, file.group, file.path),
+        Some(text) if *text == file.content => {
+            format!("set mode {:04o} {}:{} on {}", file.mode, file.owner, file.group, file.path)
+        }
         Some(_) => format!("change {}", file.path),
     };
-    // If an earlier action of this plan writes the file, the diff starts from that content instead of the surveyed one.
+    // If an earlier action of this plan writes the file, the diff starts from that content instead
+    // of the surveyed one.
     file.previous_content = file.previous_content.or_else(|| existing_content.cloned());
-    Ok(Some(HostAction { title, kind: ActionKind::Write(file), guards: Vec::new(), cleared_markers: Vec::new() }))
+    Ok(Some(HostAction {
+        title,
+        kind: ActionKind::Write(file),
+        guards: Vec::new(),
+        cleared_markers: Vec::new(),
+    }))
 }
 
-/// Returns a guarded action that renames `path` to `<path>.packaged`, in case a package installed earlier in this run has created it.
-/// Returns `None` unless the survey found the path missing: the replacement of an existing file is shown in the diff.
+/// Returns a guarded action that renames `path` to `<path>.packaged`, in case a package installed
+/// earlier in this run has created it. Returns `None` unless the survey found the path missing: the
+/// replacement of an existing file is shown in the diff.
 pub fn move_packaged_file_aside(view: &StepView, path: &str) -> Option<HostAction> {
     if view.facts.files.get(path) != Some(&FileFact::Missing) {
         return None;
     }
-    let action = HostAction::run(format!("rename the package's own {path}"), ["mv", "-f", path, &format!("{path}.packaged")]);
+    let action = HostAction::run(
+        format!("rename the package's own {path}"),
+        ["mv", "-f", path, &format!("{path}.packaged")],
+    );
     Some(action.only_if(format!("{path} came with the package"), ["test", "-e", path]))
 }
 
-/// Returns whether the survey found anything at `path`. A path that was not surveyed counts as missing.
+/// Returns whether the survey found anything at `path`. A path that was not surveyed counts as
+/// missing.
 pub fn path_exists(facts: &HostFacts, path: &str) -> bool {
     !matches!(facts.files.get(path), None | Some(FileFact::Missing))
 }
 
-/// Returns the value of the first line that starts with `key` in one of mfsctl's settings files, without its single quotes. `key` includes
-/// the equals sign, as in `NODE=`.
+/// Returns the value of the first line that starts with `key` in one of mfsctl's settings files,
+/// without its single quotes. `key` includes the equals sign, as in `NODE=`.
 pub fn assigned_value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(key)).map(|value| value.trim_matches('\''))
 }
 
-/// Returns the write actions for those of `files` that differ from what the node has. See [`ensure_file`].
-pub fn ensure_files(view: &StepView, files: Vec<ManagedFile>) -> Result<Vec<HostAction>, StepRefusal> {
+/// Returns the write actions for those of `files` that differ from what the node has. See
+/// [`ensure_file`].
+pub fn ensure_files(
+    view: &StepView,
+    files: Vec<ManagedFile>,
+) -> Result<Vec<HostAction>, StepRefusal> {
     files.into_iter().filter_map(|f| ensure_file(view, f).transpose()).collect()
 }
 
-/// Builds the refusal for a path that holds something other than a regular file. `kind` describes it, as in `a directory`.
+/// Builds the refusal for a path that holds something other than a regular file. `kind` describes
+/// it, as in `a directory`.
 fn not_a_file_refusal(path: &str, kind: &str) -> StepRefusal {
-    StepRefusal { found: format!("{path} is {kind}"), fix: format!("move it away: mfsctl must write the file {path}") }
+    StepRefusal {
+        found: format!("{path} is {kind}"),
+        fix: format!("move it away: mfsctl must write the file {path}"),
+    }
 }
 
 #[cfg(test)]
@@ -153,13 +196,24 @@ mod tests {
     #[test]
     fn bind_mounted_file_is_refused_at_planning_time() {
         let mut world = StepFixture::new();
-        let hosts = MountEntry { source: "/dev/sda2".into(), target: "/etc/hosts".into(), fs: "ext4".into(), options: vec!["rw".into()] };
+        let hosts = MountEntry {
+            source: "/dev/sda2".into(),
+            target: "/etc/hosts".into(),
+            fs: "ext4".into(),
+            options: vec!["rw".into()],
+        };
         world.facts_mut("node3").mounts.mounted.push(hosts);
         let text = world.view("node3").facts.files.content("/etc/hosts").unwrap().to_owned();
-        let refusal = ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", "x\n")).unwrap_err();
-        assert!(refusal.found.contains("bind mount") && refusal.fix.contains("umount /etc/hosts"), "{refusal:?}");
+        let refusal =
+            ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", "x\n")).unwrap_err();
         assert!(
-            ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", text)).unwrap().is_none(),
+            refusal.found.contains("bind mount") && refusal.fix.contains("umount /etc/hosts"),
+            "{refusal:?}"
+        );
+        assert!(
+            ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", text))
+                .unwrap()
+                .is_none(),
             "what is there needs no writing"
         );
     }
@@ -168,12 +222,24 @@ mod tests {
     fn read_only_file_system_is_refused_at_planning_time() {
         let mut world = StepFixture::new();
         let script = || ManagedFile::new(HA_SCRIPT, "x\n");
-        let usr = MountEntry { source: "/dev/sda2".into(), target: "/usr".into(), fs: "ext4".into(), options: vec!["ro".into()] };
+        let usr = MountEntry {
+            source: "/dev/sda2".into(),
+            target: "/usr".into(),
+            fs: "ext4".into(),
+            options: vec!["ro".into()],
+        };
         world.facts_mut("node1").mounts.mounted.push(usr);
         let refusal = ensure_file(&world.view("node1"), script()).unwrap_err();
-        assert!(refusal.found.starts_with("/usr on node1 is read-only") && refusal.fix.contains("remount,rw /usr"), "{refusal:?}");
+        assert!(
+            refusal.found.starts_with("/usr on node1 is read-only")
+                && refusal.fix.contains("remount,rw /usr"),
+            "{refusal:?}"
+        );
         assert!(ensure_file(&world.view("node2"), script()).unwrap().is_some());
         world.set_file("node1", HA_SCRIPT, "x\n", 0o644);
-        assert!(ensure_file(&world.view("node1"), script()).unwrap().is_none(), "what is there needs no writing");
+        assert!(
+            ensure_file(&world.view("node1"), script()).unwrap().is_none(),
+            "what is there needs no writing"
+        );
     }
 }

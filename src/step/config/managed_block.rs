@@ -1,5 +1,6 @@
-//! Edits mfsctl's blocks of lines, delimited by begin and end comments, in files that belong to the administrator. All other lines are
-//! preserved byte for byte. The entry point is [`replace_block`].
+//! Edits mfsctl's blocks of lines, delimited by begin and end comments, in files that belong to the
+//! administrator. All other lines are preserved byte for byte. The entry point is
+//! [`replace_block`].
 
 use crate::fact::file::FileFact;
 use crate::step::config::file::{self, ManagedFile};
@@ -15,16 +16,25 @@ pub fn end_line(name: &str) -> String {
     format!("# mfsctl end {name}").trim_end().to_owned()
 }
 
-/// Returns `text` with exactly `lines` in the block called `name`. An existing block is replaced in place and a missing one is appended.
-/// The block is removed if `lines` is empty.
+/// Returns `text` with exactly `lines` in the block called `name`. An existing block is replaced in
+/// place and a missing one is appended. The block is removed if `lines` is empty.
 ///
 /// # Errors
-/// Refuses if a begin or end line is repeated or lacks its counterpart. `path` is used only in that message.
-pub fn replace_block(path: &str, text: &str, name: &str, lines: &[String]) -> Result<String, StepRefusal> {
+/// Refuses if a begin or end line is repeated or lacks its counterpart. `path` is used only in that
+/// message.
+pub fn replace_block(
+    path: &str,
+    text: &str,
+    name: &str,
+    lines: &[String],
+) -> Result<String, StepRefusal> {
     let begin = begin_line(name);
     let end = end_line(name);
     let unpaired_refusal = |line: usize| StepRefusal {
-        found: format!("{path}: line {line} is the begin or end marker of mfsctl's block, but the other one is missing"),
+        found: format!(
+            "{path}: line {line} is the begin or end marker of mfsctl's block, but the other one \
+             is missing"
+        ),
         fix: format!("add the missing marker ({begin:?} … {end:?}), or remove this one"),
     };
     let mut before = String::new();
@@ -58,7 +68,11 @@ pub fn replace_block(path: &str, text: &str, name: &str, lines: &[String]) -> Re
     if !before.is_empty() && !before.ends_with('\n') {
         before.push('\n');
     }
-    let block: String = std::iter::once(&begin).chain(lines).chain(std::iter::once(&end)).map(|l| format!("{l}\n")).collect();
+    let block: String = std::iter::once(&begin)
+        .chain(lines)
+        .chain(std::iter::once(&end))
+        .map(|l| format!("{l}\n"))
+        .collect();
     Ok(before + &block + &after)
 }
 
@@ -66,7 +80,8 @@ pub fn replace_block(path: &str, text: &str, name: &str, lines: &[String]) -> Re
 pub fn foreign_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut inside = false;
     text.lines().enumerate().filter_map(move |(index, line)| {
-        let keyword = line.strip_prefix("# mfsctl ").and_then(|rest| rest.split_whitespace().next());
+        let keyword =
+            line.strip_prefix("# mfsctl ").and_then(|rest| rest.split_whitespace().next());
         match keyword {
             Some("begin") => inside = true,
             Some("end") => {
@@ -79,11 +94,11 @@ pub fn foreign_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Returns the action that writes `edited_content` to a file of the administrator, preserving its mode and owner. Returns `None` if the
-/// edit changes nothing.
+/// Returns the action that writes `edited_content` to a file of the administrator, preserving its
+/// mode and owner. Returns `None` if the edit changes nothing.
 ///
-/// `expected_content` is what the file will hold when the action runs: the surveyed content plus the changes of earlier steps of the same
-/// plan. `marker` is set on the node before the write.
+/// `expected_content` is what the file will hold when the action runs: the surveyed content plus
+/// the changes of earlier steps of the same plan. `marker` is set on the node before the write.
 pub fn ensure_edited_file(
     view: &StepView,
     path: &str,
@@ -95,7 +110,8 @@ pub fn ensure_edited_file(
         return Ok(None);
     }
     let mut managed_file = ManagedFile::new(path, edited_content);
-    managed_file.previous_content = (!expected_content.is_empty()).then(|| expected_content.to_owned());
+    managed_file.previous_content =
+        (!expected_content.is_empty()).then(|| expected_content.to_owned());
     if let Some(FileFact::Regular { meta, .. }) = view.facts.files.get(path) {
         managed_file = managed_file.with_mode(meta.mode).with_owner(&meta.owner, &meta.group);
     }
@@ -123,13 +139,25 @@ mod tests {
             "a\n\tb  \n# c\n# mfsctl begin x\n3\n# mfsctl end x\ntail\n"
         );
         assert_eq!(replace_block("file", &more, "x", &[]).unwrap(), "a\n\tb  \n# c\ntail\n");
-        assert_eq!(replace_block("file", "", "", &to_lines("1")).unwrap(), "# mfsctl begin\n1\n# mfsctl end\n");
+        assert_eq!(
+            replace_block("file", "", "", &to_lines("1")).unwrap(),
+            "# mfsctl begin\n1\n# mfsctl end\n"
+        );
     }
 
     #[test]
     fn blocks_of_other_names_are_left_alone() {
-        let text = replace_block("file", &replace_block("file", "f\n", "a", &to_lines("1")).unwrap(), "b", &to_lines("2")).unwrap();
-        assert_eq!(replace_block("file", &text, "a", &[]).unwrap(), "f\n# mfsctl begin b\n2\n# mfsctl end b\n");
+        let text = replace_block(
+            "file",
+            &replace_block("file", "f\n", "a", &to_lines("1")).unwrap(),
+            "b",
+            &to_lines("2"),
+        )
+        .unwrap();
+        assert_eq!(
+            replace_block("file", &text, "a", &[]).unwrap(),
+            "f\n# mfsctl begin b\n2\n# mfsctl end b\n"
+        );
         assert_eq!(foreign_lines(&text).collect::<Vec<_>>(), [(1, "f")]);
     }
 
@@ -141,7 +169,13 @@ mod tests {
             ("# mfsctl begin\n# mfsctl begin\n# mfsctl end\n", 2),
             ("# mfsctl begin\n# mfsctl end\n# mfsctl end\n", 3),
         ] {
-            assert!(replace_block("file", text, "", &[]).unwrap_err().found.starts_with(&format!("file: line {line} is ")), "{text}");
+            assert!(
+                replace_block("file", text, "", &[])
+                    .unwrap_err()
+                    .found
+                    .starts_with(&format!("file: line {line} is ")),
+                "{text}"
+            );
         }
     }
 

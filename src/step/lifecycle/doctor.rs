@@ -1,5 +1,5 @@
-//! The repairs that `doctor --fix` may make. None of them moves a service, touches data or needs a decision by the operator. The entry
-//! point is [`STEPS`].
+//! The repairs that `doctor --fix` may make. None of them moves a service, touches data or needs a
+//! decision by the operator. The entry point is [`STEPS`].
 
 use remote::shell;
 
@@ -15,9 +15,21 @@ use crate::step::moosefs::{chunkserver, daemon};
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 pub const STEPS: &[StepDefinition] = &[
-    StepDefinition { name: "doctor-boot", description: "Daemons that run also start at boot, except mfsmaster", plan: plan_boot_units },
-    StepDefinition { name: "doctor-units", description: "systemd uses the unit files on disk", plan: plan_daemon_reload },
-    StepDefinition { name: "doctor-secrets", description: "Files with secrets are protected", plan: plan_protect_secrets },
+    StepDefinition {
+        name: "doctor-boot",
+        description: "Daemons that run also start at boot, except mfsmaster",
+        plan: plan_boot_units,
+    },
+    StepDefinition {
+        name: "doctor-units",
+        description: "systemd uses the unit files on disk",
+        plan: plan_daemon_reload,
+    },
+    StepDefinition {
+        name: "doctor-secrets",
+        description: "Files with secrets are protected",
+        plan: plan_protect_secrets,
+    },
     StepDefinition {
         name: "doctor-leftovers",
         description: "Temporary files of interrupted runs are removed",
@@ -31,37 +43,61 @@ pub const STEPS: &[StepDefinition] = &[
 ];
 
 /// Files with secrets that MooseFS's daemons read.
-const DAEMON_SECRET_FILES: [&str; 3] = [layout::moosefs::MASTER_CFG, layout::moosefs::EXPORTS_CFG, layout::moosefs::CHUNKSERVER_CFG];
+const DAEMON_SECRET_FILES: [&str; 3] =
+    [layout::moosefs::MASTER_CFG, layout::moosefs::EXPORTS_CFG, layout::moosefs::CHUNKSERVER_CFG];
 
-/// Returns the units of the node's roles that are running but not enabled at boot. Stopped units are left out, because they may have been
-/// stopped on purpose.
-pub fn running_but_disabled_units(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<String> {
+/// Returns the units of the node's roles that are running but not enabled at boot. Stopped units
+/// are left out, because they may have been stopped on purpose.
+pub fn running_but_disabled_units(
+    cluster: &Cluster,
+    node: &Node,
+    facts: &HostFacts,
+) -> Vec<String> {
     let is_running_but_disabled = |unit: &&str| {
         let fact = facts.units.get(unit);
         fact.exists() && fact.is_active() && fact.enabled == "disabled"
     };
-    layout::boot_units(cluster, node).into_iter().filter(is_running_but_disabled).map(str::to_owned).collect()
+    layout::boot_units(cluster, node)
+        .into_iter()
+        .filter(is_running_but_disabled)
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the units whose files have changed since systemd last read them.
 pub fn units_needing_daemon_reload(facts: &HostFacts) -> Vec<String> {
-    facts.units.0.iter().filter(|(_, u)| u.exists() && u.needs_reload).map(|(name, _)| name.clone()).collect()
+    facts
+        .units
+        .0
+        .iter()
+        .filter(|(_, u)| u.exists() && u.needs_reload)
+        .map(|(name, _)| name.clone())
+        .collect()
 }
 
 /// Returns the paths of the node's files with secrets that every user can read.
-pub fn world_readable_secret_files(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<String> {
+pub fn world_readable_secret_files(
+    cluster: &Cluster,
+    node: &Node,
+    facts: &HostFacts,
+) -> Vec<String> {
     let readable = |path: &String| matches!(facts.files.get(path), Some(FileFact::Regular { meta, .. }) if meta.mode & 0o004 != 0);
     layout::secret_files(cluster, node).into_iter().filter(readable).collect()
 }
 
-/// Plans `doctor-boot`: enables running daemons at boot, and disables mfsmaster, which only the HA agent may start.
+/// Plans `doctor-boot`: enables running daemons at boot, and disables mfsmaster, which only the HA
+/// agent may start.
 fn plan_boot_units(view: &StepView) -> StepOutcome {
     let mut actions = Vec::new();
     if view.node.has_role(NodeRole::Master) && view.facts.units.get(MASTER_UNIT).is_enabled() {
-        actions.push(HostAction::run("keep moosefs-master from starting at boot", ["systemctl", "disable", MASTER_UNIT]));
+        actions.push(HostAction::run(
+            "keep moosefs-master from starting at boot",
+            ["systemctl", "disable", MASTER_UNIT],
+        ));
     }
     for unit in running_but_disabled_units(view.cluster, view.node, view.facts) {
-        actions.push(HostAction::run(format!("start {unit} at boot"), ["systemctl", "enable", &unit]));
+        actions
+            .push(HostAction::run(format!("start {unit} at boot"), ["systemctl", "enable", &unit]));
     }
     StepOutcome::from_actions(actions, "daemons that run also start at boot, except mfsmaster")
 }
@@ -72,50 +108,82 @@ fn plan_daemon_reload(view: &StepView) -> StepOutcome {
     if stale.is_empty() {
         return StepOutcome::Unchanged("systemd has read its unit files".to_owned());
     }
-    StepOutcome::Actions(vec![HostAction::run(format!("make systemd reread {}", stale.join(", ")), ["systemctl", "daemon-reload"])])
+    StepOutcome::Actions(vec![HostAction::run(
+        format!("make systemd reread {}", stale.join(", ")),
+        ["systemctl", "daemon-reload"],
+    )])
 }
 
 /// Returns the shell command that restricts a file to its owner and group.
 ///
-/// Files that MooseFS's daemons read also get the group `mfs`. The daemons read them when they already run as `mfs`, and a copy made by a
-/// package or an administrator belongs to root alone.
+/// Files that MooseFS's daemons read also get the group `mfs`. The daemons read them when they
+/// already run as `mfs`, and a copy made by a package or an administrator belongs to root alone.
 pub fn protect_file_command(path: &str) -> String {
-    let chgrp = if DAEMON_SECRET_FILES.contains(&path) { format!(" && chgrp mfs {path}") } else { String::new() };
+    let chgrp = if DAEMON_SECRET_FILES.contains(&path) {
+        format!(" && chgrp mfs {path}")
+    } else {
+        String::new()
+    };
     format!("chmod o-rwx {}{chgrp}", shell::shell_quote(path))
 }
 
 /// Plans `doctor-secrets`: makes files with secrets unreadable for other users.
 fn plan_protect_secrets(view: &StepView) -> StepOutcome {
     let protect_action = |path: String| {
-        HostAction::run(format!("protect {path}, so that only its owner and group can read it"), ["sh", "-c", &protect_file_command(&path)])
+        HostAction::run(
+            format!("protect {path}, so that only its owner and group can read it"),
+            ["sh", "-c", &protect_file_command(&path)],
+        )
     };
     let files = world_readable_secret_files(view.cluster, view.node, view.facts);
-    StepOutcome::from_actions(files.into_iter().map(protect_action).collect(), "all files with secrets are protected")
+    StepOutcome::from_actions(
+        files.into_iter().map(protect_action).collect(),
+        "all files with secrets are protected",
+    )
 }
 
-/// Plans `doctor-disks`: comments out unmounted disks in `mfshdd.cfg` and restarts a chunkserver whose version cannot start without them.
+/// Plans `doctor-disks`: comments out unmounted disks in `mfshdd.cfg` and restarts a chunkserver
+/// whose version cannot start without them.
 ///
-/// This applies only if the start failed. A running chunkserver has its disks, and a stopped one was stopped deliberately.
+/// This applies only if the start failed. A running chunkserver has its disks, and a stopped one
+/// was stopped deliberately.
 fn plan_start_without_dead_disks(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let dead = unmounted_disks(view.node, view.facts);
     let failed = view.node.has_role(NodeRole::Chunkserver)
-        && matches!(view.facts.units.get(CHUNKSERVER_UNIT).active.as_str(), "failed" | "activating");
-    if !failed || dead.is_empty() || dead.len() == view.node.disks.len() || view.facts.has_capability(&capability::INVALID_DISKS) {
+        && matches!(
+            view.facts.units.get(CHUNKSERVER_UNIT).active.as_str(),
+            "failed" | "activating"
+        );
+    if !failed
+        || dead.is_empty()
+        || dead.len() == view.node.disks.len()
+        || view.facts.has_capability(&capability::INVALID_DISKS)
+    {
         return Ok(StepOutcome::Unchanged("no disk stops a chunkserver".to_owned()));
     }
     let is_dead = |line: &str| dead.iter().any(|path| parse_hdd_line_path(line) == Some(path));
     let lines = view.facts.files.content(HDD_CFG).unwrap_or_default().lines();
-    let text = lines.map(|line| format!("{}{line}\n", if is_dead(line) { "#" } else { "" })).collect();
+    let text =
+        lines.map(|line| format!("{}{line}\n", if is_dead(line) { "#" } else { "" })).collect();
     let write = file::ensure_file(view, chunkserver::hdd_cfg_file(text))?;
     let title = format!("start the chunkserver without {}", dead.join(", "));
-    let restart = HostAction::run(title, ["systemctl", "restart", CHUNKSERVER_UNIT]).with_timeout(daemon::START_STOP_TIMEOUT);
+    let restart = HostAction::run(title, ["systemctl", "restart", CHUNKSERVER_UNIT])
+        .with_timeout(daemon::START_STOP_TIMEOUT);
     Ok(StepOutcome::Actions(write.into_iter().chain([restart]).collect()))
 }
 
 /// Plans `doctor-leftovers`: removes the temporary files of interrupted runs.
 fn plan_remove_leftovers(view: &StepView) -> StepOutcome {
-    let remove = |path: &String| HostAction::run(format!("remove {path}, left by an interrupted run"), ["rm", "-f", "--", path]);
-    StepOutcome::from_actions(view.facts.leftovers.iter().map(remove).collect(), "no interrupted run left a file")
+    let remove = |path: &String| {
+        HostAction::run(
+            format!("remove {path}, left by an interrupted run"),
+            ["rm", "-f", "--", path],
+        )
+    };
+    StepOutcome::from_actions(
+        view.facts.leftovers.iter().map(remove).collect(),
+        "no interrupted run left a file",
+    )
 }
 
 #[cfg(test)]
@@ -127,7 +195,11 @@ mod tests {
     fn nothing_is_done_where_nothing_is_wrong() {
         let mut world = StepFixture::new();
         for step in STEPS {
-            assert!(matches!(world.plan("node1", step.plan), StepOutcome::Unchanged(_)), "{}", step.name);
+            assert!(
+                matches!(world.plan("node1", step.plan), StepOutcome::Unchanged(_)),
+                "{}",
+                step.name
+            );
         }
         // Whether a stopped unit should run or be enabled is not for this command to decide.
         world.set_unit("node3", CHUNKSERVER_UNIT, "inactive", "disabled");
@@ -143,7 +215,9 @@ mod tests {
             action_titles(&world.plan("node2", plan_boot_units)),
             ["keep moosefs-master from starting at boot", "start keepalived.service at boot"]
         );
-        for (path, mode) in [("/etc/mfs/mfsmaster.cfg", 0o644), ("/etc/mfs-ha.conf", 0o600), ("/etc/hosts", 0o644)] {
+        for (path, mode) in
+            [("/etc/mfs/mfsmaster.cfg", 0o644), ("/etc/mfs-ha.conf", 0o600), ("/etc/hosts", 0o644)]
+        {
             world.set_file("node2", path, "", mode);
         }
         assert_eq!(
@@ -162,7 +236,10 @@ mod tests {
             ["remove /etc/mfs/.mfsctl.aB3xYz, left by an interrupted run"]
         );
         world.facts_mut("node2").units.0.get_mut(MASTER_UNIT).unwrap().needs_reload = true;
-        assert_eq!(action_titles(&world.plan("node2", plan_daemon_reload)), ["make systemd reread moosefs-master.service"]);
+        assert_eq!(
+            action_titles(&world.plan("node2", plan_daemon_reload)),
+            ["make systemd reread moosefs-master.service"]
+        );
     }
 
     #[test]
@@ -177,13 +254,23 @@ mod tests {
         world.install_package("node3", "moosefs-chunkserver", "3.0.97-1");
         // A stopped chunkserver was stopped deliberately.
         world.set_unit("node3", CHUNKSERVER_UNIT, "inactive", "enabled");
-        assert!(matches!(world.plan("node3", plan_start_without_dead_disks), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            world.plan("node3", plan_start_without_dead_disks),
+            StepOutcome::Unchanged(_)
+        ));
         world.set_unit("node3", CHUNKSERVER_UNIT, "failed", "enabled");
         let outcome = world.plan("node3", plan_start_without_dead_disks);
-        assert!(render_outcome(&outcome).contains("# disks\n    | #*/mnt/a 1TiB\n    | /mnt/ab"), "{}", render_outcome(&outcome));
+        assert!(
+            render_outcome(&outcome).contains("# disks\n    | #*/mnt/a 1TiB\n    | /mnt/ab"),
+            "{}",
+            render_outcome(&outcome)
+        );
         assert_eq!(action_titles(&outcome).last(), Some(&"start the chunkserver without /mnt/a"));
         // A newer version starts without the disk.
         world.install_package("node3", "moosefs-chunkserver", "3.0.117-1");
-        assert!(matches!(world.plan("node3", plan_start_without_dead_disks), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            world.plan("node3", plan_start_without_dead_disks),
+            StepOutcome::Unchanged(_)
+        ));
     }
 }

@@ -1,4 +1,5 @@
-//! Installs the scheduled jobs on the nodes that have any, and removes them from all others. The entry point is [`STEPS`].
+//! Installs the scheduled jobs on the nodes that have any, and removes them from all others. The
+//! entry point is [`STEPS`].
 
 use jobs::{ClusterMember, JobsConfig};
 use serde_json::json;
@@ -16,7 +17,9 @@ use crate::step::config::template;
 use crate::step::ha_agent::installation::node_program;
 use crate::step::moosefs::daemon;
 use crate::step::moosefs::departure::{DepartureStage, recorded_departures};
-use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
+use crate::step::{
+    ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of,
+};
 
 pub const STEPS: &[StepDefinition] = &[StepDefinition {
     name: "jobs",
@@ -24,16 +27,21 @@ pub const STEPS: &[StepDefinition] = &[StepDefinition {
     plan: |view| plan_jobs(view).into(),
 }];
 
-const WRAPPER_SCRIPT: &str =
-    concat!(include_str!("../../../playbooks/files/mfs-jobs.sh"), include_str!("../../../playbooks/files/generation.sh"));
+const WRAPPER_SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/mfs-jobs.sh"),
+    include_str!("../../../playbooks/files/generation.sh")
+);
 const SOCKET_TEMPLATE: &str = include_str!("../../../playbooks/files/mfs-jobs-state.socket");
-/// Disables and stops those of the given units whose files exist. Stopping the timer also stops the running jobs.
-const STOP_UNITS_SCRIPT: &str =
-    r#"for unit; do [ ! -e "/etc/systemd/system/$unit" ] || { systemctl disable "$unit" && systemctl stop "$unit"; } || exit; done"#;
+/// Disables and stops those of the given units whose files exist. Stopping the timer also stops the
+/// running jobs.
+const STOP_UNITS_SCRIPT: &str = r#"for unit; do [ ! -e "/etc/systemd/system/$unit" ] || { systemctl disable "$unit" && systemctl stop "$unit"; } || exit; done"#;
 
 fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     if !view.cluster.runs_jobs(view.node) || was_removed(view.facts) {
-        return Ok(StepOutcome::from_actions(removal_actions(view), "this node has no scheduled jobs"));
+        return Ok(StepOutcome::from_actions(
+            removal_actions(view),
+            "this node has no scheduled jobs",
+        ));
     }
     let mut actions = Vec::from_iter(ensure_program(view)?);
     actions.extend(file::ensure_files(view, render_files(view)?)?);
@@ -48,20 +56,34 @@ fn plan_jobs(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         actions.push(HostAction::run("start the scheduled jobs at boot", systemctl("enable")));
     }
     if needs_restart || !units.iter().all(|unit| unit.is_active()) {
-        actions.push(HostAction::run("start the scheduled jobs", systemctl("restart")).clears_marker(layout::RESTART_MARKER));
+        actions.push(
+            HostAction::run("start the scheduled jobs", systemctl("restart"))
+                .clears_marker(layout::RESTART_MARKER),
+        );
     }
     Ok(StepOutcome::from_actions(actions, "the jobs are scheduled"))
 }
 
-/// Installs the node program unless an earlier stage has done so. On a master only the HA agent's step may replace it, because that step
-/// also restarts the agent.
+/// Installs the node program unless an earlier stage has done so. On a master only the HA agent's
+/// step may replace it, because that step also restarts the agent.
 fn ensure_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
-    let version_test =
-        |operator| ["sh", "-c", r#"test "$("$1" version 2>/dev/null)" "$2" "$3""#, "mfsctl", HA_PROGRAM, operator, node_program::VERSION];
+    let version_test = |operator| {
+        [
+            "sh",
+            "-c",
+            r#"test "$("$1" version 2>/dev/null)" "$2" "$3""#,
+            "mfsctl",
+            HA_PROGRAM,
+            operator,
+            node_program::VERSION,
+        ]
+    };
     Ok(node_program::ensure_node_program(view)?.map(|install| {
         if view.node.has_role(NodeRole::Master) {
-            HostAction::run("check the version of the node program", ["true"])
-                .require("this mfsctl's node program is installed (`mfsctl provision` installs it)", version_test("="))
+            HostAction::run("check the version of the node program", ["true"]).require(
+                "this mfsctl's node program is installed (`mfsctl provision` installs it)",
+                version_test("="),
+            )
         } else {
             install.only_if("it is not installed yet", version_test("!="))
         }
@@ -70,7 +92,8 @@ fn ensure_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
 
 fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let config = build_config(view);
-    let mut config_file = ManagedFile::new(layout::CONFIG_FILE, format!("{:#}\n", json!(config))).with_mode(0o600);
+    let mut config_file =
+        ManagedFile::new(layout::CONFIG_FILE, format!("{:#}\n", json!(config))).with_mode(0o600);
     for secret in config.after_backup_secret.iter().chain(&config.export_password) {
         config_file = config_file.with_secret(&Secret::new(json!(secret).to_string()));
     }
@@ -82,12 +105,24 @@ fn render_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     Ok(vec![
         config_file,
         ManagedFile::new(layout::SCRIPT, WRAPPER_SCRIPT).with_mode(0o755),
-        ManagedFile::new(layout::TICK_UNIT_FILE, include_str!("../../../playbooks/files/mfs-jobs.service")),
-        ManagedFile::new(layout::JOB_UNIT_FILE, include_str!("../../../playbooks/files/mfs-job@.service")),
-        ManagedFile::new(layout::STATE_UNIT_FILE, include_str!("../../../playbooks/files/mfs-jobs-state@.service")),
+        ManagedFile::new(
+            layout::TICK_UNIT_FILE,
+            include_str!("../../../playbooks/files/mfs-jobs.service"),
+        ),
+        ManagedFile::new(
+            layout::JOB_UNIT_FILE,
+            include_str!("../../../playbooks/files/mfs-job@.service"),
+        ),
+        ManagedFile::new(
+            layout::STATE_UNIT_FILE,
+            include_str!("../../../playbooks/files/mfs-jobs-state@.service"),
+        ),
         ManagedFile::new(layout::SOCKET_UNIT_FILE, socket).with_marker(layout::RESTART_MARKER),
-        ManagedFile::new(layout::TIMER_UNIT_FILE, include_str!("../../../playbooks/files/mfs-jobs.timer"))
-            .with_marker(layout::RESTART_MARKER),
+        ManagedFile::new(
+            layout::TIMER_UNIT_FILE,
+            include_str!("../../../playbooks/files/mfs-jobs.timer"),
+        )
+        .with_marker(layout::RESTART_MARKER),
     ])
 }
 
@@ -96,9 +131,13 @@ fn build_config(view: &StepView) -> JobsConfig {
     let cluster = view.cluster;
     let is_master = view.node.has_role(NodeRole::Master);
     let removed_nodes = if is_master { find_removed_nodes(view) } else { Vec::new() };
-    let is_monitored = |node: &Node| node.roles.iter().any(|role| *role != NodeRole::Client) || cluster.stores_backups(node);
-    let is_needed =
-        |node: &&Node| node.has_role(NodeRole::Master) || (is_master && is_monitored(node) && !removed_nodes.contains(&node.name));
+    let is_monitored = |node: &Node| {
+        node.roles.iter().any(|role| *role != NodeRole::Client) || cluster.stores_backups(node)
+    };
+    let is_needed = |node: &&Node| {
+        node.has_role(NodeRole::Master)
+            || (is_master && is_monitored(node) && !removed_nodes.contains(&node.name))
+    };
     let members = cluster.nodes.iter().filter(is_needed).map(|node| ClusterMember {
         name: node.name.clone(),
         address: node.address,
@@ -108,11 +147,16 @@ fn build_config(view: &StepView) -> JobsConfig {
     });
     let mut jobs = cluster.scheduled_jobs();
     jobs.retain(|job| match job.fixed_node() {
-        Some(node) => node == view.node.name || (is_master && !removed_nodes.iter().any(|removed| removed == node)),
+        Some(node) => {
+            node == view.node.name
+                || (is_master && !removed_nodes.iter().any(|removed| removed == node))
+        }
         None => is_master,
     });
-    let makes_snapshots = is_master && cluster.jobs.as_ref().is_some_and(|jobs| !jobs.snapshots.is_empty());
-    let export = find_snapshot_export(&cluster.exports, [view.node.address, cluster.vip.address]).filter(|_| makes_snapshots);
+    let makes_snapshots =
+        is_master && cluster.jobs.as_ref().is_some_and(|jobs| !jobs.snapshots.is_empty());
+    let export = find_snapshot_export(&cluster.exports, [view.node.address, cluster.vip.address])
+        .filter(|_| makes_snapshots);
     let backup = cluster.backup_schedule().filter(|_| cluster.stores_backups(view.node));
     let expose = |secret: &Option<Secret>| secret.as_ref().map(|secret| secret.expose().to_owned());
     JobsConfig {
@@ -140,15 +184,22 @@ fn read_installed_config(facts: &HostFacts) -> Option<JobsConfig> {
     serde_json::from_str(facts.files.content(layout::CONFIG_FILE)?).ok()
 }
 
-/// Returns whether the jobs of the node with these facts still run on the node `name`, or monitor it.
+/// Returns whether the jobs of the node with these facts still run on the node `name`, or monitor
+/// it.
 pub fn involves_node(facts: &HostFacts, name: &str) -> bool {
-    read_installed_config(facts).is_some_and(|config| config.node == name || config.members.iter().any(|member| member.name == name))
+    read_installed_config(facts).is_some_and(|config| {
+        config.node == name || config.members.iter().any(|member| member.name == name)
+    })
 }
 
-/// Returns the servers that `node remove` has removed. For one that was not surveyed, the installed configuration stays valid.
+/// Returns the servers that `node remove` has removed. For one that was not surveyed, the installed
+/// configuration stays valid.
 fn find_removed_nodes(view: &StepView) -> Vec<String> {
-    let known = read_installed_config(view.facts).map(|config| config.removed_nodes).unwrap_or_default();
-    let is_removed = |name: &String| facts_of(view.state, name).map_or_else(|| known.contains(name), was_removed);
+    let known =
+        read_installed_config(view.facts).map(|config| config.removed_nodes).unwrap_or_default();
+    let is_removed = |name: &String| {
+        facts_of(view.state, name).map_or_else(|| known.contains(name), was_removed)
+    };
     view.cluster.nodes.iter().map(|node| node.name.clone()).filter(is_removed).collect()
 }
 
@@ -157,13 +208,22 @@ fn removal_actions(view: &StepView) -> Vec<HostAction> {
     if !layout::FILES.iter().any(|path| file::path_exists(view.facts, path)) {
         return Vec::new();
     }
-    // The previous version of the configuration may contain a secret. The configuration goes last, so that an interrupted run is repeated.
-    let files = layout::FILES.into_iter().flat_map(|path| [format!("{path}.mfsctl-previous"), path.to_owned()]);
-    let remove = ["rm", "-rf", "--", layout::RUN_DIR, layout::VAR_DIR].map(str::to_owned).into_iter().chain(files);
+    // The previous version of the configuration may contain a secret. The configuration goes last,
+    // so that an interrupted run is repeated.
+    let files = layout::FILES
+        .into_iter()
+        .flat_map(|path| [format!("{path}.mfsctl-previous"), path.to_owned()]);
+    let remove = ["rm", "-rf", "--", layout::RUN_DIR, layout::VAR_DIR]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(files);
     vec![
-        HostAction::run("stop the scheduled jobs: this node no longer has any", daemon::script_command(STOP_UNITS_SCRIPT, &layout::UNITS))
-            .with_impact(ActionImpact::Interrupts)
-            .clears_marker(layout::RESTART_MARKER),
+        HostAction::run(
+            "stop the scheduled jobs: this node no longer has any",
+            daemon::script_command(STOP_UNITS_SCRIPT, &layout::UNITS),
+        )
+        .with_impact(ActionImpact::Interrupts)
+        .clears_marker(layout::RESTART_MARKER),
         HostAction::run("remove the files of the scheduled jobs, but keep the backups", remove),
         HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]),
     ]
@@ -180,9 +240,14 @@ mod tests {
             "{backup: {nodes: [node3], after: 'upload \"the key\"'}, verify: monthly}",
         ));
         for node in ["node1", "node3"] {
-            assert_eq!(action_titles(&world.plan_and_apply(node, plan_jobs)).last(), Some(&"start the scheduled jobs"));
+            assert_eq!(
+                action_titles(&world.plan_and_apply(node, plan_jobs)).last(),
+                Some(&"start the scheduled jobs")
+            );
             world.facts_mut(node).node_program.version = Some(node_program::VERSION.to_owned());
-            layout::UNITS.into_iter().for_each(|unit| world.set_unit(node, unit, "active", "enabled"));
+            layout::UNITS
+                .into_iter()
+                .for_each(|unit| world.set_unit(node, unit, "active", "enabled"));
         }
         world
     }
@@ -190,7 +255,12 @@ mod tests {
     #[test]
     fn a_second_run_and_a_node_without_jobs_have_nothing_to_do() {
         let world = installed();
-        for (world, node) in [(&world, "node1"), (&world, "node3"), (&world, "node4"), (&StepFixture::new(), "node1")] {
+        for (world, node) in [
+            (&world, "node1"),
+            (&world, "node3"),
+            (&world, "node4"),
+            (&StepFixture::new(), "node1"),
+        ] {
             assert!(matches!(world.plan(node, plan_jobs), StepOutcome::Unchanged(_)), "{node}");
         }
     }
@@ -198,8 +268,9 @@ mod tests {
     #[test]
     fn only_the_node_that_runs_the_command_gets_it() {
         let world = installed();
-        let summary =
-            ["node1", "node3"].map(|node| build_config(&world.view(node))).map(|config| (config.jobs.len(), config.after_backup_secret));
+        let summary = ["node1", "node3"]
+            .map(|node| build_config(&world.view(node)))
+            .map(|config| (config.jobs.len(), config.after_backup_secret));
         assert_eq!(summary, [(4, None), (2, Some("upload \"the key\"".to_owned()))]);
     }
 
@@ -207,9 +278,16 @@ mod tests {
     fn a_removed_node_loses_its_jobs_and_stays_unmonitored_when_it_is_off() {
         let mut world = installed();
         assert!(involves_node(world.facts_mut("node1"), "node3"));
-        let removal = DepartureRequest { node: "node3".to_owned(), disk: None, target_stage: Some(DepartureStage::Left) };
+        let removal = DepartureRequest {
+            node: "node3".to_owned(),
+            disk: None,
+            target_stage: Some(DepartureStage::Left),
+        };
         apply_request_to_facts(world.facts_mut("node3"), &removal);
-        assert!(action_titles(&world.plan("node3", plan_jobs))[0].starts_with("stop the scheduled jobs"));
+        assert!(
+            action_titles(&world.plan("node3", plan_jobs))[0]
+                .starts_with("stop the scheduled jobs")
+        );
         world.plan_and_apply("node1", plan_jobs);
         assert!(!involves_node(world.facts_mut("node1"), "node3"));
         world.state.remove("node3");

@@ -1,6 +1,8 @@
-//! The steps that stop and start a provisioned cluster: its mounts, its daemons and its masters. The entry point is [`STEPS`].
+//! The steps that stop and start a provisioned cluster: its mounts, its daemons and its masters.
+//! The entry point is [`STEPS`].
 //!
-//! Each master is kept from serving by a persistent flag (`mfs-ha stay-down`), so that keepalived never fights a planned stop.
+//! Each master is kept from serving by a persistent flag (`mfs-ha stay-down`), so that keepalived
+//! never fights a planned stop.
 
 use std::time::Duration;
 
@@ -21,7 +23,8 @@ use crate::step::rollback;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
 const STOP_UNIT: &str = include_str!("../../../playbooks/files/mfs-stop-unit.sh");
-/// How long to wait for all chunkservers to connect, and then each time for another missing chunk to reappear.
+/// How long to wait for all chunkservers to connect, and then each time for another missing chunk
+/// to reappear.
 const CHUNKSERVER_JOIN_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long chunkservers may take to scan their disks, as they do after a power cut.
 const DISK_SCAN_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
@@ -47,14 +50,26 @@ pub const STEPS: &[StepDefinition] = &[
         description: "This master neither serves nor takes over, also after a boot",
         plan: plan_stay_down,
     },
-    StepDefinition { name: "takeover-back", description: "This master may serve and take over again", plan: |v| plan_come_back(v).into() },
-    StepDefinition { name: "master-serves", description: "The master answers at the virtual IP", plan: plan_wait_for_master },
+    StepDefinition {
+        name: "takeover-back",
+        description: "This master may serve and take over again",
+        plan: |v| plan_come_back(v).into(),
+    },
+    StepDefinition {
+        name: "master-serves",
+        description: "The master answers at the virtual IP",
+        plan: plan_wait_for_master,
+    },
     StepDefinition {
         name: "chunkservers-whole",
         description: "Every chunkserver is connected and no chunk is missing",
         plan: plan_wait_for_chunkservers,
     },
-    StepDefinition { name: "client-mounted", description: "MooseFS is mounted and answers", plan: plan_mount_client },
+    StepDefinition {
+        name: "client-mounted",
+        description: "MooseFS is mounted and answers",
+        plan: plan_mount_client,
+    },
 ];
 
 /// The options of a stop that the operator confirmed.
@@ -68,14 +83,21 @@ pub struct StopOptions {
     /// The metadata version that the master reported before the stop.
     #[serde(rename = "version")]
     pub metadata_version: u64,
-    /// Whether a start follows at once. A marker on the node passes this on to the next run, in case this one is killed first.
+    /// Whether a start follows at once. A marker on the node passes this on to the next run, in
+    /// case this one is killed first.
     #[serde(rename = "restarts")]
     pub is_restart: bool,
 }
 
-/// Returns the node's mount points from the inventory at which MooseFS is mounted. The deepest come first, because mounts may be nested.
+/// Returns the node's mount points from the inventory at which MooseFS is mounted. The deepest come
+/// first, because mounts may be nested.
 pub fn mounted_inventory_paths<'a>(node: &'a Node, facts: &HostFacts) -> Vec<&'a str> {
-    let mut paths: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).filter(|path| facts.client_mount(path).is_some()).collect();
+    let mut paths: Vec<&str> = node
+        .mounts
+        .iter()
+        .map(|m| m.path.as_str())
+        .filter(|path| facts.client_mount(path).is_some())
+        .collect();
     paths.sort_by_key(|path| std::cmp::Reverse(path.len()));
     paths
 }
@@ -84,11 +106,14 @@ pub fn mounted_inventory_paths<'a>(node: &'a Node, facts: &HostFacts) -> Vec<&'a
 fn plan_unmount_client(view: &StepView) -> StepOutcome {
     let lazy = view.options.stop.as_ref().is_some_and(|s| s.lazy);
     let paths = mounted_inventory_paths(view.node, view.facts);
-    StepOutcome::from_actions(paths.into_iter().map(|path| unmount_action(path, lazy)).collect(), "no MooseFS file system is mounted")
+    StepOutcome::from_actions(
+        paths.into_iter().map(|path| unmount_action(path, lazy)).collect(),
+        "no MooseFS file system is mounted",
+    )
 }
 
-/// Plans a clean stop of `daemon`, and a check that its process has ended. For a restart, the action first sets the daemon's restart
-/// marker.
+/// Plans a clean stop of `daemon`, and a check that its process has ended. For a restart, the
+/// action first sets the daemon's restart marker.
 fn plan_stop_daemon(view: &StepView, daemon: MooseFsDaemon) -> StepOutcome {
     let name = daemon.unit_name();
     let unit = format!("{}.service", daemon.unit_name());
@@ -99,17 +124,24 @@ fn plan_stop_daemon(view: &StepView, daemon: MooseFsDaemon) -> StepOutcome {
     let marker = daemon.restart_marker();
     let is_restart = view.options.stop.as_ref().is_some_and(|s| s.is_restart);
     let path = format!("{PENDING_DIR}/{marker}");
-    let arguments: Vec<&str> = [unit.as_str(), process].into_iter().chain(is_restart.then_some(path.as_str())).collect();
-    let mut action = HostAction::run(format!("stop {name} and check that it has exited"), script_command(STOP_UNIT, &arguments))
-        .with_timeout(daemon::START_STOP_TIMEOUT);
+    let arguments: Vec<&str> =
+        [unit.as_str(), process].into_iter().chain(is_restart.then_some(path.as_str())).collect();
+    let mut action = HostAction::run(
+        format!("stop {name} and check that it has exited"),
+        script_command(STOP_UNIT, &arguments),
+    )
+    .with_timeout(daemon::START_STOP_TIMEOUT);
     // A later `restart` must not start a daemon that was stopped on purpose.
     if !is_restart && view.pending_markers.contains(&marker) {
         action = action.clears_marker(marker);
     }
-    StepOutcome::Actions(daemon::stop_stray_daemon_action(view, &unit).into_iter().chain([action]).collect())
+    StepOutcome::Actions(
+        daemon::stop_stray_daemon_action(view, &unit).into_iter().chain([action]).collect(),
+    )
 }
 
-/// Plans `takeover-down`: orders the HA agent to stop serving and not to take over, even after a reboot, and waits until it is down.
+/// Plans `takeover-down`: orders the HA agent to stop serving and not to take over, even after a
+/// reboot, and waits until it is down.
 pub(in crate::step) fn plan_stay_down(view: &StepView) -> StepOutcome {
     let serves = ha_agent::holds_active_resources(view);
     if let Some((_, reason)) = view.facts.ha_agent.planned_stop.as_ref().filter(|_| !serves) {
@@ -117,27 +149,43 @@ pub(in crate::step) fn plan_stay_down(view: &StepView) -> StepOutcome {
     }
     let stop_options = view.options.stop.clone().unwrap_or_default();
     let version = if serves { stop_options.metadata_version } else { 0 }.to_string();
-    let argv = [ha_layout::HA_SCRIPT, "stay-down", &version, &stop_options.reason, &view.options.operator];
-    let title = if serves { "stop mfsmaster, release the virtual IP and the volume, and stay stopped" } else { "do not take over" };
+    let argv =
+        [ha_layout::HA_SCRIPT, "stay-down", &version, &stop_options.reason, &view.options.operator];
+    let title = if serves {
+        "stop mfsmaster, release the virtual IP and the volume, and stay stopped"
+    } else {
+        "do not take over"
+    };
     let stay_down = HostAction::run(title, argv);
     let timeout = view.cluster.ha.stop_wait + Duration::from_secs(120);
-    StepOutcome::Actions(vec![stay_down, ha_agent::wait_for_agent_state("wait until this master is down", "down", timeout)])
+    StepOutcome::Actions(vec![
+        stay_down,
+        ha_agent::wait_for_agent_state("wait until this master is down", "down", timeout),
+    ])
 }
 
-/// Plans `takeover-back`: allows this master to serve and take over again, and starts the HA agent and keepalived if they are stopped.
+/// Plans `takeover-back`: allows this master to serve and take over again, and starts the HA agent
+/// and keepalived if they are stopped.
 fn plan_come_back(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let mut actions: Vec<HostAction> = installation::stop_stray_keepalived(view)?.into_iter().collect();
+    let mut actions: Vec<HostAction> =
+        installation::stop_stray_keepalived(view)?.into_iter().collect();
     let units = [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT];
     let ended = |unit: &str| unit == ha_layout::KEEPALIVED_UNIT && !actions.is_empty();
-    let stopped_units: Vec<&str> = units.into_iter().filter(|unit| ended(unit) || !view.facts.units.get(unit).is_active()).collect();
+    let stopped_units: Vec<&str> = units
+        .into_iter()
+        .filter(|unit| ended(unit) || !view.facts.units.get(unit).is_active())
+        .collect();
     if view.facts.ha_agent.planned_stop.is_some() {
         ha_agent::refuse_unrequested_upgrade(view, |new| {
             format!(
-                "`mfsctl start --accept same-versions` saves a copy of the metadata and continues; then run \
-                     `mfsctl upgrade all --to {new}`"
+                "`mfsctl start --accept same-versions` saves a copy of the metadata and continues; \
+                 then run `mfsctl upgrade all --to {new}`"
             )
         })?;
-        actions.push(HostAction::run("allow this master to serve and take over again", [ha_layout::HA_SCRIPT, "come-back"]));
+        actions.push(HostAction::run(
+            "allow this master to serve and take over again",
+            [ha_layout::HA_SCRIPT, "come-back"],
+        ));
     }
     if !stopped_units.is_empty() {
         let argv = ["systemctl", "start"].into_iter().chain(stopped_units.iter().copied());
@@ -146,42 +194,63 @@ fn plan_come_back(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     Ok(StepOutcome::from_actions(actions, "this master may serve and take over"))
 }
 
-/// Returns the master that has the virtual IP and on which mfsmaster is listening, if any. A master that is still loading its metadata does
-/// not listen yet.
+/// Returns the master that has the virtual IP and on which mfsmaster is listening, if any. A master
+/// that is still loading its metadata does not listen yet.
 fn find_serving_master<'a>(view: &StepView<'a>) -> Option<&'a Node> {
     let port = master_client_port(view.cluster);
     let serves = |facts: &HostFacts| {
         let listens = facts.network.listeners.iter().any(|l| l.port == port);
-        facts.network.has_address(view.cluster.vip.address) && facts.moosefs.is_running("mfsmaster") && listens
+        facts.network.has_address(view.cluster.vip.address)
+            && facts.moosefs.is_running("mfsmaster")
+            && listens
     };
-    view.cluster.nodes_with_role(NodeRole::Master).find(|n| facts_of(view.state, &n.name).is_some_and(serves))
+    view.cluster
+        .nodes_with_role(NodeRole::Master)
+        .find(|n| facts_of(view.state, &n.name).is_some_and(serves))
 }
 
 /// Returns whether this master waits on behalf of the whole cluster.
 ///
-/// That is the active master, or the preferred one while none serves. If that master is not part of the run, its peer waits instead.
+/// That is the active master, or the preferred one while none serves. If that master is not part of
+/// the run, its peer waits instead.
 fn is_waiting_master(view: &StepView) -> bool {
     view.is_active() || facts_of(view.state, &view.active_master().name).is_none()
 }
 
-/// Plans `master-serves`: waits until a master serves at the virtual IP. Refuses if the HA agents are configured for addresses that the
-/// masters no longer have, or if the disks of all reachable masters were rolled back.
+/// Plans `master-serves`: waits until a master serves at the virtual IP. Refuses if the HA agents
+/// are configured for addresses that the masters no longer have, or if the disks of all reachable
+/// masters were rolled back.
 fn plan_wait_for_master(view: &StepView) -> StepOutcome {
     if let Some(node) = find_serving_master(view) {
-        let move_into_unit =
-            (node.name == view.node.name && view.is_active()).then(|| installation::restart_stray_master_as_unit(view)).flatten();
-        return StepOutcome::from_actions(move_into_unit.into_iter().collect(), format!("{} serves", node.name));
+        let move_into_unit = (node.name == view.node.name && view.is_active())
+            .then(|| installation::restart_stray_master_as_unit(view))
+            .flatten();
+        return StepOutcome::from_actions(
+            move_into_unit.into_iter().collect(),
+            format!("{} serves", node.name),
+        );
     }
     if !is_waiting_master(view) {
-        return StepOutcome::Unchanged(format!("{} waits for the master", view.active_master().name));
+        return StepOutcome::Unchanged(format!(
+            "{} waits for the master",
+            view.active_master().name
+        ));
     }
-    let masters = view.cluster.nodes_with_role(NodeRole::Master).filter_map(|n| Some((n, facts_of(view.state, &n.name)?)));
-    if let Some(lost) =
-        masters.map(|(n, facts)| stale_configured_address(n, facts)).collect::<Option<Vec<_>>>().filter(|lost| !lost.is_empty())
+    let masters = view
+        .cluster
+        .nodes_with_role(NodeRole::Master)
+        .filter_map(|n| Some((n, facts_of(view.state, &n.name)?)));
+    if let Some(lost) = masters
+        .map(|(n, facts)| stale_configured_address(n, facts))
+        .collect::<Option<Vec<_>>>()
+        .filter(|lost| !lost.is_empty())
     {
         let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
         return StepOutcome::refused(
-            format!("the masters' addresses have changed, but the HA agent still uses the old ones: {}", lost.join(", ")),
+            format!(
+                "the masters' addresses have changed, but the HA agent still uses the old ones: {}",
+                lost.join(", ")
+            ),
             "run `mfsctl provision`: it configures the new addresses, and starts everything",
         );
     }
@@ -195,13 +264,19 @@ fn plan_wait_for_master(view: &StepView) -> StepOutcome {
 
 /// Plans `chunkservers-whole`: waits until all chunkservers are connected and no chunk is missing.
 ///
-/// If the facts show that all are already connected, nothing is planned. The health checks at the end of the command query the chunks.
+/// If the facts show that all are already connected, nothing is planned. The health checks at the
+/// end of the command query the chunks.
 fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     if !is_waiting_master(view) {
-        return StepOutcome::Unchanged(format!("{} waits for the chunkservers", view.active_master().name));
+        return StepOutcome::Unchanged(format!(
+            "{} waits for the chunkservers",
+            view.active_master().name
+        ));
     }
     let port = moosefs_layout::port_for_chunkservers(view.cluster);
-    let peers = find_serving_master(view).and_then(|n| facts_of(view.state, &n.name)).and_then(|f| f.moosefs.peers.get(&port));
+    let peers = find_serving_master(view)
+        .and_then(|n| facts_of(view.state, &n.name))
+        .and_then(|f| f.moosefs.peers.get(&port));
     // An unreachable chunkserver was excluded by the operator, or has already stopped the run.
     let servers = chunkserver::expected_chunkservers(view);
     if chunkserver::are_all_connected(view, peers, &servers) {
@@ -213,18 +288,30 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     StepOutcome::Actions(vec![
         HostAction::run(
             format!("wait until all {} chunkservers are connected", servers.len()),
-            chunkserver::wait_for_chunkservers_command(view, &vip, CHUNKSERVER_JOIN_TIMEOUT, &servers),
+            chunkserver::wait_for_chunkservers_command(
+                view,
+                &vip,
+                CHUNKSERVER_JOIN_TIMEOUT,
+                &servers,
+            ),
         )
         .with_timeout(CHUNKSERVER_JOIN_TIMEOUT + Duration::from_secs(60)),
-        HostAction::run("wait until no chunk is missing", node_program::node_program_call(["chunks", "whole", &vip, &port, &seconds]))
-            .with_timeout(DISK_SCAN_TIMEOUT),
+        HostAction::run(
+            "wait until no chunk is missing",
+            node_program::node_program_call(["chunks", "whole", &vip, &port, &seconds]),
+        )
+        .with_timeout(DISK_SCAN_TIMEOUT),
     ])
 }
 
-/// Plans `client-mounted`: mounts those of the client's mounts that are not mounted or do not respond.
+/// Plans `client-mounted`: mounts those of the client's mounts that are not mounted or do not
+/// respond.
 fn plan_mount_client(view: &StepView) -> StepOutcome {
     let present = view.node.mounts.iter().filter(|m| m.present).count();
-    StepOutcome::from_actions(client::start_mount_actions(view), format!("{present} mounted, and answering"))
+    StepOutcome::from_actions(
+        client::start_mount_actions(view),
+        format!("{present} mounted, and answering"),
+    )
 }
 
 #[cfg(test)]
@@ -235,7 +322,10 @@ mod tests {
 
     use super::*;
     use crate::step::RunOptions;
-    use crate::step::testing::{StepFixture, action_argv, action_titles, expect_refusal, planned_actions, run_locally, step_planner};
+    use crate::step::testing::{
+        StepFixture, action_argv, action_titles, expect_refusal, planned_actions, run_locally,
+        step_planner,
+    };
 
     #[test]
     fn only_running_daemons_are_stopped() {
@@ -243,10 +333,16 @@ mod tests {
         let chunkserver = step_planner("chunkserver-stopped");
         assert!(matches!(world.plan("node3", chunkserver), StepOutcome::Unchanged(_)));
         world.add_process("node3", "mfschunkserver");
-        assert_eq!(action_titles(&world.plan("node3", chunkserver)), ["stop moosefs-chunkserver and check that it has exited"]);
+        assert_eq!(
+            action_titles(&world.plan("node3", chunkserver)),
+            ["stop moosefs-chunkserver and check that it has exited"]
+        );
         world.add_process("node1", "mfsmetalogger");
         let outcome = world.plan("node1", step_planner("metalogger-stopped"));
-        assert_eq!(action_argv(&planned_actions(&outcome)[0])[4..], ["moosefs-metalogger.service", "mfsmetalogger"]);
+        assert_eq!(
+            action_argv(&planned_actions(&outcome)[0])[4..],
+            ["moosefs-metalogger.service", "mfsmetalogger"]
+        );
     }
 
     #[test]
@@ -263,7 +359,11 @@ mod tests {
         assert!(action.cleared_markers.is_empty());
         assert_eq!(
             action_argv(action)[4..],
-            ["moosefs-chunkserver.service", "mfschunkserver", "/var/lib/mfsctl/pending/moosefs-chunkserver:restart"]
+            [
+                "moosefs-chunkserver.service",
+                "mfschunkserver",
+                "/var/lib/mfsctl/pending/moosefs-chunkserver:restart"
+            ]
         );
 
         let dir = tempfile::tempdir().unwrap();
@@ -279,22 +379,42 @@ mod tests {
         let mut world = StepFixture::new();
         assert!(matches!(world.plan("node6", plan_unmount_client), StepOutcome::Unchanged(_)));
         world.add_mount("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
-        assert_eq!(action_argv(&planned_actions(&world.plan("node6", plan_unmount_client))[0])[4..], ["/mnt/mfs", ""]);
+        assert_eq!(
+            action_argv(&planned_actions(&world.plan("node6", plan_unmount_client))[0])[4..],
+            ["/mnt/mfs", ""]
+        );
         world.options.stop = Some(StopOptions { lazy: true, ..StopOptions::default() });
-        assert_eq!(action_argv(&planned_actions(&world.plan("node6", plan_unmount_client))[0])[4..], ["/mnt/mfs", "lazy"]);
+        assert_eq!(
+            action_argv(&planned_actions(&world.plan("node6", plan_unmount_client))[0])[4..],
+            ["/mnt/mfs", "lazy"]
+        );
     }
 
     #[test]
     fn only_the_serving_master_is_given_the_metadata_version() {
         let mut world = StepFixture::new();
         world.add_process("node1", "mfsmaster");
-        let stopping = StopOptions { reason: "new rack".into(), metadata_version: 4711, ..StopOptions::default() };
-        world.options = RunOptions { stop: Some(stopping), operator: "ann@desk".into(), ..RunOptions::default() };
+        let stopping = StopOptions {
+            reason: "new rack".into(),
+            metadata_version: 4711,
+            ..StopOptions::default()
+        };
+        world.options = RunOptions {
+            stop: Some(stopping),
+            operator: "ann@desk".into(),
+            ..RunOptions::default()
+        };
         let outcome = world.plan("node1", plan_stay_down);
-        assert_eq!(action_argv(&planned_actions(&outcome)[0])[1..], ["stay-down", "4711", "new rack", "ann@desk"]);
+        assert_eq!(
+            action_argv(&planned_actions(&outcome)[0])[1..],
+            ["stay-down", "4711", "new rack", "ann@desk"]
+        );
         assert_eq!(action_argv(&planned_actions(&world.plan("node2", plan_stay_down))[0])[2], "0");
         world.facts_mut("node2").ha_agent.planned_stop = Some((1, "new rack".into()));
-        assert_eq!(world.plan("node2", plan_stay_down), StepOutcome::Unchanged("stopped on purpose: new rack".into()));
+        assert_eq!(
+            world.plan("node2", plan_stay_down),
+            StepOutcome::Unchanged("stopped on purpose: new rack".into())
+        );
         // The flag was set, but the run was interrupted before the master was down.
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, "new rack".into()));
         assert_eq!(action_titles(&world.plan("node1", plan_stay_down)).len(), 2);
@@ -304,11 +424,17 @@ mod tests {
     fn start_clears_the_stay_down_flag_and_starts_stopped_units() {
         let mut world = StepFixture::new();
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, "x".into()));
-        assert_eq!(action_titles(&world.plan("node1", plan_come_back))[0], "allow this master to serve and take over again");
+        assert_eq!(
+            action_titles(&world.plan("node1", plan_come_back))[0],
+            "allow this master to serve and take over again"
+        );
         for unit in [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT] {
             world.set_unit("node1", unit, "active", "");
         }
-        assert_eq!(action_titles(&world.plan("node1", plan_come_back)), ["allow this master to serve and take over again"]);
+        assert_eq!(
+            action_titles(&world.plan("node1", plan_come_back)),
+            ["allow this master to serve and take over again"]
+        );
         world.facts_mut("node1").ha_agent.planned_stop = None;
         assert!(matches!(world.plan("node1", plan_come_back), StepOutcome::Unchanged(_)));
     }
@@ -319,7 +445,8 @@ mod tests {
         let mut world = StepFixture::new();
         for (node, since, served) in [("node1", 5, (3, 0, 97)), ("node2", 6, (3, 0, 117))] {
             world.facts_mut(node).ha_agent.planned_stop = Some((1, "x".into()));
-            world.facts_mut(node).ha_agent.release = Some((ReleaseVersion::new(served.0, served.1, served.2), since));
+            world.facts_mut(node).ha_agent.release =
+                Some((ReleaseVersion::new(served.0, served.1, served.2), since));
         }
         let mut planned = |installed: &str| {
             world.install_package("node1", "moosefs-master", installed);
@@ -332,26 +459,55 @@ mod tests {
         };
         assert!(matches!(planned("3.0.118-1"), StepOutcome::Actions(_)));
         let StepOutcome::Refused(refusal) = planned("4.59.2-1") else { panic!("it would start") };
-        assert!(refusal.found.starts_with("MooseFS 3.0.117 served last, node1 would start 4.59.2"), "{refusal:?}");
-        assert!(refusal.fix.starts_with("`mfsctl start --accept same-versions`") && refusal.fix.contains("--to 4.59.2`"), "{refusal:?}");
+        assert!(
+            refusal.found.starts_with("MooseFS 3.0.117 served last, node1 would start 4.59.2"),
+            "{refusal:?}"
+        );
+        assert!(
+            refusal.fix.starts_with("`mfsctl start --accept same-versions`")
+                && refusal.fix.contains("--to 4.59.2`"),
+            "{refusal:?}"
+        );
     }
 
     #[test]
     fn a_master_and_all_chunkservers_are_waited_for_at_the_virtual_address() {
         let mut world = StepFixture::new();
-        assert_eq!(action_titles(&world.plan("node1", plan_wait_for_master)), ["wait until a master serves at 172.16.0.47"]);
+        assert_eq!(
+            action_titles(&world.plan("node1", plan_wait_for_master)),
+            ["wait until a master serves at 172.16.0.47"]
+        );
         let outcome = world.plan("node1", plan_wait_for_chunkservers);
-        assert_eq!(action_titles(&outcome), ["wait until all 3 chunkservers are connected", "wait until no chunk is missing"]);
-        assert_eq!(action_argv(&planned_actions(&outcome)[0])[3..6], ["172.16.0.47", "9421", "300"]);
+        assert_eq!(
+            action_titles(&outcome),
+            ["wait until all 3 chunkservers are connected", "wait until no chunk is missing"]
+        );
+        assert_eq!(
+            action_argv(&planned_actions(&outcome)[0])[3..6],
+            ["172.16.0.47", "9421", "300"]
+        );
         world.add_vip("node2");
         world.add_process("node2", "mfsmaster");
-        assert_eq!(action_titles(&world.plan("node2", plan_wait_for_master)).len(), 1, "it loads its metadata");
-        assert_eq!(world.plan("node1", plan_wait_for_master), StepOutcome::Unchanged("node2 waits for the master".into()));
+        assert_eq!(
+            action_titles(&world.plan("node2", plan_wait_for_master)).len(),
+            1,
+            "it loads its metadata"
+        );
+        assert_eq!(
+            world.plan("node1", plan_wait_for_master),
+            StepOutcome::Unchanged("node2 waits for the master".into())
+        );
         world.add_listener("node2", 9421);
-        assert_eq!(world.plan("node1", plan_wait_for_master), StepOutcome::Unchanged("node2 serves".into()));
+        assert_eq!(
+            world.plan("node1", plan_wait_for_master),
+            StepOutcome::Unchanged("node2 serves".into())
+        );
         let all = world.cluster.nodes_with_role(NodeRole::Chunkserver).map(|n| n.address).collect();
         world.facts_mut("node2").moosefs.peers.insert(9420, all);
-        assert!(matches!(world.plan("node2", plan_wait_for_chunkservers), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            world.plan("node2", plan_wait_for_chunkservers),
+            StepOutcome::Unchanged(_)
+        ));
     }
 
     /// Otherwise the start would wait for a quarter of an hour.
@@ -360,11 +516,16 @@ mod tests {
         let mut world = StepFixture::new();
         world.set_file("node1", ha_layout::HA_CONF, "NODE=node1\nADDRESS=10.9.0.41\n", 0o600);
         world.set_file("node2", ha_layout::HA_CONF, "NODE=node2\nADDRESS=172.16.0.42\n", 0o600);
-        assert_eq!(action_titles(&world.plan("node1", plan_wait_for_master)).len(), 1, "node2 can serve");
+        assert_eq!(
+            action_titles(&world.plan("node1", plan_wait_for_master)).len(),
+            1,
+            "node2 can serve"
+        );
         world.set_file("node2", ha_layout::HA_CONF, "NODE=node2\nADDRESS=10.9.0.42\n", 0o600);
         let outcome = world.plan("node1", plan_wait_for_master);
         assert!(
-            expect_refusal(&outcome).found.ends_with("10.9.0.41, 10.9.0.42") && expect_refusal(&outcome).fix.contains("mfsctl provision")
+            expect_refusal(&outcome).found.ends_with("10.9.0.41, 10.9.0.42")
+                && expect_refusal(&outcome).fix.contains("mfsctl provision")
         );
     }
 
@@ -373,6 +534,9 @@ mod tests {
         let mut world = StepFixture::new();
         world.facts_mut("node1").ha_agent.planned_stop = Some((1, "new rack".into()));
         let outcome = world.plan("node1", step_planner("master-serving"));
-        assert!(expect_refusal(&outcome).found.contains("new rack") && expect_refusal(&outcome).fix.contains("mfsctl start"));
+        assert!(
+            expect_refusal(&outcome).found.contains("new rack")
+                && expect_refusal(&outcome).fix.contains("mfsctl start")
+        );
     }
 }

@@ -1,10 +1,12 @@
-//! Decides which `AUTH_CODE` masters and chunkservers get while the code is rotated. The entry points are [`master_auth_code`] and
-//! [`chunkserver_auth_code`].
+//! Decides which `AUTH_CODE` masters and chunkservers get while the code is rotated. The entry
+//! points are [`master_auth_code`] and [`chunkserver_auth_code`].
 //!
-//! A chunkserver needs the master's code only when it connects (mfsmaster/matocsserv.c, `matocsserv_register`). MooseFS accepts one code at
-//! a time, so the rotation follows MooseFS's own instructions for introducing a code: both masters stop requiring one, the chunkservers get
-//! the new code, and then the masters require it. A failover, a reboot or an interruption of mfsctl in between locks nobody out. Each phase
-//! begins when the facts show that the previous one is complete, whichever run completed it.
+//! A chunkserver needs the master's code only when it connects (mfsmaster/matocsserv.c,
+//! `matocsserv_register`). MooseFS accepts one code at a time, so the rotation follows MooseFS's
+//! own instructions for introducing a code: both masters stop requiring one, the chunkservers get
+//! the new code, and then the masters require it. A failover, a reboot or an interruption of mfsctl
+//! in between locks nobody out. Each phase begins when the facts show that the previous one is
+//! complete, whichever run completed it.
 
 use std::net::Ipv4Addr;
 
@@ -16,16 +18,19 @@ use crate::step::moosefs::daemon_config;
 use crate::step::{StepRefusal, StepView, facts_of};
 
 /// The markers that show that a chunkserver has not yet read its changed configuration.
-pub const UNREAD_CONFIG_MARKERS: [&str; 3] = ["moosefs-chunkserver:reload", "moosefs-chunkserver:restart", daemon_config::RECONNECT_MARKER];
+pub const UNREAD_CONFIG_MARKERS: [&str; 3] =
+    ["moosefs-chunkserver:reload", "moosefs-chunkserver:restart", daemon_config::RECONNECT_MARKER];
 
 /// Returns the `AUTH_CODE` that the configuration file at `path` sets, if any.
 fn configured_auth_code<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
     daemon_config::read_setting(facts.files.content(path)?, "AUTH_CODE")
 }
 
-/// Returns the facts of the active master, or `None` if they are unknown or mfsmaster does not run there.
+/// Returns the facts of the active master, or `None` if they are unknown or mfsmaster does not run
+/// there.
 fn serving_master_facts<'a>(view: &StepView<'a>) -> Option<&'a HostFacts> {
-    facts_of(view.state, &view.active_master().name).filter(|facts| facts.moosefs.is_running("mfsmaster"))
+    facts_of(view.state, &view.active_master().name)
+        .filter(|facts| facts.moosefs.is_running("mfsmaster"))
 }
 
 /// Returns whether mfsmaster is known to run on the active master.
@@ -33,22 +38,29 @@ pub fn is_master_running(view: &StepView) -> bool {
     serving_master_facts(view).is_some()
 }
 
-/// Returns whether the chunkserver on `node` is connected to the active master. A chunkserver on that master's own machine may connect from
-/// the virtual IP.
+/// Returns whether the chunkserver on `node` is connected to the active master. A chunkserver on
+/// that master's own machine may connect from the virtual IP.
 pub fn is_chunkserver_connected(view: &StepView, node: &Node) -> bool {
     let port = moosefs_layout::port_for_chunkservers(view.cluster);
     let is_on_active_master = view.active_master().name == node.name;
-    let is_node_address = |peer: &Ipv4Addr| *peer == node.address || (is_on_active_master && *peer == view.cluster.vip.address);
-    serving_master_facts(view).and_then(|facts| facts.moosefs.peers.get(&port)).is_some_and(|peers| peers.iter().any(is_node_address))
+    let is_node_address = |peer: &Ipv4Addr| {
+        *peer == node.address || (is_on_active_master && *peer == view.cluster.vip.address)
+    };
+    serving_master_facts(view)
+        .and_then(|facts| facts.moosefs.peers.get(&port))
+        .is_some_and(|peers| peers.iter().any(is_node_address))
 }
 
-/// Returns the `AUTH_CODE` that the masters should require, or `None` during a rotation, while a running chunkserver may still lack the new
-/// code.
+/// Returns the `AUTH_CODE` that the masters should require, or `None` during a rotation, while a
+/// running chunkserver may still lack the new code.
 ///
-/// Refuses to begin a rotation if a master or a connected chunkserver was not surveyed, because it would be locked out.
+/// Refuses to begin a rotation if a master or a connected chunkserver was not surveyed, because it
+/// would be locked out.
 pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, StepRefusal> {
     let expected = view.cluster.moosefs.auth.expose();
-    let Some(current) = serving_master_facts(view).filter(|facts| facts.files.content(moosefs_layout::MASTER_CFG).is_some()) else {
+    let Some(current) = serving_master_facts(view)
+        .filter(|facts| facts.files.content(moosefs_layout::MASTER_CFG).is_some())
+    else {
         return Ok(Some(expected));
     };
     let current = configured_auth_code(current, moosefs_layout::MASTER_CFG);
@@ -59,24 +71,36 @@ pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, Step
     let mut unsurveyed = Vec::new();
     for node in view.cluster.nodes_with_role(NodeRole::Chunkserver) {
         match facts_of(view.state, &node.name) {
-            Some(facts) => any_lacks_code |= facts.moosefs.is_running("mfschunkserver") && !has_loaded_auth_code(facts, expected),
+            Some(facts) => {
+                any_lacks_code |= facts.moosefs.is_running("mfschunkserver")
+                    && !has_loaded_auth_code(facts, expected)
+            }
             None if is_chunkserver_connected(view, node) => unsurveyed.push(node.name.as_str()),
             None => {}
         }
     }
     let is_unsurveyed = |node: &&Node| facts_of(view.state, &node.name).is_none();
-    unsurveyed.extend(view.cluster.masters().into_iter().filter(is_unsurveyed).map(|node| node.name.as_str()));
+    unsurveyed.extend(
+        view.cluster.masters().into_iter().filter(is_unsurveyed).map(|node| node.name.as_str()),
+    );
     if current.is_some() && !unsurveyed.is_empty() {
         let names = unsurveyed.join(", ");
         return Err(StepRefusal {
-            found: format!("moosefs.auth has changed, and {names} cannot be reached or is not part of this run: it would be locked out"),
-            fix: "provision all masters and chunkservers in one run; or write the old moosefs.auth into the inventory".to_owned(),
+            found: format!(
+                "moosefs.auth has changed, and {names} cannot be reached or is not part of this \
+                 run: it would be locked out"
+            ),
+            fix:
+                "provision all masters and chunkservers in one run; or write the old moosefs.auth \
+                 into the inventory"
+                    .to_owned(),
         });
     }
     Ok((!any_lacks_code && unsurveyed.is_empty()).then_some(expected))
 }
 
-/// Returns whether a chunkserver's configuration has the code `expected` and the chunkserver has read that configuration.
+/// Returns whether a chunkserver's configuration has the code `expected` and the chunkserver has
+/// read that configuration.
 fn has_loaded_auth_code(facts: &HostFacts, expected: &str) -> bool {
     configured_auth_code(facts, moosefs_layout::CHUNKSERVER_CFG) == Some(expected)
         && !UNREAD_CONFIG_MARKERS.iter().any(|marker| facts.pending.contains(*marker))
@@ -87,22 +111,30 @@ pub fn masters_accept_new_code(view: &StepView) -> bool {
     let expected = view.cluster.moosefs.auth.expose();
     let accepts = |node: &Node| {
         let Some(facts) = facts_of(view.state, &node.name) else { return false };
-        let unread = [MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER].iter().any(|marker| facts.pending.contains(*marker));
+        let unread = [MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER]
+            .iter()
+            .any(|marker| facts.pending.contains(*marker));
         // A master that has no configuration file yet gets one with that code.
-        !unread && configured_auth_code(facts, moosefs_layout::MASTER_CFG).is_none_or(|code| code == expected)
+        !unread
+            && configured_auth_code(facts, moosefs_layout::MASTER_CFG)
+                .is_none_or(|code| code == expected)
     };
     view.cluster.masters().into_iter().all(accepts)
 }
 
-/// Returns the `AUTH_CODE` that `chunkserver-config` should write to `mfschunkserver.cfg`, or `None` for no code.
+/// Returns the `AUTH_CODE` that `chunkserver-config` should write to `mfschunkserver.cfg`, or
+/// `None` for no code.
 ///
-/// A running chunkserver keeps its current code while it is connected, or while the masters do not accept the new one. A changed code makes
-/// it reconnect, which must not happen on all chunkservers at once, so `chunkserver-auth` changes it later.
+/// A running chunkserver keeps its current code while it is connected, or while the masters do not
+/// accept the new one. A changed code makes it reconnect, which must not happen on all chunkservers
+/// at once, so `chunkserver-auth` changes it later.
 pub fn chunkserver_auth_code<'a>(view: &StepView<'a>) -> Option<&'a str> {
     let expected = view.cluster.moosefs.auth.expose();
     let facts = view.facts;
-    let is_running = facts.moosefs.is_running("mfschunkserver") && facts.files.content(moosefs_layout::CHUNKSERVER_CFG).is_some();
-    if !is_running || (masters_accept_new_code(view) && !is_chunkserver_connected(view, view.node)) {
+    let is_running = facts.moosefs.is_running("mfschunkserver")
+        && facts.files.content(moosefs_layout::CHUNKSERVER_CFG).is_some();
+    if !is_running || (masters_accept_new_code(view) && !is_chunkserver_connected(view, view.node))
+    {
         return Some(expected);
     }
     configured_auth_code(facts, moosefs_layout::CHUNKSERVER_CFG)
@@ -145,13 +177,18 @@ mod tests {
         configured_auth_code(world.state[node].as_ref().unwrap(), path)
     }
 
-    /// A run may be interrupted after any of these steps, and every chunkserver must still be able to connect to either master.
+    /// A run may be interrupted after any of these steps, and every chunkserver must still be able
+    /// to connect to either master.
     #[test]
     fn code_rotation_never_locks_out_a_chunkserver() {
         let mut world = cluster_with_changed_code();
         let waits = |world: &StepFixture, node: &str| matches!(plan_named_step(world, node, "chunkserver-auth"), StepOutcome::Unchanged(reason) if reason.contains("when both"));
         let open = apply_named_step(&mut world, "node1", "master-config");
-        assert!(open.contains("without an AUTH_CODE until every chunkserver has the new one") && !open.contains("| AUTH_CODE"), "{open}");
+        assert!(
+            open.contains("without an AUTH_CODE until every chunkserver has the new one")
+                && !open.contains("| AUTH_CODE"),
+            "{open}"
+        );
         assert!(waits(&world, "node3"), "the standby would refuse it");
         apply_named_step(&mut world, "node2", "master-config");
         world.facts_mut("node1").pending.insert(MASTER_RELOAD_MARKER.to_owned());
@@ -160,28 +197,50 @@ mod tests {
         for node in SERVERS {
             assert_eq!(auth_code_on_node(&world, "node1", moosefs_layout::MASTER_CFG), None);
             assert!(
-                matches!(plan_named_step(&world, node, "chunkserver-config"), StepOutcome::Unchanged(_)),
+                matches!(
+                    plan_named_step(&world, node, "chunkserver-config"),
+                    StepOutcome::Unchanged(_)
+                ),
                 "it would connect with all others at once"
             );
             let changed = apply_named_step(&mut world, node, "chunkserver-auth");
-            assert!(changed.contains("| AUTH_CODE = new-code") && changed.contains("marks [\"moosefs-chunkserver:reload\"]"), "{changed}");
-            let connects = changed.contains("reconnect the chunkserver") && changed.contains("clears [\"moosefs-chunkserver:reload\"]");
+            assert!(
+                changed.contains("| AUTH_CODE = new-code")
+                    && changed.contains("marks [\"moosefs-chunkserver:reload\"]"),
+                "{changed}"
+            );
+            let connects = changed.contains("reconnect the chunkserver")
+                && changed.contains("clears [\"moosefs-chunkserver:reload\"]");
             assert!(connects, "{changed}");
-            assert!(matches!(plan_named_step(&world, node, "chunkserver-auth"), StepOutcome::Unchanged(_)));
+            assert!(matches!(
+                plan_named_step(&world, node, "chunkserver-auth"),
+                StepOutcome::Unchanged(_)
+            ));
         }
         world.facts_mut("node5").pending.insert(UNREAD_CONFIG_MARKERS[0].to_owned());
-        assert!(apply_named_step(&mut world, "node1", "master-config").contains("no AUTH_CODE until"), "one has not read it");
+        assert!(
+            apply_named_step(&mut world, "node1", "master-config").contains("no AUTH_CODE until"),
+            "one has not read it"
+        );
         world.facts_mut("node5").pending.clear();
         for node in ["node1", "node2"] {
             apply_named_step(&mut world, node, "master-config");
-            assert_eq!(auth_code_on_node(&world, node, moosefs_layout::MASTER_CFG), Some("new-code"));
+            assert_eq!(
+                auth_code_on_node(&world, node, moosefs_layout::MASTER_CFG),
+                Some("new-code")
+            );
         }
-        assert!(matches!(plan_named_step(&world, "node3", "chunkserver-config"), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            plan_named_step(&world, "node3", "chunkserver-config"),
+            StepOutcome::Unchanged(_)
+        ));
     }
 
     #[test]
     fn rotation_is_refused_if_an_unreachable_node_would_be_locked_out() {
-        for (node, connected, refused) in [("node4", true, true), ("node4", false, false), ("node2", true, true)] {
+        for (node, connected, refused) in
+            [("node4", true, true), ("node4", false, false), ("node2", true, true)]
+        {
             let mut world = cluster_with_changed_code();
             if !connected {
                 world.facts_mut("node1").moosefs.peers.clear();
@@ -196,7 +255,10 @@ mod tests {
             );
             // With an unchanged code, the unreachable node is no reason to refuse.
             world.cluster.moosefs.auth = Secret::new("auth-code");
-            assert!(!matches!(plan_named_step(&world, "node1", "master-config"), StepOutcome::Refused(_)));
+            assert!(!matches!(
+                plan_named_step(&world, "node1", "master-config"),
+                StepOutcome::Refused(_)
+            ));
         }
     }
 
@@ -204,26 +266,42 @@ mod tests {
     fn locked_out_chunkserver_gets_the_code_immediately() {
         let mut world = cluster_with_changed_code();
         world.cluster.moosefs.auth = Secret::new("auth-code");
-        let wrong = world.facts_mut("node3").files.content(moosefs_layout::CHUNKSERVER_CFG).unwrap().replace("auth-code", "other");
+        let wrong = world
+            .facts_mut("node3")
+            .files
+            .content(moosefs_layout::CHUNKSERVER_CFG)
+            .unwrap()
+            .replace("auth-code", "other");
         world.set_file("node3", moosefs_layout::CHUNKSERVER_CFG, &wrong, 0o640);
         assert!(
-            !render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"),
+            !render_outcome(&plan_named_step(&world, "node3", "chunkserver-config"))
+                .contains("| AUTH_CODE = auth-code"),
             "it is connected"
         );
         assert!(
-            render_outcome(&plan_named_step(&world, "node3", "chunkserver-auth")).contains("after its other changes"),
+            render_outcome(&plan_named_step(&world, "node3", "chunkserver-auth"))
+                .contains("after its other changes"),
             "its owner differs"
         );
         world.facts_mut("node1").moosefs.peers.clear();
-        assert!(render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"));
+        assert!(
+            render_outcome(&plan_named_step(&world, "node3", "chunkserver-config"))
+                .contains("| AUTH_CODE = auth-code")
+        );
     }
 
     #[test]
     fn stopped_cluster_gets_the_new_code_directly() {
         let mut world = cluster_with_changed_code();
         world.facts_mut("node1").moosefs.processes.clear();
-        assert!(render_outcome(&plan_named_step(&world, "node1", "master-config")).contains("| AUTH_CODE = new-code"));
+        assert!(
+            render_outcome(&plan_named_step(&world, "node1", "master-config"))
+                .contains("| AUTH_CODE = new-code")
+        );
         world.facts_mut("node3").moosefs.processes.clear();
-        assert!(render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = new-code"));
+        assert!(
+            render_outcome(&plan_named_step(&world, "node3", "chunkserver-config"))
+                .contains("| AUTH_CODE = new-code")
+        );
     }
 }

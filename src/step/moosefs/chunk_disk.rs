@@ -1,10 +1,11 @@
-//! The step that prepares a chunkserver's data directories: it creates a file system where the inventory names a device, and makes `mfs`
-//! the owner. The entry point is [`plan_chunk_disks`].
+//! The step that prepares a chunkserver's data directories: it creates a file system where the
+//! inventory names a device, and makes `mfs` the owner. The entry point is [`plan_chunk_disks`].
 //!
-//! A directory whose device is not mounted must never be filled, because its chunks would land on the root disk and be hidden once the
-//! device is mounted. Such a mount point therefore stays owned by root, and only the mounted file system belongs to `mfs`. Without the
-//! device the chunkserver cannot use the directory, and starts with the other disks. [`chunk_mounts`] does the same for file systems that
-//! mfsctl does not mount.
+//! A directory whose device is not mounted must never be filled, because its chunks would land on
+//! the root disk and be hidden once the device is mounted. Such a mount point therefore stays owned
+//! by root, and only the mounted file system belongs to `mfs`. Without the device the chunkserver
+//! cannot use the directory, and starts with the other disks. [`chunk_mounts`] does the same for
+//! file systems that mfsctl does not mount.
 
 use crate::fact::ha_agent::master_client_port;
 use crate::fact::{HostFacts, capability, node_program};
@@ -14,15 +15,18 @@ use crate::inventory::model::{ChunkDisk, Node};
 use crate::step::config::fstab::{self, is_mounted_at_boot, is_same_mount_point};
 pub use crate::step::moosefs::chunk_mounts::parse_hdd_line_path;
 use crate::step::moosefs::daemon::{START_STOP_TIMEOUT, script_command};
-use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, departure, identity, sync_writes};
+use crate::step::moosefs::{
+    auth_code, chunk_mounts, chunkserver, departure, identity, sync_writes,
+};
 use crate::step::storage::filesystem;
 use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 const USER: &str = "mfs";
-/// How /etc/fstab names Azure's temporary disk, which cloud-init mounts at /mnt (cloudinit/sources/DataSourceAzure.py).
+/// How /etc/fstab names Azure's temporary disk, which cloud-init mounts at /mnt
+/// (cloudinit/sources/DataSourceAzure.py).
 const AZURE_TEMPORARY_DISK: &str = "/dev/disk/cloud/azure_resource";
-/// Fails if one of the directories holds chunks or cannot be searched. A directory that does not exist passes. Arguments: the node's name,
-/// then the directories.
+/// Fails if one of the directories holds chunks or cannot be searched. A directory that does not
+/// exist passes. Arguments: the node's name, then the directories.
 const CHECK_NO_CHUNKS: &str = r#"node=$1
 shift
 for dir; do
@@ -32,9 +36,10 @@ for dir; do
     exit 1
 done"#;
 
-/// Fails if the fstab `$2` lists an unmounted file system for the directory `$1` or one of its parents. After a boot without that file
-/// system the chunkserver would start again on the system disk, and the next mount would hide those chunks. It also fails if `$3`, the
-/// mount point on which the plan saw the directory, is no longer mounted.
+/// Fails if the fstab `$2` lists an unmounted file system for the directory `$1` or one of its
+/// parents. After a boot without that file system the chunkserver would start again on the system
+/// disk, and the next mount would hide those chunks. It also fails if `$3`, the mount point on
+/// which the plan saw the directory, is no longer mounted.
 const CHECK_FILE_SYSTEM_MOUNTED: &str = r#"[ -z "$3" ] || grep -qF " $3 " /proc/mounts || { echo "$3 is no longer mounted" >&2; exit 1; }
 [ -e "$2" ] || exit 0
 while read -r source target _ options _ || [ -n "$source" ]; do
@@ -49,74 +54,98 @@ done <"$2""#;
 
 /// Creates the directory `$1` and makes `mfs` its owner.
 ///
-/// After a reinstallation that user may have a different uid, and could neither lock the directory nor read its chunks
-/// (mfschunkserver/hddspacemgr.c, `hdd_parseline`). `chown` changes the directory itself last, so a wrong owner there means that the
-/// content may be wrong too. Parent directories are not mfsctl's to change, so the script fails if `mfs` cannot traverse them.
+/// After a reinstallation that user may have a different uid, and could neither lock the directory
+/// nor read its chunks (mfschunkserver/hddspacemgr.c, `hdd_parseline`). `chown` changes the
+/// directory itself last, so a wrong owner there means that the content may be wrong too. Parent
+/// directories are not mfsctl's to change, so the script fails if `mfs` cannot traverse them.
 const SET_OWNER_SCRIPT: &str = r#"above=${1%/*}/
 mkdir -p "$above" || exit
 chroot --userspec=mfs:mfs / test -x "$above"
 [ $? -ne 1 ] || { echo "the user mfs cannot reach $1: \`namei -l $above\` shows which directory is closed; \`chmod o+x\` opens it" >&2; exit 1; }
 if [ -e "$1/.lock" ] && [ "$(stat -c %U "$1")" != mfs ]; then chown -R mfs:mfs "$1" || exit; fi
 install -d -o mfs -g mfs -m 0750 "$1""#;
-/// Appended to [`SET_OWNER_SCRIPT`] for a directory that is not a mount point. The lock file distinguishes it from an empty mount point,
-/// even before its first use.
+/// Appended to [`SET_OWNER_SCRIPT`] for a directory that is not a mount point. The lock file
+/// distinguishes it from an empty mount point, even before its first use.
 const CREATE_LOCK_FILE_SCRIPT: &str = r#" || exit
 [ -e "$1/.lock" ] || install -o mfs -g mfs -m 0640 /dev/null "$1/.lock""#;
 
-pub const STEPS: &[StepDefinition] =
-    &[StepDefinition { name: "chunk-disks", description: "Data directories: file systems, mounts, owner", plan: plan_chunk_disks }];
+pub const STEPS: &[StepDefinition] = &[StepDefinition {
+    name: "chunk-disks",
+    description: "Data directories: file systems, mounts, owner",
+    plan: plan_chunk_disks,
+}];
 
-/// Plans `chunk-disks`: checks, formats and mounts the node's data directories, and sets their owner.
+/// Plans `chunk-disks`: checks, formats and mounts the node's data directories, and sets their
+/// owner.
 fn plan_chunk_disks(view: &StepView) -> StepOutcome {
     if departure::stays_removed(view) {
         return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
     }
     let drop_guards = dropped_disk_guards(view);
     let mut node = departure::node_after_departures(view);
-    // A removal only takes the disk's line out of /etc/fstab. It does not check the other disks, because one of them may be dead too and be
-    // removed next.
-    let is_removal = view.options.departure.as_ref().is_some_and(|request| request.target_stage.is_some());
+    // A removal only takes the disk's line out of /etc/fstab. It does not check the other disks,
+    // because one of them may be dead too and be removed next.
+    let is_removal =
+        view.options.departure.as_ref().is_some_and(|request| request.target_stage.is_some());
     if is_removal {
         node.disks.iter_mut().for_each(|disk| disk.device = None);
     }
     let view = &StepView { node: &node, ..*view };
     let paths: Vec<&str> = view.node.disks.iter().map(|d| d.path.as_str()).collect();
-    let planned = if is_removal { filesystem::prepare_chunk_disks(view) } else { disk_setup_actions(view) };
-    StepOutcome::from_result(planned.map(|actions| drop_guards.into_iter().chain(actions)), format!("{}: ready", paths.join(", ")))
+    let planned =
+        if is_removal { filesystem::prepare_chunk_disks(view) } else { disk_setup_actions(view) };
+    StepOutcome::from_result(
+        planned.map(|actions| drop_guards.into_iter().chain(actions)),
+        format!("{}: ready", paths.join(", ")),
+    )
 }
 
-/// Returns guard-only actions that stop the run if a directory that is in `mfshdd.cfg` but no longer in the inventory still holds needed
-/// chunks.
+/// Returns guard-only actions that stop the run if a directory that is in `mfshdd.cfg` but no
+/// longer in the inventory still holds needed chunks.
 ///
-/// Without its line, all its chunks would disappear at the next reload (mfschunkserver/hddspacemgr.c, `hdd_folders_reinit`). A directory
-/// that is marked `*` for removal keeps surplus copies. The master can confirm that they are surplus only while the chunkserver is
+/// Without its line, all its chunks would disappear at the next reload
+/// (mfschunkserver/hddspacemgr.c, `hdd_folders_reinit`). A directory that is marked `*` for removal
+/// keeps surplus copies. The master can confirm that they are surplus only while the chunkserver is
 /// connected and has read that mark.
 fn dropped_disk_guards(view: &StepView) -> Vec<HostAction> {
-    let listed = |path: &str| view.node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path));
+    let listed =
+        |path: &str| view.node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path));
     let text = view.facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default();
     let master_knows_state = auth_code::is_chunkserver_connected(view, view.node)
-        && !auth_code::UNREAD_CONFIG_MARKERS.iter().any(|marker| view.pending_markers.contains(*marker));
+        && !auth_code::UNREAD_CONFIG_MARKERS
+            .iter()
+            .any(|marker| view.pending_markers.contains(*marker));
     let mut used = Vec::<&str>::new();
     let mut marked = Vec::<&str>::new();
     for line in text.lines().map(str::trim_start).filter(|line| !line.starts_with('#')) {
-        let paths = if master_knows_state && line.starts_with('*') { &mut marked } else { &mut used };
+        let paths =
+            if master_knows_state && line.starts_with('*') { &mut marked } else { &mut used };
         paths.extend(parse_hdd_line_path(line).filter(|path| !listed(path)));
     }
     let node = view.node.name.as_str();
     let master = view.cluster.vip.name.as_str();
     let port = master_client_port(view.cluster).to_string();
     let no_chunks = script_command(CHECK_NO_CHUNKS, &[&[node][..], &used].concat());
-    let emptied = node_program::node_program_call(["chunks", "emptied", master, &port, node].into_iter().chain(marked.iter().copied()));
+    let emptied = node_program::node_program_call(
+        ["chunks", "emptied", master, &port, node].into_iter().chain(marked.iter().copied()),
+    );
     let guard_action = |(paths, condition, argv): (Vec<&str>, &str, Vec<String>)| {
         let all = paths.join(", ");
-        let action =
-            HostAction::run(format!("stop using {all}, which the inventory does not list"), ["true"]).with_impact(ActionImpact::Interrupts);
+        let action = HostAction::run(
+            format!("stop using {all}, which the inventory does not list"),
+            ["true"],
+        )
+        .with_impact(ActionImpact::Interrupts);
         (!paths.is_empty()).then(|| action.require(format!("{all} {condition}"), argv))
     };
-    [(used, "has no chunks", no_chunks), (marked, "is not needed any more", emptied)].into_iter().filter_map(guard_action).collect()
+    [(used, "has no chunks", no_chunks), (marked, "is not needed any more", emptied)]
+        .into_iter()
+        .filter_map(guard_action)
+        .collect()
 }
 
-/// Checks the chunkserver's identity and data directories, and returns the actions that make the directories ready for use.
+/// Checks the chunkserver's identity and data directories, and returns the actions that make the
+/// directories ready for use.
 fn disk_setup_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     identity::check_no_duplicate_machine(view)?;
     for disk in &view.node.disks {
@@ -132,61 +161,86 @@ fn disk_setup_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     Ok(actions)
 }
 
-/// Returns the data directories that should be mounted but are not. A directory should be mounted if the inventory names its device,
-/// `/etc/fstab` has a line for it, or it was in use before.
+/// Returns the data directories that should be mounted but are not. A directory should be mounted
+/// if the inventory names its device, `/etc/fstab` has a line for it, or it was in use before.
 pub fn unmounted_disks(node: &Node, facts: &HostFacts) -> Vec<String> {
     let departure = departure::recorded_departures(facts);
-    let has_own_file_system =
-        |d: &&ChunkDisk| d.device.is_some() || is_in_fstab(facts, &d.path) || chunk_mounts::is_file_system_missing(facts, &d.path);
-    let is_unmounted = |d: &&ChunkDisk| {
-        facts.mounts.mounted_at(&d.path).is_none() && departure.stage(Some(&d.path)) != Some(departure::DepartureStage::Left)
+    let has_own_file_system = |d: &&ChunkDisk| {
+        d.device.is_some()
+            || is_in_fstab(facts, &d.path)
+            || chunk_mounts::is_file_system_missing(facts, &d.path)
     };
-    node.disks.iter().filter(is_unmounted).filter(has_own_file_system).map(|d| d.path.clone()).collect()
+    let is_unmounted = |d: &&ChunkDisk| {
+        facts.mounts.mounted_at(&d.path).is_none()
+            && departure.stage(Some(&d.path)) != Some(departure::DepartureStage::Left)
+    };
+    node.disks
+        .iter()
+        .filter(is_unmounted)
+        .filter(has_own_file_system)
+        .map(|d| d.path.clone())
+        .collect()
 }
 
-/// Returns whether `/etc/fstab` mounts a file system at `path`, either at boot or through a line that mfsctl manages.
+/// Returns whether `/etc/fstab` mounts a file system at `path`, either at boot or through a line
+/// that mfsctl manages.
 fn is_in_fstab(facts: &HostFacts, path: &str) -> bool {
     let lines = facts.files.content(FSTAB).unwrap_or_default();
     is_mounted_at_boot(lines, path) || fstab::find_managed_entry(lines, path).is_some()
 }
 
-/// Refuses a directory whose chunks are on a file system that is neither mounted nor listed in `/etc/fstab`.
+/// Refuses a directory whose chunks are on a file system that is neither mounted nor listed in
+/// `/etc/fstab`.
 fn check_file_system_not_missing(view: &StepView, path: &str) -> Result<(), StepRefusal> {
-    if !chunk_mounts::is_file_system_missing(view.facts, path) || chunk_mounts::is_overwrite_allowed(view, path) {
+    if !chunk_mounts::is_file_system_missing(view.facts, path)
+        || chunk_mounts::is_overwrite_allowed(view, path)
+    {
         return Ok(());
     }
     let name = &view.node.name;
     let current = chunk_mounts::current_mount(view.facts, path);
-    let found = match chunk_mounts::recorded_mount(view.facts, path).filter(|mount| *mount != current) {
-        Some(mount) => {
-            format!("{path} on {name} held chunks, but {mount} is not mounted: new chunks would fill the file system at {current}")
-        }
-        None => format!("{path} on {name} held chunks and has none now: its file system is probably not mounted"),
-    };
+    let found =
+        match chunk_mounts::recorded_mount(view.facts, path).filter(|mount| *mount != current) {
+            Some(mount) => {
+                format!(
+                    "{path} on {name} held chunks, but {mount} is not mounted: new chunks would \
+                     fill the file system at {current}"
+                )
+            }
+            None => format!(
+                "{path} on {name} held chunks and has none now: its file system is probably not \
+                 mounted"
+            ),
+        };
     Err(StepRefusal {
         found,
         fix: format!(
-            "mount it, or a new disk in its place, then run this again and `mfsctl restart {name}`; if the disk is dead and is not \
-             replaced: `mfsctl disk remove {name} {path}`; to store chunks on the file system at {current} instead: \
-             `mfsctl provision --overwrite {name}:{path}`"
+            "mount it, or a new disk in its place, then run this again and `mfsctl restart \
+             {name}`; if the disk is dead and is not replaced: `mfsctl disk remove {name} {path}`; \
+             to store chunks on the file system at {current} instead: `mfsctl provision \
+             --overwrite {name}:{path}`"
         ),
     })
 }
 
-/// Returns the action that makes a running chunkserver use the disks that this plan mounts, or `None` if there is no need. A chunkserver
-/// retries a disk that it had to skip only when it rereads its configuration.
+/// Returns the action that makes a running chunkserver use the disks that this plan mounts, or
+/// `None` if there is no need. A chunkserver retries a disk that it had to skip only when it
+/// rereads its configuration.
 fn reload_for_mounted_disks(view: &StepView) -> Option<HostAction> {
     let mut newly_mounted = unmounted_disks(view.node, view.facts);
-    // A disk that is not yet in mfshdd.cfg is picked up by the reload for its new line. Before 3.0.113, every reload makes all chunks of
-    // the node unavailable for a while.
+    // A disk that is not yet in mfshdd.cfg is picked up by the reload for its new line. Before
+    // 3.0.113, every reload makes all chunks of the node unavailable for a while.
     let text = view.facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default();
-    newly_mounted.retain(|path| text.lines().filter_map(parse_hdd_line_path).any(|named| is_same_mount_point(named, path)));
+    newly_mounted.retain(|path| {
+        text.lines().filter_map(parse_hdd_line_path).any(|named| is_same_mount_point(named, path))
+    });
     let is_running = view.facts.units.get(moosefs_layout::CHUNKSERVER_UNIT).is_active();
     if !is_running || newly_mounted.is_empty() {
         return None;
     }
     let title = format!("make the chunkserver use {}", newly_mounted.join(", "));
-    // If the reload disconnects the chunkserver from the master, the other copies of its chunks must be available.
+    // If the reload disconnects the chunkserver from the master, the other copies of its chunks
+    // must be available.
     let replaced = view.facts.moosefs.chunkserver_binary_replaced;
     Some(
         if auth_code::is_chunkserver_connected(view, view.node)
@@ -194,7 +248,8 @@ fn reload_for_mounted_disks(view: &StepView) -> Option<HostAction> {
         {
             chunkserver::serialized_rejoin_action(view, &title, "reload", &[])
         } else if replaced {
-            HostAction::run(title, ["systemctl", "restart", moosefs_layout::CHUNKSERVER_UNIT]).with_timeout(START_STOP_TIMEOUT)
+            HostAction::run(title, ["systemctl", "restart", moosefs_layout::CHUNKSERVER_UNIT])
+                .with_timeout(START_STOP_TIMEOUT)
         } else {
             chunkserver::guard_against_chunk_deletion(
                 view,
@@ -204,11 +259,12 @@ fn reload_for_mounted_disks(view: &StepView) -> Option<HostAction> {
     )
 }
 
-/// Refuses a data directory whose file system is missing, or that holds unrelated files, chunks with the wrong owner, or chunks that a
-/// mount would hide.
+/// Refuses a data directory whose file system is missing, or that holds unrelated files, chunks
+/// with the wrong owner, or chunks that a mount would hide.
 fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRefusal> {
     let is_unmounted = unmounted_disks(view.node, view.facts).contains(&disk.path);
-    let is_unmounted = is_unmounted && (disk.device.is_some() || is_in_fstab(view.facts, &disk.path));
+    let is_unmounted =
+        is_unmounted && (disk.device.is_some() || is_in_fstab(view.facts, &disk.path));
     if is_unmounted {
         fstab::refuse_symlinked_mount_point(view, &disk.path)?;
     } else if disk.device.is_none() {
@@ -217,24 +273,38 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
     if disk.device.is_none() && is_unmounted {
         let path = &disk.path;
         let name = &view.node.name;
-        // A chunkserver that has started again on the system disk would keep writing there, underneath the mount.
+        // A chunkserver that has started again on the system disk would keep writing there,
+        // underneath the mount.
         let mount = if view.facts.units.get(moosefs_layout::CHUNKSERVER_UNIT).is_active() {
-            format!("run `mfsctl stop {name}`, then `mount {path}` there, then `mfsctl start {name}`")
+            format!(
+                "run `mfsctl stop {name}`, then `mount {path}` there, then `mfsctl start {name}`"
+            )
         } else {
             format!("run `mount {path}` on the node, then run this command again")
         };
         return Err(StepRefusal {
-            found: format!("{path} is not mounted, though {FSTAB} names its file system: its chunks are offline"),
-            fix: format!("{mount}; if the disk is dead: `mfsctl disk remove {name} {path}`; or delete that line if it is outdated"),
+            found: format!(
+                "{path} is not mounted, though {FSTAB} names its file system: its chunks are \
+                 offline"
+            ),
+            fix: format!(
+                "{mount}; if the disk is dead: `mfsctl disk remove {name} {path}`; or delete that \
+                 line if it is outdated"
+            ),
         });
     }
     let Some(directory) = view.facts.moosefs.disks.get(&disk.path) else { return Ok(()) };
     let mounted = view.facts.mounts.mounted_at(&disk.path).is_some();
     if let (Some(device), false, true) = (&disk.device, mounted, directory.used) {
         return Err(StepRefusal {
-            found: format!("{} has chunks, but {device} is not mounted there: the chunks are on another file system", disk.path),
+            found: format!(
+                "{} has chunks, but {device} is not mounted there: the chunks are on another file \
+                 system",
+                disk.path
+            ),
             fix: format!(
-                "stop the chunkserver, move the content of {} to another place, mount {device}, and move the content back",
+                "stop the chunkserver, move the content of {} to another place, mount {device}, \
+                 and move the content back",
                 disk.path
             ),
         });
@@ -242,64 +312,99 @@ fn check_data_directory(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRef
     let is_usable_file_system = disk.device.is_none() || mounted;
     if is_usable_file_system && !directory.used && !directory.foreign.is_empty() {
         return Err(StepRefusal {
-            found: format!("{} has files that do not belong to a chunkserver: {}", disk.path, directory.foreign.join(", ")),
+            found: format!(
+                "{} has files that do not belong to a chunkserver: {}",
+                disk.path,
+                directory.foreign.join(", ")
+            ),
             fix: "move them away, or use an empty directory".to_owned(),
         });
     }
-    // A file system that mfsctl formatted for this directory belongs to the cluster, and is given to the current `mfs` user.
+    // A file system that mfsctl formatted for this directory belongs to the cluster, and is given
+    // to the current `mfs` user.
     if is_usable_file_system
         && directory.used
         && directory.owner != USER
         && !filesystem::is_formatted_by_mfsctl(view.node, disk, view.facts)
     {
         return Err(StepRefusal {
-            found: format!("{} has chunks, but belongs to {}, not to {USER}", disk.path, directory.owner),
+            found: format!(
+                "{} has chunks, but belongs to {}, not to {USER}",
+                disk.path, directory.owner
+            ),
             fix: format!("if they belong to this cluster: `chown -R {USER}:{USER} {}`", disk.path),
         });
     }
     Ok(())
 }
 
-/// Refuses a new data directory on Azure's temporary disk. A directory that is already in use is accepted.
+/// Refuses a new data directory on Azure's temporary disk. A directory that is already in use is
+/// accepted.
 ///
-/// That disk is emptied whenever the machine is deallocated or moved, so no chunk would be left after a night in which all machines were
-/// off.
+/// That disk is emptied whenever the machine is deallocated or moved, so no chunk would be left
+/// after a night in which all machines were off.
 fn check_not_on_temporary_disk(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRefusal> {
     let is_used = view.facts.moosefs.disks.get(&disk.path).is_some_and(|directory| directory.used);
-    let Some(mount) = view.facts.mounts.containing_mount(&disk.path).filter(|_| disk.device.is_none() && !is_used) else { return Ok(()) };
+    let Some(mount) = view
+        .facts
+        .mounts
+        .containing_mount(&disk.path)
+        .filter(|_| disk.device.is_none() && !is_used)
+    else {
+        return Ok(());
+    };
     let lines = fstab::foreign_entries(view.facts.files.content(FSTAB).unwrap_or_default());
-    if !lines.iter().any(|(_, source, target)| source.starts_with(AZURE_TEMPORARY_DISK) && is_same_mount_point(target, &mount.target)) {
+    if !lines.iter().any(|(_, source, target)| {
+        source.starts_with(AZURE_TEMPORARY_DISK) && is_same_mount_point(target, &mount.target)
+    }) {
         return Ok(());
     }
     Err(StepRefusal {
-        found: format!("{} on {} is on Azure's temporary disk, which is emptied when the machine is stopped", disk.path, view.node.name),
+        found: format!(
+            "{} on {} is on Azure's temporary disk, which is emptied when the machine is stopped",
+            disk.path, view.node.name
+        ),
         fix: format!(
-            "choose a directory outside {} in the inventory, preferably on a data disk: disks: [{{path: /srv/mfs1, device: DISK}}]",
+            "choose a directory outside {} in the inventory, preferably on a data disk: disks: \
+             [{{path: /srv/mfs1, device: DISK}}]",
             mount.target
         ),
     })
 }
 
-/// Returns the action that makes `mfs` the owner of the data directory, or of the mounted file system if the disk has a device. Returns
-/// `None` if the directory is already set up.
+/// Returns the action that makes `mfs` the owner of the data directory, or of the mounted file
+/// system if the disk has a device. Returns `None` if the directory is already set up.
 fn set_owner_action(view: &StepView, disk: &ChunkDisk) -> Option<HostAction> {
     let mounted = view.facts.mounts.mounted_at(&disk.path).is_some();
-    let directory = view.facts.moosefs.disks.get(&disk.path).filter(|_| disk.device.is_none() || mounted);
+    let directory =
+        view.facts.moosefs.disks.get(&disk.path).filter(|_| disk.device.is_none() || mounted);
     let needs_lock = disk.device.is_none() && !chunk_mounts::is_mount_point(view.facts, &disk.path);
-    if directory.is_some_and(|f| f.owner == USER && f.mode & 0o700 == 0o700 && (f.used || !needs_lock)) {
+    if directory
+        .is_some_and(|f| f.owner == USER && f.mode & 0o700 == 0o700 && (f.used || !needs_lock))
+    {
         return None;
     }
-    let script_text = format!("{SET_OWNER_SCRIPT}{}", if needs_lock { CREATE_LOCK_FILE_SCRIPT } else { "" });
+    let script_text =
+        format!("{SET_OWNER_SCRIPT}{}", if needs_lock { CREATE_LOCK_FILE_SCRIPT } else { "" });
     // This takes a while with millions of chunks.
-    let action =
-        HostAction::run(format!("change the owner of {} to {USER}", disk.path), script_command(&script_text, &[disk.path.as_str()]))
-            .with_timeout(START_STOP_TIMEOUT * 6);
+    let action = HostAction::run(
+        format!("change the owner of {} to {USER}", disk.path),
+        script_command(&script_text, &[disk.path.as_str()]),
+    )
+    .with_timeout(START_STOP_TIMEOUT * 6);
     Some(match disk.device {
-        Some(_) => action.require(format!("{} is mounted", disk.path), ["mountpoint", "-q", &disk.path]),
+        Some(_) => {
+            action.require(format!("{} is mounted", disk.path), ["mountpoint", "-q", &disk.path])
+        }
         None => {
-            let mount = Some(chunk_mounts::current_mount(view.facts, &disk.path)).filter(|mount| *mount != "/");
-            let arguments: Vec<&str> = [disk.path.as_str(), FSTAB].into_iter().chain(mount).collect();
-            action.require("its file system is mounted", script_command(CHECK_FILE_SYSTEM_MOUNTED, &arguments))
+            let mount = Some(chunk_mounts::current_mount(view.facts, &disk.path))
+                .filter(|mount| *mount != "/");
+            let arguments: Vec<&str> =
+                [disk.path.as_str(), FSTAB].into_iter().chain(mount).collect();
+            action.require(
+                "its file system is mounted",
+                script_command(CHECK_FILE_SYSTEM_MOUNTED, &arguments),
+            )
         }
     })
 }
@@ -308,11 +413,14 @@ fn set_owner_action(view: &StepView, disk: &ChunkDisk) -> Option<HostAction> {
 mod tests {
     use super::*;
     use crate::fact::moosefs::ChunkDirFacts;
-    use crate::step::testing::{StepFixture, expect_refusal, planned_actions, render_outcome, run_locally};
+    use crate::step::testing::{
+        StepFixture, expect_refusal, planned_actions, render_outcome, run_locally,
+    };
 
     const PATH: &str = "/mnt/mfs1";
 
-    /// Returns the reference cluster, in which node3's data directory has a device only if `has_device` is set.
+    /// Returns the reference cluster, in which node3's data directory has a device only if
+    /// `has_device` is set.
     fn cluster_with_disk(has_device: bool) -> StepFixture {
         let mut world = StepFixture::new();
         if !has_device {
@@ -328,7 +436,13 @@ mod tests {
 
     fn set_data_directory(world: &mut StepFixture, owner: &str, used: bool, foreign: &[&str]) {
         let foreign = foreign.iter().map(|n| (*n).to_owned()).collect();
-        let dir = ChunkDirFacts { mode: 0o750, owner: owner.into(), used, foreign, ..ChunkDirFacts::default() };
+        let dir = ChunkDirFacts {
+            mode: 0o750,
+            owner: owner.into(),
+            used,
+            foreign,
+            ..ChunkDirFacts::default()
+        };
         world.facts_mut("node3").moosefs.disks.insert(PATH.into(), dir);
     }
 
@@ -346,7 +460,11 @@ mod tests {
         set_data_directory(&mut world, "root", false, &[]);
         assert_eq!(planned_actions(&world.plan("node3", plan_chunk_disks)).len(), 1);
         set_data_directory(&mut world, "mfs", false, &[]);
-        assert_eq!(planned_actions(&world.plan("node3", plan_chunk_disks)).len(), 1, "it lacks its lock file");
+        assert_eq!(
+            planned_actions(&world.plan("node3", plan_chunk_disks)).len(),
+            1,
+            "it lacks its lock file"
+        );
         set_data_directory(&mut world, "mfs", true, &[]);
         assert!(matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)));
     }
@@ -360,11 +478,18 @@ mod tests {
         let fstab = tempfile::NamedTempFile::new().unwrap();
         let guard_stderr = |path: &str, lines: &str| {
             std::fs::write(fstab.path(), lines).unwrap();
-            let out = run_locally(&script_command(CHECK_FILE_SYSTEM_MOUNTED, &[path, fstab.path().to_str().unwrap()]));
+            let out = run_locally(&script_command(
+                CHECK_FILE_SYSTEM_MOUNTED,
+                &[path, fstab.path().to_str().unwrap()],
+            ));
             assert_eq!(out.status.success(), out.stderr.is_empty());
             String::from_utf8(out.stderr).unwrap()
         };
-        for line in ["LABEL=a /no/disk xfs nofail 0 0\n", "/dev/sdb1 /no/disk/ xfs defaults", "# disks\n\nUUID=1 /no ext4 defaults 0 0\n"] {
+        for line in [
+            "LABEL=a /no/disk xfs nofail 0 0\n",
+            "/dev/sdb1 /no/disk/ xfs defaults",
+            "# disks\n\nUUID=1 /no ext4 defaults 0 0\n",
+        ] {
             assert!(guard_stderr("/no/disk", line).contains("run `mount /no"), "{line}");
         }
         for line in [
@@ -376,21 +501,37 @@ mod tests {
         ] {
             assert_eq!(guard_stderr("/no/disk", line), "", "{line}");
         }
-        assert_eq!(guard_stderr("/proc/disk", "proc /proc proc defaults 0 0\n"), "", "it is mounted");
+        assert_eq!(
+            guard_stderr("/proc/disk", "proc /proc proc defaults 0 0\n"),
+            "",
+            "it is mounted"
+        );
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link").display().to_string();
         std::os::unix::fs::symlink("/proc", &link).unwrap();
-        assert_eq!(guard_stderr(&format!("{link}/disk"), &format!("proc {link} proc defaults 0 0\n")), "", "it is mounted behind a link");
+        assert_eq!(
+            guard_stderr(&format!("{link}/disk"), &format!("proc {link} proc defaults 0 0\n")),
+            "",
+            "it is mounted behind a link"
+        );
     }
 
     #[test]
     fn unmounted_file_system_from_an_unmanaged_fstab_line_is_refused() {
         let mut world = cluster_with_disk(false);
         set_data_directory(&mut world, "mfs", true, &[]);
-        let missed = |world: &StepFixture| unmounted_disks(world.view("node3").node, world.view("node3").facts);
-        for line in ["", "LABEL=a /mnt/mfs1 xfs noauto 0 0\n", "LABEL=a /mnt/mfs2 xfs defaults 0 0\n"] {
+        let missed = |world: &StepFixture| {
+            unmounted_disks(world.view("node3").node, world.view("node3").facts)
+        };
+        for line in
+            ["", "LABEL=a /mnt/mfs1 xfs noauto 0 0\n", "LABEL=a /mnt/mfs2 xfs defaults 0 0\n"]
+        {
             world.set_file("node3", FSTAB, line, 0o644);
-            assert!(missed(&world).is_empty() && matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)), "{line}");
+            assert!(
+                missed(&world).is_empty()
+                    && matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)),
+                "{line}"
+            );
         }
         world.set_file("node3", FSTAB, "LABEL=a /mnt/mfs1 xfs nofail 0 0\n", 0o644);
         world.set_file("node3", moosefs_layout::LEAVING_FILE, "left disk /mnt/mfs1\n", 0o644);
@@ -404,47 +545,84 @@ mod tests {
         );
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         assert!(
-            expect_refusal(&world.plan("node3", plan_chunk_disks)).fix.starts_with("run `mfsctl stop node3`, then `mount /mnt/mfs1` there")
+            expect_refusal(&world.plan("node3", plan_chunk_disks))
+                .fix
+                .starts_with("run `mfsctl stop node3`, then `mount /mnt/mfs1` there")
         );
         mount_disk(&mut world);
-        assert!(missed(&world).is_empty() && matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)));
+        assert!(
+            missed(&world).is_empty()
+                && matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_))
+        );
     }
 
     /// Otherwise each of two dead disks would block the removal of the other.
     #[test]
     fn disk_removal_does_not_check_the_other_disks() {
         let mut world = cluster_with_disk(true);
-        let second = ChunkDisk { path: "/mnt/mfs2".into(), device: Some("/dev/ubdc".into()), ..world.node_mut("node3").disks[0].clone() };
+        let second = ChunkDisk {
+            path: "/mnt/mfs2".into(),
+            device: Some("/dev/ubdc".into()),
+            ..world.node_mut("node3").disks[0].clone()
+        };
         world.node_mut("node3").disks.push(second);
         world.facts_mut("node3").blocks.scans.clear();
         let lines = "UUID=a /mnt/mfs1 ext4 nofail 0 0\nLABEL=b /mnt/mfs2 xfs nofail 0 0\n";
-        world.set_file("node3", FSTAB, &format!("# mfsctl begin chunk-disks\n{lines}# mfsctl end chunk-disks\n"), 0o644);
+        world.set_file(
+            "node3",
+            FSTAB,
+            &format!("# mfsctl begin chunk-disks\n{lines}# mfsctl end chunk-disks\n"),
+            0o644,
+        );
         assert!(refusal_text(&world).contains("there is no block device /dev/ubdb"));
         let node = "node3".to_owned();
         let disk = Some("/mnt/mfs2".to_owned());
         let to = Some(departure::DepartureStage::Left);
-        world.options.departure = Some(departure::DepartureRequest { node, disk, target_stage: to });
+        world.options.departure =
+            Some(departure::DepartureRequest { node, disk, target_stage: to });
         let plan_text = render_outcome(&world.plan("node3", plan_chunk_disks));
-        assert!(plan_text.contains("| UUID=a /mnt/mfs1 ext4 nofail 0 0\n") && !plan_text.contains("/mnt/mfs2"), "{plan_text}");
+        assert!(
+            plan_text.contains("| UUID=a /mnt/mfs1 ext4 nofail 0 0\n")
+                && !plan_text.contains("/mnt/mfs2"),
+            "{plan_text}"
+        );
         world.options.departure.as_mut().unwrap().target_stage = None;
-        assert!(refusal_text(&world).contains("there is no block device /dev/ubdb"), "it stays after all");
+        assert!(
+            refusal_text(&world).contains("there is no block device /dev/ubdb"),
+            "it stays after all"
+        );
     }
 
     #[test]
     fn new_directory_on_the_azure_temporary_disk_is_refused() {
         let mut world = cluster_with_disk(false);
-        let line = "/dev/disk/cloud/azure_resource-part1 /mnt auto defaults,nofail,_netdev,comment=cloudconfig 0 2\n";
+        let line = "/dev/disk/cloud/azure_resource-part1 /mnt auto \
+                    defaults,nofail,_netdev,comment=cloudconfig 0 2\n";
         world.set_file("node3", FSTAB, line, 0o644);
-        assert_eq!(planned_actions(&world.plan("node3", plan_chunk_disks)).len(), 1, "it is not mounted: the guard of the action tells");
+        assert_eq!(
+            planned_actions(&world.plan("node3", plan_chunk_disks)).len(),
+            1,
+            "it is not mounted: the guard of the action tells"
+        );
         world.add_mount("node3", "/dev/sdb1", "/mnt", "ext4");
-        assert_eq!(refusal_text(&world), "/mnt/mfs1 on node3 is on Azure's temporary disk, which is emptied when the machine is stopped");
+        assert_eq!(
+            refusal_text(&world),
+            "/mnt/mfs1 on node3 is on Azure's temporary disk, which is emptied when the machine is \
+             stopped"
+        );
         set_data_directory(&mut world, "mfs", false, &[]);
         assert!(refusal_text(&world).contains("temporary disk"));
         set_data_directory(&mut world, "mfs", true, &[]);
-        assert!(matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)), "it is in use");
+        assert!(
+            matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)),
+            "it is in use"
+        );
         set_data_directory(&mut world, "mfs", false, &[]);
         mount_disk(&mut world);
-        assert!(matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)), "a disk of its own is mounted there");
+        assert!(
+            matches!(world.plan("node3", plan_chunk_disks), StepOutcome::Unchanged(_)),
+            "a disk of its own is mounted there"
+        );
     }
 
     #[test]
@@ -452,8 +630,16 @@ mod tests {
         let mut world = cluster_with_disk(true);
         mount_disk(&mut world);
         set_data_directory(&mut world, "root", false, &[]);
-        let given = |world: &StepFixture| set_owner_action(&world.view("node3"), &world.view("node3").node.disks[0]);
-        assert!(given(&world).unwrap().guards.first().is_some_and(|g| g.argv == ["mountpoint", "-q", PATH]));
+        let given = |world: &StepFixture| {
+            set_owner_action(&world.view("node3"), &world.view("node3").node.disks[0])
+        };
+        assert!(
+            given(&world)
+                .unwrap()
+                .guards
+                .first()
+                .is_some_and(|g| g.argv == ["mountpoint", "-q", PATH])
+        );
         set_data_directory(&mut world, "mfs", false, &[]);
         assert_eq!(given(&world), None);
         world.facts_mut("node3").mounts.mounted.clear();
@@ -465,8 +651,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().to_str().unwrap();
         let did = |owner: &str| {
-            let stubs = format!("stat() {{ echo {owner}; }}\nchown() {{ echo \"chown $*\"; }}\ninstall() {{ echo install; }}");
-            String::from_utf8(run_locally(&script_command(&format!("{stubs}\n{SET_OWNER_SCRIPT}"), &[path])).stdout).unwrap()
+            let stubs = format!(
+                "stat() {{ echo {owner}; }}\n\
+                 chown() {{ echo \"chown $*\"; }}\n\
+                 install() {{ echo install; }}"
+            );
+            String::from_utf8(
+                run_locally(&script_command(&format!("{stubs}\n{SET_OWNER_SCRIPT}"), &[path]))
+                    .stdout,
+            )
+            .unwrap()
         };
         assert_eq!(did("UNKNOWN"), "install\n", "nothing is there yet");
         std::fs::write(dir.path().join(".lock"), "").unwrap();
@@ -477,15 +671,28 @@ mod tests {
     #[test]
     fn a_disk_mounted_under_a_running_chunkserver_is_taken_into_use() {
         let mut world = cluster_with_disk(true);
-        let last = |world: &StepFixture| reload_for_mounted_disks(&world.view("node3")).map(|a| a.title);
-        world.set_file("node3", moosefs_layout::HDD_CFG, &format!("# disks\n~{PATH}/ 5GiB\n"), 0o640);
+        let last =
+            |world: &StepFixture| reload_for_mounted_disks(&world.view("node3")).map(|a| a.title);
+        world.set_file(
+            "node3",
+            moosefs_layout::HDD_CFG,
+            &format!("# disks\n~{PATH}/ 5GiB\n"),
+            0o640,
+        );
         assert_eq!(last(&world), None, "its start reads everything");
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
         world.set_file("node3", moosefs_layout::HDD_CFG, "/mnt/mfs9\n", 0o640);
         assert_eq!(last(&world), None, "the reload for its new line reads it");
-        world.set_file("node3", moosefs_layout::HDD_CFG, &format!("# disks\n~{PATH}/ 5GiB\n"), 0o640);
+        world.set_file(
+            "node3",
+            moosefs_layout::HDD_CFG,
+            &format!("# disks\n~{PATH}/ 5GiB\n"),
+            0o640,
+        );
         assert_eq!(last(&world).as_deref(), Some("make the chunkserver use /mnt/mfs1"));
-        let turns = |world: &StepFixture| reload_for_mounted_disks(&world.view("node3")).is_some_and(|a| a.is_serialized());
+        let turns = |world: &StepFixture| {
+            reload_for_mounted_disks(&world.view("node3")).is_some_and(|a| a.is_serialized())
+        };
         world.connect_chunkservers(&["node3"]);
         assert!(!turns(&world));
         world.facts_mut("node3").moosefs.chunkserver_binary_replaced = true;
@@ -503,8 +710,14 @@ mod tests {
         let path = dir.path().to_str().unwrap();
         let mut world = cluster_with_disk(false);
         set_data_directory(&mut world, "mfs", true, &[]);
-        world.set_file("node3", moosefs_layout::HDD_CFG, &format!("# /mnt/old\n{PATH}/\n*/mnt/emptied\n~{path} 5GiB\n"), 0o640);
-        let parts = |world: &StepFixture| planned_actions(&world.plan("node3", plan_chunk_disks)).len();
+        world.set_file(
+            "node3",
+            moosefs_layout::HDD_CFG,
+            &format!("# /mnt/old\n{PATH}/\n*/mnt/emptied\n~{path} 5GiB\n"),
+            0o640,
+        );
+        let parts =
+            |world: &StepFixture| planned_actions(&world.plan("node3", plan_chunk_disks)).len();
         assert_eq!(parts(&world), 1, "it does not run: no copy there counts, so none may be there");
         world.connect_chunkservers(&["node3"]);
         world.pending_markers.insert(auth_code::UNREAD_CONFIG_MARKERS[0].to_owned());
@@ -514,7 +727,10 @@ mod tests {
         let [action, marked] = planned_actions(&outcome) else { unreachable!("{outcome:?}") };
         assert_eq!(action.title, format!("stop using {path}, which the inventory does not list"));
         assert_eq!(marked.title, "stop using /mnt/emptied, which the inventory does not list");
-        assert_eq!(marked.guards.first().unwrap().argv[2..], ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]);
+        assert_eq!(
+            marked.guards.first().unwrap().argv[2..],
+            ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]
+        );
         let guard = action.guards.first().unwrap();
         let allowed = || run_locally(&guard.argv);
         std::fs::create_dir(dir.path().join("0A")).unwrap();
@@ -522,8 +738,15 @@ mod tests {
         std::fs::write(dir.path().join("0A/chunk_000000000000000A_00000001.mfs"), "").unwrap();
         let stderr = String::from_utf8(allowed().stderr).unwrap();
         let programs = tempfile::tempdir().unwrap();
-        let timed_out = crate::step::testing::run_with_stubs(programs.path(), &[("timeout", "exit 124")], &guard.argv);
-        assert!(!timed_out.status.success(), "a search that did not finish has not shown that there are no chunks");
+        let timed_out = crate::step::testing::run_with_stubs(
+            programs.path(),
+            &[("timeout", "exit 124")],
+            &guard.argv,
+        );
+        assert!(
+            !timed_out.status.success(),
+            "a search that did not finish has not shown that there are no chunks"
+        );
         assert!(stderr.contains(&format!("`mfsctl disk remove node3 {path}`")), "{stderr}");
     }
 
@@ -531,7 +754,10 @@ mod tests {
     fn directory_with_foreign_files_or_the_wrong_owner_is_refused() {
         let mut plain = cluster_with_disk(false);
         set_data_directory(&mut plain, "mfs", false, &["photos", "tax"]);
-        assert_eq!(refusal_text(&plain), "/mnt/mfs1 has files that do not belong to a chunkserver: photos, tax");
+        assert_eq!(
+            refusal_text(&plain),
+            "/mnt/mfs1 has files that do not belong to a chunkserver: photos, tax"
+        );
         set_data_directory(&mut plain, "root", true, &[]);
         assert_eq!(refusal_text(&plain), "/mnt/mfs1 has chunks, but belongs to root, not to mfs");
         let mut device = cluster_with_disk(true);
@@ -540,10 +766,16 @@ mod tests {
         mount_disk(&mut device);
         set_data_directory(&mut device, "UNKNOWN", true, &[]);
         assert!(refusal_text(&device).contains("belongs to UNKNOWN"));
-        device.set_blkid_tags("node3", "/dev/ubdb", &[("TYPE", "xfs"), ("LABEL", &filesystem::chunk_disk_label("node3", PATH))]);
+        device.set_blkid_tags(
+            "node3",
+            "/dev/ubdb",
+            &[("TYPE", "xfs"), ("LABEL", &filesystem::chunk_disk_label("node3", PATH))],
+        );
         let outcome = device.plan("node3", plan_chunk_disks);
         assert!(
-            planned_actions(&outcome).iter().any(|action| action.title == "change the owner of /mnt/mfs1 to mfs"),
+            planned_actions(&outcome)
+                .iter()
+                .any(|action| action.title == "change the owner of /mnt/mfs1 to mfs"),
             "it was cut off: {outcome:?}"
         );
     }

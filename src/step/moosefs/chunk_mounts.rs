@@ -1,7 +1,9 @@
-//! Records which file system each data directory belongs on, so that an empty mount point is never filled with chunks.
+//! Records which file system each data directory belongs on, so that an empty mount point is never
+//! filled with chunks.
 //!
-//! File systems are mounted not only by `/etc/fstab`, but also by ZFS, mount units and scripts, so the node keeps its own list. Plans and
-//! `status` read it through the entry point [`is_file_system_missing`], and a script applies the same rule before every start of the
+//! File systems are mounted not only by `/etc/fstab`, but also by ZFS, mount units and scripts, so
+//! the node keeps its own list. Plans and `status` read it through the entry point
+//! [`is_file_system_missing`], and a script applies the same rule before every start of the
 //! chunkserver.
 
 use std::collections::BTreeSet;
@@ -15,20 +17,24 @@ use crate::step::config::file::ManagedFile;
 use crate::step::config::fstab::is_same_mount_point;
 
 const PROTECT: &str = include_str!("../../../playbooks/files/mfs-protect-mount-points.sh");
-const HEADER: &str = "# Written by mfsctl: each data directory of the chunkserver, and the mount point that it belongs on.\n";
+const HEADER: &str = "# Written by mfsctl: each data directory of the chunkserver, and the mount \
+                      point that it belongs on.\n";
 
-/// Returns the directory that a line of `mfshdd.cfg` (`[mark]PATH [limit]`) names, or `None` for a blank line.
+/// Returns the directory that a line of `mfshdd.cfg` (`[mark]PATH [limit]`) names, or `None` for a
+/// blank line.
 pub fn parse_hdd_line_path(line: &str) -> Option<&str> {
     line.trim_start().trim_start_matches(['*', '<', '>', '~']).split_whitespace().next()
 }
 
 /// Returns the mount point that the node has recorded for a data directory.
 pub fn recorded_mount<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
-    let mut entries = facts.files.content(CHUNK_MOUNTS)?.lines().filter_map(|line| line.split_once(' '));
+    let mut entries =
+        facts.files.content(CHUNK_MOUNTS)?.lines().filter_map(|line| line.split_once(' '));
     entries.find(|(directory, _)| is_same_mount_point(directory, path)).map(|(_, mount)| mount)
 }
 
-/// Returns a data directory's path with symbolic links resolved, as the kernel's mount table has it.
+/// Returns a data directory's path with symbolic links resolved, as the kernel's mount table has
+/// it.
 fn resolve_path<'a>(facts: &'a HostFacts, path: &'a str) -> &'a str {
     facts.moosefs.resolved.get(path).map_or(path, String::as_str)
 }
@@ -43,28 +49,39 @@ pub fn is_mount_point(facts: &HostFacts, path: &str) -> bool {
     current_mount(facts, path) == resolve_path(facts, path)
 }
 
-/// Returns whether the file system that holds a data directory's chunks is not mounted. A new, empty file system in its place counts as a
-/// replaced disk, not as missing.
+/// Returns whether the file system that holds a data directory's chunks is not mounted. A new,
+/// empty file system in its place counts as a replaced disk, not as missing.
 pub fn is_file_system_missing(facts: &HostFacts, path: &str) -> bool {
     if is_mount_point(facts, path) {
         return false;
     }
     let recorded = recorded_mount(facts, path);
     let current = current_mount(facts, path);
-    let is_unmounted = |mount: &str| mount.len() > current.len() && relative_path(resolve_path(facts, path), mount).is_some();
+    let is_unmounted = |mount: &str| {
+        mount.len() > current.len() && relative_path(resolve_path(facts, path), mount).is_some()
+    };
     if recorded.is_some_and(is_unmounted) {
         return true;
     }
-    // The record may be older than the mount, and earlier releases kept none. A directory that was in use has a lock file.
+    // The record may be older than the mount, and earlier releases kept none. A directory that was
+    // in use has a lock file.
     match facts.moosefs.disks.get(path) {
         Some(directory) if directory.used => false,
-        Some(directory) if recorded.is_none() && directory.owner == "mfs" && awaits_first_start(facts) => false,
+        Some(directory)
+            if recorded.is_none() && directory.owner == "mfs" && awaits_first_start(facts) =>
+        {
+            false
+        }
         None if recorded == Some(current) && current != "/" => false,
-        _ => recorded.is_some() || (facts.files.content(CHUNK_MOUNTS).is_none() && was_configured(facts, path)),
+        _ => {
+            recorded.is_some()
+                || (facts.files.content(CHUNK_MOUNTS).is_none() && was_configured(facts, path))
+        }
     }
 }
 
-/// Returns whether a chunkserver has used the data directory, which then holds `.lock` or `.metaid`.
+/// Returns whether a chunkserver has used the data directory, which then holds `.lock` or
+/// `.metaid`.
 fn has_lock_file(facts: &HostFacts, path: &str) -> bool {
     facts.moosefs.disks.get(path).is_some_and(|directory| directory.used)
 }
@@ -74,10 +91,12 @@ fn awaits_first_start(facts: &HostFacts) -> bool {
     facts.pending.contains(&CHUNKSERVER_UNIT.replace(".service", ":reload"))
 }
 
-/// Returns whether the directory is listed in an `mfshdd.cfg` that mfsctl wrote, or that a chunkserver has already run with.
+/// Returns whether the directory is listed in an `mfshdd.cfg` that mfsctl wrote, or that a
+/// chunkserver has already run with.
 fn was_configured(facts: &HostFacts, path: &str) -> bool {
     let text = facts.files.content(HDD_CFG).unwrap_or_default();
-    // `doctor --fix` and administrators comment out a disk that is away, so that the chunkserver starts without it.
+    // `doctor --fix` and administrators comment out a disk that is away, so that the chunkserver
+    // starts without it.
     let is_listed = text
         .lines()
         .map(|line| line.trim_start().trim_start_matches('#'))
@@ -86,17 +105,29 @@ fn was_configured(facts: &HostFacts, path: &str) -> bool {
     is_listed && (text.contains(SIGNATURE) || facts.identity.server_id.is_some())
 }
 
-/// Returns whether `--overwrite` names the directory. It then starts empty on the file system that it is currently on.
+/// Returns whether `--overwrite` names the directory. It then starts empty on the file system that
+/// it is currently on.
 pub fn is_overwrite_allowed(view: &StepView, path: &str) -> bool {
     view.options.overwrite.contains(&format!("{}:{path}", view.node.name))
 }
 
-/// Returns `--overwrite` entries (`node:path`) for the directories that are added again after their removal and are still on their recorded
-/// mount. Their chunks were moved away, so being empty is no sign of a missing disk.
-pub fn overwrite_entries_for_readded_disks(node: &Node, facts: &HostFacts, has_left: impl Fn(&str) -> bool) -> BTreeSet<String> {
-    let is_in_place = |path: &str| recorded_mount(facts, path).is_none_or(|mount| mount == current_mount(facts, path));
-    let paths = node.disks.iter().filter(|disk| disk.device.is_none()).map(|disk| disk.path.as_str());
-    paths.filter(|path| has_left(path) && is_in_place(path)).map(|path| format!("{}:{path}", node.name)).collect()
+/// Returns `--overwrite` entries (`node:path`) for the directories that are added again after their
+/// removal and are still on their recorded mount. Their chunks were moved away, so being empty is
+/// no sign of a missing disk.
+pub fn overwrite_entries_for_readded_disks(
+    node: &Node,
+    facts: &HostFacts,
+    has_left: impl Fn(&str) -> bool,
+) -> BTreeSet<String> {
+    let is_in_place = |path: &str| {
+        recorded_mount(facts, path).is_none_or(|mount| mount == current_mount(facts, path))
+    };
+    let paths =
+        node.disks.iter().filter(|disk| disk.device.is_none()).map(|disk| disk.path.as_str());
+    paths
+        .filter(|path| has_left(path) && is_in_place(path))
+        .map(|path| format!("{}:{path}", node.name))
+        .collect()
 }
 
 /// Returns the mount point that a data directory belongs on from now on.
@@ -114,24 +145,34 @@ pub fn expected_mount<'a>(view: &StepView<'a>, disk: &'a ChunkDisk) -> &'a str {
 
 /// Returns the list of mount points, and the script that reads it before the chunkserver starts.
 pub fn managed_files(view: &StepView) -> [ManagedFile; 2] {
-    // A removal prepares no new directory. A directory that was removed keeps its line while the inventory has it: it may be added again.
-    let is_removal = view.options.departure.as_ref().is_some_and(|request| request.target_stage.is_some());
+    // A removal prepares no new directory. A directory that was removed keeps its line while the
+    // inventory has it: it may be added again.
+    let is_removal =
+        view.options.departure.as_ref().is_some_and(|request| request.target_stage.is_some());
     let is_known = |path: &str| {
-        recorded_mount(view.facts, path).is_some() || has_lock_file(view.facts, path) || is_file_system_missing(view.facts, path)
+        recorded_mount(view.facts, path).is_some()
+            || has_lock_file(view.facts, path)
+            || is_file_system_missing(view.facts, path)
     };
-    let is_prepared = |disk: &ChunkDisk| !is_removal && view.node.disks.iter().any(|used| used.path == disk.path);
+    let is_prepared =
+        |disk: &ChunkDisk| !is_removal && view.node.disks.iter().any(|used| used.path == disk.path);
     let disks = view.cluster.node(&view.node.name).unwrap_or(view.node).disks.iter();
     let lines = disks
         .filter(|disk| is_known(&disk.path) || is_prepared(disk))
         .map(|disk| format!("{} {}\n", disk.path, expected_mount(view, disk)));
     let list: String = std::iter::once(HEADER.to_owned()).chain(lines).collect();
-    [ManagedFile::new(CHUNK_MOUNTS, list), ManagedFile::new(PROTECT_SCRIPT, PROTECT).with_mode(0o755)]
+    [
+        ManagedFile::new(CHUNK_MOUNTS, list),
+        ManagedFile::new(PROTECT_SCRIPT, PROTECT).with_mode(0o755),
+    ]
 }
 
-/// Returns whether a data directory is recorded on a mount that mfsctl did not create. The list must then outlive a cluster removal that
-/// keeps the data, because it is the only record of that mount.
+/// Returns whether a data directory is recorded on a mount that mfsctl did not create. The list
+/// must then outlive a cluster removal that keeps the data, because it is the only record of that
+/// mount.
 pub fn has_unmanaged_mount(view: &StepView) -> bool {
-    let is_on_mount = |disk: &ChunkDisk| recorded_mount(view.facts, &disk.path).is_some_and(|mount| mount != "/");
+    let is_on_mount =
+        |disk: &ChunkDisk| recorded_mount(view.facts, &disk.path).is_some_and(|mount| mount != "/");
     view.node.disks.iter().any(|disk| disk.device.is_none() && is_on_mount(disk))
 }
 
@@ -139,11 +180,14 @@ pub fn has_unmanaged_mount(view: &StepView) -> bool {
 mod tests {
     use super::*;
     use crate::fact::moosefs::ChunkDirFacts;
-    use crate::step::testing::{StepFixture, action_titles, expect_refusal, render_outcome, step_planner};
+    use crate::step::testing::{
+        StepFixture, action_titles, expect_refusal, render_outcome, step_planner,
+    };
 
     const PATH: &str = "/tank/chunks";
 
-    /// Returns a cluster in which node3 was provisioned with its data directory on the mount point `mount`.
+    /// Returns a cluster in which node3 was provisioned with its data directory on the mount point
+    /// `mount`.
     fn provisioned_on(mount: &str) -> StepFixture {
         let mut world = StepFixture::new();
         let disk = &mut world.node_mut("node3").disks[0];
@@ -158,11 +202,10 @@ mod tests {
     }
 
     fn set_directory(world: &mut StepFixture, owner: &str, used: bool) {
-        world
-            .facts_mut("node3")
-            .moosefs
-            .disks
-            .insert(PATH.into(), ChunkDirFacts { mode: 0o750, owner: owner.into(), used, ..ChunkDirFacts::default() });
+        world.facts_mut("node3").moosefs.disks.insert(
+            PATH.into(),
+            ChunkDirFacts { mode: 0o750, owner: owner.into(), used, ..ChunkDirFacts::default() },
+        );
     }
 
     fn chunk_disks_plan_text(world: &StepFixture) -> String {
@@ -171,14 +214,26 @@ mod tests {
 
     #[test]
     fn an_unmounted_file_system_is_missing_whatever_is_below_it() {
-        for (mount, owner, used) in [(PATH, "root", false), (PATH, "mfs", false), (PATH, "mfs", true), ("/tank", "mfs", true)] {
+        for (mount, owner, used) in [
+            (PATH, "root", false),
+            (PATH, "mfs", false),
+            (PATH, "mfs", true),
+            ("/tank", "mfs", true),
+        ] {
             let mut world = provisioned_on(mount);
             assert!(chunk_disks_plan_text(&world).starts_with("unchanged"));
             world.facts_mut("node3").mounts.mounted.pop();
             set_directory(&mut world, owner, used);
             let outcome = world.plan("node3", step_planner("chunk-disks"));
-            assert!(expect_refusal(&outcome).found.contains(&format!("{mount} is not mounted")), "{outcome:?}");
-            assert!(render_outcome(&world.plan("node3", step_planner("chunkserver-config"))).starts_with("unchanged"), "the record stays");
+            assert!(
+                expect_refusal(&outcome).found.contains(&format!("{mount} is not mounted")),
+                "{outcome:?}"
+            );
+            assert!(
+                render_outcome(&world.plan("node3", step_planner("chunkserver-config")))
+                    .starts_with("unchanged"),
+                "the record stays"
+            );
         }
     }
 
@@ -186,11 +241,20 @@ mod tests {
     fn a_directory_that_became_empty_is_missing_without_a_record_of_its_mount() {
         let mut world = provisioned_on("/");
         set_directory(&mut world, "mfs", false);
-        assert!(chunk_disks_plan_text(&world).starts_with("refused"), "it was moved to a file system of its own since");
+        assert!(
+            chunk_disks_plan_text(&world).starts_with("refused"),
+            "it was moved to a file system of its own since"
+        );
         world.facts_mut("node3").files.insert(CHUNK_MOUNTS, crate::fact::file::FileFact::Missing);
-        assert!(chunk_disks_plan_text(&world).starts_with("refused"), "an earlier release provisioned it");
+        assert!(
+            chunk_disks_plan_text(&world).starts_with("refused"),
+            "an earlier release provisioned it"
+        );
         world.facts_mut("node3").pending.insert("moosefs-chunkserver:reload".into());
-        assert!(chunk_disks_plan_text(&world).starts_with("- change the owner"), "that release was interrupted before the first start");
+        assert!(
+            chunk_disks_plan_text(&world).starts_with("- change the owner"),
+            "that release was interrupted before the first start"
+        );
     }
 
     #[test]
@@ -200,8 +264,18 @@ mod tests {
         set_directory(&mut world, "root", false);
         let files = &mut world.facts_mut("node3").files;
         files.insert(CHUNK_MOUNTS, crate::fact::file::FileFact::Missing);
-        let Some(crate::fact::file::FileFact::Regular { content, meta }) = files.get(HDD_CFG).cloned() else { unreachable!() };
-        files.insert(HDD_CFG, crate::fact::file::FileFact::Regular { content: content.replace(PATH, &format!("#{PATH}")), meta });
+        let Some(crate::fact::file::FileFact::Regular { content, meta }) =
+            files.get(HDD_CFG).cloned()
+        else {
+            unreachable!()
+        };
+        files.insert(
+            HDD_CFG,
+            crate::fact::file::FileFact::Regular {
+                content: content.replace(PATH, &format!("#{PATH}")),
+                meta,
+            },
+        );
         assert!(chunk_disks_plan_text(&world).starts_with("refused"));
     }
 
@@ -215,7 +289,11 @@ mod tests {
         };
         assert!(emptied(&world, false).is_empty());
         world.options.overwrite = emptied(&world, true);
-        assert!(chunk_disks_plan_text(&world).starts_with("- change the owner"), "{}", chunk_disks_plan_text(&world));
+        assert!(
+            chunk_disks_plan_text(&world).starts_with("- change the owner"),
+            "{}",
+            chunk_disks_plan_text(&world)
+        );
         world.facts_mut("node3").mounts.mounted.pop();
         assert!(emptied(&world, true).is_empty());
     }
@@ -224,10 +302,16 @@ mod tests {
     fn a_new_file_system_in_its_place_is_used() {
         let mut world = provisioned_on(PATH);
         set_directory(&mut world, "root", false);
-        assert_eq!(action_titles(&world.plan("node3", step_planner("chunk-disks"))), ["change the owner of /tank/chunks to mfs"]);
+        assert_eq!(
+            action_titles(&world.plan("node3", step_planner("chunk-disks"))),
+            ["change the owner of /tank/chunks to mfs"]
+        );
         let mut world = provisioned_on("/tank");
         world.facts_mut("node3").moosefs.disks.clear();
-        assert_eq!(action_titles(&world.plan("node3", step_planner("chunk-disks"))), ["change the owner of /tank/chunks to mfs"]);
+        assert_eq!(
+            action_titles(&world.plan("node3", step_planner("chunk-disks"))),
+            ["change the owner of /tank/chunks to mfs"]
+        );
     }
 
     #[test]
@@ -235,9 +319,15 @@ mod tests {
         let mut world = provisioned_on(PATH);
         world.facts_mut("node3").mounts.mounted.pop();
         set_directory(&mut world, "root", false);
-        assert!(chunk_disks_plan_text(&world).contains("`mfsctl provision --overwrite node3:/tank/chunks`"));
+        assert!(
+            chunk_disks_plan_text(&world)
+                .contains("`mfsctl provision --overwrite node3:/tank/chunks`")
+        );
         world.options.overwrite.insert("node3:/tank/chunks".into());
         assert!(chunk_disks_plan_text(&world).starts_with("- change the owner"));
-        assert!(render_outcome(&world.plan("node3", step_planner("chunkserver-config"))).contains("| /tank/chunks /\n"));
+        assert!(
+            render_outcome(&world.plan("node3", step_planner("chunkserver-config")))
+                .contains("| /tank/chunks /\n")
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The steps that configure and start chunkservers, and wait until the master sees them. The entry point is [`STEPS`].
+//! The steps that configure and start chunkservers, and wait until the master sees them. The entry
+//! point is [`STEPS`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -25,38 +26,57 @@ use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
 const HDD_TEMPLATE: &str = include_str!("../../../playbooks/files/mfshdd.cfg.j2");
-const DROP_IN_TEMPLATE: &str = include_str!("../../../playbooks/files/mfs-chunkserver-drop-in.conf.j2");
+const DROP_IN_TEMPLATE: &str =
+    include_str!("../../../playbooks/files/mfs-chunkserver-drop-in.conf.j2");
 /// The marker for a change that a reload applies without a reconnection to the master.
 const RELOAD_MARKER: &str = "moosefs-chunkserver:reload";
 /// How long a reconnecting chunkserver may make no progress with its disks and chunks.
 const REJOIN_STALL_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a chunkserver may take to scan all its disks after a crash. Tens of millions of chunks on slow disks take hours.
+/// How long a chunkserver may take to scan all its disks after a crash. Tens of millions of chunks
+/// on slow disks take hours.
 const DISK_SCAN_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// How long to wait until all chunkservers are connected. They retry every second.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(90);
 
 pub const STEPS: &[StepDefinition] = &[
-    StepDefinition { name: "chunkserver-config", description: "mfschunkserver.cfg and mfshdd.cfg", plan: plan_chunkserver_config },
+    StepDefinition {
+        name: "chunkserver-config",
+        description: "mfschunkserver.cfg and mfshdd.cfg",
+        plan: plan_chunkserver_config,
+    },
     StepDefinition {
         name: "chunkserver-auth",
         description: "A chunkserver that is connected gets the new AUTH_CODE",
         plan: |v| plan_rotate_auth_code(v).into(),
     },
-    StepDefinition { name: "chunkserver-running", description: "The chunkserver runs, at boot too", plan: plan_chunkserver_running },
-    StepDefinition { name: "chunkservers-joined", description: "The master sees every chunkserver", plan: plan_wait_for_chunkservers },
+    StepDefinition {
+        name: "chunkserver-running",
+        description: "The chunkserver runs, at boot too",
+        plan: plan_chunkserver_running,
+    },
+    StepDefinition {
+        name: "chunkservers-joined",
+        description: "The master sees every chunkserver",
+        plan: plan_wait_for_chunkservers,
+    },
 ];
 
-/// Plans `chunkserver-config`: writes the chunkserver's configuration files, unless the node was removed from the cluster.
+/// Plans `chunkserver-config`: writes the chunkserver's configuration files, unless the node was
+/// removed from the cluster.
 fn plan_chunkserver_config(view: &StepView) -> StepOutcome {
     if departure::stays_removed(view) {
         return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
     }
     let node = departure::node_after_departures(view);
     let view = &StepView { node: &node, ..*view };
-    StepOutcome::from_result(config_file_actions(view), "mfschunkserver.cfg and mfshdd.cfg are correct")
+    StepOutcome::from_result(
+        config_file_actions(view),
+        "mfschunkserver.cfg and mfshdd.cfg are correct",
+    )
 }
 
-/// Returns the actions that write `mfschunkserver.cfg`, `mfshdd.cfg`, the systemd drop-in, and the list of mount points with its script.
+/// Returns the actions that write `mfschunkserver.cfg`, `mfshdd.cfg`, the systemd drop-in, and the
+/// list of mount points with its script.
 fn config_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let [mount_list, protect_script] = chunk_mounts::managed_files(view);
     file::ensure_files(
@@ -72,11 +92,15 @@ fn config_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> 
 }
 
 /// Renders `mfschunkserver.cfg` with the given `AUTH_CODE`, or without one for `None`.
-fn render_chunkserver_cfg(view: &StepView, auth_code: Option<&str>) -> Result<ManagedFile, StepRefusal> {
+fn render_chunkserver_cfg(
+    view: &StepView,
+    auth_code: Option<&str>,
+) -> Result<ManagedFile, StepRefusal> {
     let port = moosefs_layout::port_for_chunkservers(view.cluster).to_string();
     let own_address = view.node.address.to_string();
-    // No chunks are served while the chunkserver waits to reconnect, so that delay adds to every failover. Without the fsync, a power cut
-    // loses data that clients had written and synced: five of five files in a trial, and none with it.
+    // No chunks are served while the chunkserver waits to reconnect, so that delay adds to every
+    // failover. Without the fsync, a power cut loses data that clients had written and synced: five
+    // of five files in a trial, and none with it.
     let mut defaults = vec![
         ("DATA_PATH", moosefs_layout::DATA_DIR),
         ("HDD_CONF_FILENAME", moosefs_layout::HDD_CFG),
@@ -97,56 +121,85 @@ fn render_chunkserver_cfg(view: &StepView, auth_code: Option<&str>) -> Result<Ma
         // One dead disk must not keep the others from being served after a boot.
         defaults.push(("ALLOW_STARTING_WITH_INVALID_DISKS", "1"));
     }
-    if view.facts.version_of(ExternalProgram::Chunkserver).is_some_and(capability::chunkserver_never_tests_chunks) {
+    if view
+        .facts
+        .version_of(ExternalProgram::Chunkserver)
+        .is_some_and(capability::chunkserver_never_tests_chunks)
+    {
         defaults.push(("HDD_MIN_TEST_INTERVAL", "0"));
     }
-    let file = daemon_config::render_daemon_config(view, MooseFsDaemon::Chunkserver, &defaults, &view.node.chunkserver)?;
-    Ok(auth_code.into_iter().fold(file, |file, auth_code| file.with_secret(&Secret::new(auth_code))))
+    let file = daemon_config::render_daemon_config(
+        view,
+        MooseFsDaemon::Chunkserver,
+        &defaults,
+        &view.node.chunkserver,
+    )?;
+    Ok(auth_code
+        .into_iter()
+        .fold(file, |file, auth_code| file.with_secret(&Secret::new(auth_code))))
 }
 
-/// Plans `chunkserver-auth`: gives a connected chunkserver the new `AUTH_CODE` and waits until it has rejoined the master. Chunkservers do
-/// this one after the other: see [`auth_code`].
+/// Plans `chunkserver-auth`: gives a connected chunkserver the new `AUTH_CODE` and waits until it
+/// has rejoined the master. Chunkservers do this one after the other: see [`auth_code`].
 fn plan_rotate_auth_code(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let node = departure::node_after_departures(view);
     let view = &StepView { node: &node, ..*view };
     let new_code = view.cluster.moosefs.auth.expose();
     let current_code = auth_code::chunkserver_auth_code(view);
     if current_code == Some(new_code) {
-        return Ok(StepOutcome::Unchanged("the chunkserver has the cluster's AUTH_CODE".to_owned()));
+        return Ok(StepOutcome::Unchanged(
+            "the chunkserver has the cluster's AUTH_CODE".to_owned(),
+        ));
     }
     if !auth_code::masters_accept_new_code(view) {
-        return Ok(StepOutcome::Unchanged("the chunkserver gets the new AUTH_CODE when both masters accept it".to_owned()));
+        return Ok(StepOutcome::Unchanged(
+            "the chunkserver gets the new AUTH_CODE when both masters accept it".to_owned(),
+        ));
     }
     if file::ensure_file(view, render_chunkserver_cfg(view, current_code)?)?.is_some() {
-        return Ok(StepOutcome::Unchanged("the chunkserver gets the new AUTH_CODE after its other changes".to_owned()));
+        return Ok(StepOutcome::Unchanged(
+            "the chunkserver gets the new AUTH_CODE after its other changes".to_owned(),
+        ));
     }
     let write = file::ensure_file(view, render_chunkserver_cfg(view, Some(new_code))?)?;
-    let title = "reconnect the chunkserver with the new AUTH_CODE, and wait until its chunks are available again";
-    let rejoin = rejoin_action(view, title, "reload", &[auth_code::UNREAD_CONFIG_MARKERS[0]]).with_impact(ActionImpact::Interrupts);
+    let title = "reconnect the chunkserver with the new AUTH_CODE, and wait until its chunks are \
+                 available again";
+    let rejoin = rejoin_action(view, title, "reload", &[auth_code::UNREAD_CONFIG_MARKERS[0]])
+        .with_impact(ActionImpact::Interrupts);
     Ok(StepOutcome::Actions(write.into_iter().chain([rejoin]).collect()))
 }
 
-/// Returns whether a chunkserver on this master would use the virtual IP as its source address while the master holds it.
+/// Returns whether a chunkserver on this master would use the virtual IP as its source address
+/// while the master holds it.
 ///
-/// After a failover, mfsmaster could then mistake the chunkserver on the other master for this one and give it the same id
-/// (mfsmaster/csdb.c, `csdb_new_connection`). The kernel picks another source only if the interface already has an address in the same
-/// network (net/ipv4/fib_frontend.c, `fib_add_ifaddr`). That choice is left to the kernel, because a master with reverse path filtering
-/// would drop packets from an address of another interface.
+/// After a failover, mfsmaster could then mistake the chunkserver on the other master for this one
+/// and give it the same id (mfsmaster/csdb.c, `csdb_new_connection`). The kernel picks another
+/// source only if the interface already has an address in the same network
+/// (net/ipv4/fib_frontend.c, `fib_add_ifaddr`). That choice is left to the kernel, because a master
+/// with reverse path filtering would drop packets from an address of another interface.
 fn would_connect_from_vip(view: &StepView) -> bool {
     let own_address = view.node.address;
     let vip = &view.cluster.vip;
     let host_network = &view.facts.network;
-    let Some(interface) = host_network.interface_of(own_address).map(|found| vip.interface.as_deref().unwrap_or(found)) else {
+    let Some(interface) = host_network
+        .interface_of(own_address)
+        .map(|found| vip.interface.as_deref().unwrap_or(found))
+    else {
         return false;
     };
     let network = |address: Ipv4Addr| address.to_bits() >> (32 - u32::from(vip.prefix));
-    let mut others = host_network.addresses.iter().filter(|found| found.interface == interface && found.address != vip.address);
+    let mut others = host_network
+        .addresses
+        .iter()
+        .filter(|found| found.interface == interface && found.address != vip.address);
     view.node.has_role(NodeRole::Master)
-        && !others.any(|found| found.prefix == vip.prefix && network(found.address) == network(vip.address))
+        && !others.any(|found| {
+            found.prefix == vip.prefix && network(found.address) == network(vip.address)
+        })
 }
 
-/// Renders `mfshdd.cfg`, with a line `[mark]PATH [limit]` for each disk. Refuses a node without disks, because the chunkserver would accept
-/// an empty file and store nothing.
+/// Renders `mfshdd.cfg`, with a line `[mark]PATH [limit]` for each disk. Refuses a node without
+/// disks, because the chunkserver would accept an empty file and store nothing.
 fn render_hdd_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     if view.node.disks.is_empty() {
         return Err(StepRefusal {
@@ -156,10 +209,18 @@ fn render_hdd_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     }
     let disk = |disk: &ChunkDisk| {
         let limit = disk.limit.as_ref().map(|limit| format!(" {limit}")).unwrap_or_default();
-        json!({ "mark": disk.mark.map(String::from).unwrap_or_default(), "path": disk.path, "limit": limit })
+        json!({
+            "mark": disk.mark.map(String::from).unwrap_or_default(),
+            "path": disk.path,
+            "limit": limit,
+        })
     };
     let disks: Vec<_> = view.node.disks.iter().map(disk).collect();
-    let content = template::render_template("mfshdd.cfg.j2", HDD_TEMPLATE, json!({ "node": view.node.name, "disks": disks }))?;
+    let content = template::render_template(
+        "mfshdd.cfg.j2",
+        HDD_TEMPLATE,
+        json!({ "node": view.node.name, "disks": disks }),
+    )?;
     Ok(hdd_cfg_file(content).with_marker(RELOAD_MARKER))
 }
 
@@ -168,31 +229,43 @@ pub(in crate::step) fn hdd_cfg_file(content: String) -> ManagedFile {
     ManagedFile::new(moosefs_layout::HDD_CFG, content).with_mode(0o640).with_owner("root", "mfs")
 }
 
-/// Renders the chunkserver's systemd drop-in. It orders the unit after the disks' mounts with `After=` and not `Requires=`, so that one
-/// dead disk does not stop the chunkserver.
+/// Renders the chunkserver's systemd drop-in. It orders the unit after the disks' mounts with
+/// `After=` and not `Requires=`, so that one dead disk does not stop the chunkserver.
 fn render_drop_in(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     let lines = chunk_fstab_entries(view);
     let mount_points = view.node.disks.iter().map(|disk| {
         let has_line = lines.iter().any(|line| is_same_mount_point(&line.target, &disk.path));
         if has_line { disk.path.as_str() } else { chunk_mounts::expected_mount(view, disk) }
     });
-    let mounts: Vec<String> = mount_points.filter(|mount| *mount != "/").map(mount_unit_name).collect();
-    // The units of the upstream packages allow systemd's default of 90 seconds for a stop, and ten minutes since 4.57.8, which the drop-in
-    // must not shorten. Only Debian's and Ubuntu's own packages allow more.
-    let has_short_stop_timeout = matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf))
-        || view.cluster.repositories.moosefs != MooseFsSource::Distribution;
-    // Old versions read the fsync setting only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97: `hdd_reload`, not `hdd_init`).
+    let mounts: Vec<String> =
+        mount_points.filter(|mount| *mount != "/").map(mount_unit_name).collect();
+    // The units of the upstream packages allow systemd's default of 90 seconds for a stop, and ten
+    // minutes since 4.57.8, which the drop-in must not shorten. Only Debian's and Ubuntu's own
+    // packages allow more.
+    let has_short_stop_timeout =
+        matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf))
+            || view.cluster.repositories.moosefs != MooseFsSource::Distribution;
+    // Old versions read the fsync setting only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97:
+    // `hdd_reload`, not `hdd_init`).
     let needs_reload_for_fsync = !view.facts.has_capability(&capability::SYNC_FROM_START);
     let protect = format!("{} {}", moosefs_layout::PROTECT_SCRIPT, moosefs_layout::CHUNK_MOUNTS);
-    let context = json!({ "mounts": mounts, "protect": protect, "short": has_short_stop_timeout, "unsynced": needs_reload_for_fsync });
-    let content = template::render_template("mfs-chunkserver-drop-in.conf.j2", DROP_IN_TEMPLATE, context)?;
-    let file = ManagedFile::new(moosefs_layout::CHUNKSERVER_DROP_IN, content).with_marker("moosefs-chunkserver:daemon-reload");
+    let context = json!({
+        "mounts": mounts,
+        "protect": protect,
+        "short": has_short_stop_timeout,
+        "unsynced": needs_reload_for_fsync,
+    });
+    let content =
+        template::render_template("mfs-chunkserver-drop-in.conf.j2", DROP_IN_TEMPLATE, context)?;
+    let file = ManagedFile::new(moosefs_layout::CHUNKSERVER_DROP_IN, content)
+        .with_marker("moosefs-chunkserver:daemon-reload");
     // A chunkserver that is already running needs a reload now in order to sync.
     Ok(if needs_reload_for_fsync { file.with_marker(RELOAD_MARKER) } else { file })
 }
 
-/// Plans `chunkserver-running`: enables and starts the chunkserver, or reloads or restarts it as its pending markers require. Chunkservers
-/// that serve clients and would disconnect do so one at a time.
+/// Plans `chunkserver-running`: enables and starts the chunkserver, or reloads or restarts it as
+/// its pending markers require. Chunkservers that serve clients and would disconnect do so one at a
+/// time.
 fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
     if departure::stays_removed(view) {
         return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
@@ -208,11 +281,16 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
     if view.facts.moosefs.chunkserver_binary_replaced && pending.contains(RELOAD_MARKER) {
         pending.insert("moosefs-chunkserver:restart".to_owned());
     }
-    let mut actions = daemon::ensure_running_actions(&StepView { pending_markers: &pending, ..*view }, moosefs_layout::CHUNKSERVER_UNIT);
-    // If clients use this chunkserver and others are away at the same time, a chunk may have no copy left. After a change of the master's
-    // port, the survey does not see its connection.
-    let serves_clients = auth_code::is_chunkserver_connected(view, view.node) || (reconnects && auth_code::is_master_running(view));
-    let reload_disconnects = reconnects || !view.facts.has_capability(&capability::RELOAD_KEEPS_CONNECTION);
+    let mut actions = daemon::ensure_running_actions(
+        &StepView { pending_markers: &pending, ..*view },
+        moosefs_layout::CHUNKSERVER_UNIT,
+    );
+    // If clients use this chunkserver and others are away at the same time, a chunk may have no
+    // copy left. After a change of the master's port, the survey does not see its connection.
+    let serves_clients = auth_code::is_chunkserver_connected(view, view.node)
+        || (reconnects && auth_code::is_master_running(view));
+    let reload_disconnects =
+        reconnects || !view.facts.has_capability(&capability::RELOAD_KEEPS_CONNECTION);
     for action in &mut actions {
         if reconnects && action.cleared_markers.iter().any(|marker| marker == RELOAD_MARKER) {
             action.cleared_markers.push(RECONNECT_MARKER.to_owned());
@@ -225,8 +303,9 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
         if serves_clients && (operation == UnitOperation::Restart || reload_disconnects) {
             let title = format!("{}, and wait until its chunks are available again", action.title);
             let markers: Vec<&str> = action.cleared_markers.iter().map(String::as_str).collect();
-            *action =
-                serialized_rejoin_action(view, &title, verb, &markers).with_impact(ActionImpact::Interrupts).with_unit_operation(operation);
+            *action = serialized_rejoin_action(view, &title, verb, &markers)
+                .with_impact(ActionImpact::Interrupts)
+                .with_unit_operation(operation);
         } else if operation == UnitOperation::Reload {
             *action = guard_against_chunk_deletion(view, action.clone());
         }
@@ -234,28 +313,45 @@ fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
     if daemon::starts_unit(&actions) {
         actions.push(daemon::wait_for_unit_action(moosefs_layout::CHUNKSERVER_UNIT, Some(port)));
     }
-    StepOutcome::from_actions(actions, format!("the chunkserver runs at boot and listens on port {port}"))
+    StepOutcome::from_actions(
+        actions,
+        format!("the chunkserver runs at boot and listens on port {port}"),
+    )
 }
 
-/// Adds a guard to the action `reload` that stops the run if the reload would delete chunks. Versions that never do so get no guard.
-pub(in crate::step) fn guard_against_chunk_deletion(view: &StepView, reload: HostAction) -> HostAction {
+/// Adds a guard to the action `reload` that stops the run if the reload would delete chunks.
+/// Versions that never do so get no guard.
+pub(in crate::step) fn guard_against_chunk_deletion(
+    view: &StepView,
+    reload: HostAction,
+) -> HostAction {
     if view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) {
         return reload;
     }
     let address = view.node.address.to_string();
     let port = moosefs_layout::chunkserver_port(view.node).to_string();
-    reload.require("no disk would lose its chunks in the reload", node_program::node_program_call(["chunks", "spared", &address, &port]))
+    reload.require(
+        "no disk would lose its chunks in the reload",
+        node_program::node_program_call(["chunks", "spared", &address, &port]),
+    )
 }
 
-/// Returns an action that reloads or restarts a connected chunkserver (`verb` is `reload` or `restart`), and waits until the master sees it
-/// with all its chunks.
+/// Returns an action that reloads or restarts a connected chunkserver (`verb` is `reload` or
+/// `restart`), and waits until the master sees it with all its chunks.
 ///
-/// The markers are cleared as soon as it is connected again, so that a chunkserver that is slow to report its chunks is not restarted once
-/// more. A chunkserver whose program was replaced is always restarted, never reloaded.
+/// The markers are cleared as soon as it is connected again, so that a chunkserver that is slow to
+/// report its chunks is not restarted once more. A chunkserver whose program was replaced is always
+/// restarted, never reloaded.
 fn rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> HostAction {
     let verb = if view.facts.moosefs.chunkserver_binary_replaced { "restart" } else { verb };
-    // The command may first have to wait for another chunkserver, so it checks the condition itself and not in a guard.
-    let condition = if verb == "reload" && !view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) { "spared" } else { "" };
+    // The command may first have to wait for another chunkserver, so it checks the condition itself
+    // and not in a guard.
+    let condition =
+        if verb == "reload" && !view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) {
+            "spared"
+        } else {
+            ""
+        };
     let arguments = [
         view.cluster.vip.name.clone(),
         master_client_port(view.cluster).to_string(),
@@ -268,26 +364,34 @@ fn rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> 
         condition.to_owned(),
     ];
     let files = markers.iter().map(|marker| format!("{PENDING_DIR}/{marker}"));
-    let argv = node_program::node_program_call(["chunks", "rejoin"]).into_iter().chain(arguments).chain(files);
-    let action = HostAction::run(title, argv).with_timeout(daemon::START_STOP_TIMEOUT + DISK_SCAN_TIMEOUT);
+    let argv = node_program::node_program_call(["chunks", "rejoin"])
+        .into_iter()
+        .chain(arguments)
+        .chain(files);
+    let action =
+        HostAction::run(title, argv).with_timeout(daemon::START_STOP_TIMEOUT + DISK_SCAN_TIMEOUT);
     markers.iter().fold(action, |action, marker| action.clears_marker(*marker))
 }
 
-/// Like [`rejoin_action`], but for one chunkserver at a time. After one has failed, the others proceed only if no chunk lacks copies.
-pub(in crate::step) fn serialized_rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> HostAction {
+/// Like [`rejoin_action`], but for one chunkserver at a time. After one has failed, the others
+/// proceed only if no chunk lacks copies.
+pub(in crate::step) fn serialized_rejoin_action(
+    view: &StepView,
+    title: &str,
+    verb: &str,
+    markers: &[&str],
+) -> HostAction {
     let port = master_client_port(view.cluster).to_string();
-    rejoin_action(view, title, verb, markers).serialized().continue_after_failure_if(node_program::node_program_call([
-        "chunks",
-        "copied",
-        &view.cluster.vip.name,
-        &port,
-    ]))
+    rejoin_action(view, title, verb, markers).serialized().continue_after_failure_if(
+        node_program::node_program_call(["chunks", "copied", &view.cluster.vip.name, &port]),
+    )
 }
 
-/// Plans `chunkservers-joined`: waits until the master sees every chunkserver, except those whose plan is refused.
+/// Plans `chunkservers-joined`: waits until the master sees every chunkserver, except those whose
+/// plan is refused.
 ///
-/// Nothing is planned if the facts show a connection from each of them to the master's chunkserver port. Otherwise the action queries the
-/// master itself.
+/// Nothing is planned if the facts show a connection from each of them to the master's chunkserver
+/// port. Otherwise the action queries the master itself.
 fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
     let port = moosefs_layout::port_for_chunkservers(view.cluster);
     let peers = view.facts.moosefs.peers.get(&port);
@@ -297,21 +401,30 @@ fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
         return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
     let settings = &view.cluster.moosefs.master;
-    let host = settings.get("MATOCL_LISTEN_HOST").map(String::as_str).filter(|h| *h != "*").unwrap_or("127.0.0.1");
+    let host = settings
+        .get("MATOCL_LISTEN_HOST")
+        .map(String::as_str)
+        .filter(|h| *h != "*")
+        .unwrap_or("127.0.0.1");
     let title = format!("wait until the master sees all {} chunkservers", servers.len());
     StepOutcome::Actions(vec![
-        HostAction::run(title, wait_for_chunkservers_command(view, host, JOIN_TIMEOUT, &servers)).with_timeout(JOIN_TIMEOUT * 2),
+        HostAction::run(title, wait_for_chunkservers_command(view, host, JOIN_TIMEOUT, &servers))
+            .with_timeout(JOIN_TIMEOUT * 2),
     ])
 }
 
-/// Returns the chunkservers that the master should see. Removed nodes are left out, and so are unreachable ones, which are reported
-/// separately and not worth waiting for.
+/// Returns the chunkservers that the master should see. Removed nodes are left out, and so are
+/// unreachable ones, which are reported separately and not worth waiting for.
 pub(in crate::step) fn expected_chunkservers<'a>(view: &StepView<'a>) -> Vec<&'a Node> {
     let is_unreachable = |n: &Node| matches!(view.state.get(&n.name), Some(Err(_)));
-    view.cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| !is_unreachable(n) && !departure::has_left(view.state, n)).collect()
+    view.cluster
+        .nodes_with_role(NodeRole::Chunkserver)
+        .filter(|n| !is_unreachable(n) && !departure::has_left(view.state, n))
+        .collect()
 }
 
-/// Returns the call of the node program that waits up to `timeout` until the master at `master_host` sees all of `servers`.
+/// Returns the call of the node program that waits up to `timeout` until the master at
+/// `master_host` sees all of `servers`.
 pub(in crate::step) fn wait_for_chunkservers_command(
     view: &StepView,
     master_host: &str,
@@ -319,14 +432,29 @@ pub(in crate::step) fn wait_for_chunkservers_command(
     servers: &[&Node],
 ) -> Vec<String> {
     let head = node_program::node_program_call(["chunks", "joined", master_host]).into_iter();
-    let head = head.chain([master_client_port(view.cluster).to_string(), timeout.as_secs().to_string()]);
-    let addresses = |node: &Node| view.cluster.source_addresses(node).map(|address| address.to_string()).collect::<Vec<_>>().join(",");
+    let head =
+        head.chain([master_client_port(view.cluster).to_string(), timeout.as_secs().to_string()]);
+    let addresses = |node: &Node| {
+        view.cluster
+            .source_addresses(node)
+            .map(|address| address.to_string())
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     head.chain(servers.iter().map(|n| format!("{}={}", n.name, addresses(n)))).collect()
 }
 
 /// Returns whether each of `servers` has one of its addresses in `connected`.
-pub(in crate::step) fn are_all_connected(view: &StepView, connected: Option<&BTreeSet<Ipv4Addr>>, servers: &[&Node]) -> bool {
-    servers.iter().all(|node| connected.is_some_and(|all| view.cluster.source_addresses(node).any(|address| all.contains(&address))))
+pub(in crate::step) fn are_all_connected(
+    view: &StepView,
+    connected: Option<&BTreeSet<Ipv4Addr>>,
+    servers: &[&Node],
+) -> bool {
+    servers.iter().all(|node| {
+        connected.is_some_and(|all| {
+            view.cluster.source_addresses(node).any(|address| all.contains(&address))
+        })
+    })
 }
 
 #[cfg(test)]
@@ -336,27 +464,44 @@ mod tests {
     use super::*;
     use crate::fact::network::InterfaceAddress;
     use crate::inventory::model::VirtualIp;
-    use crate::step::testing::{StepFixture, action_argv, action_titles, planned_actions, render_outcome};
+    use crate::step::testing::{
+        StepFixture, action_argv, action_titles, planned_actions, render_outcome,
+    };
 
     fn disk_without_device(path: &str, mark: Option<char>, limit: Option<&str>) -> ChunkDisk {
-        ChunkDisk { path: path.into(), limit: limit.map(str::to_owned), mark, device: None, lvm: None, fs: "xfs".into() }
+        ChunkDisk {
+            path: path.into(),
+            limit: limit.map(str::to_owned),
+            mark,
+            device: None,
+            lvm: None,
+            fs: "xfs".into(),
+        }
     }
 
     #[test]
     fn config_files_are_written_once() {
         let mut world = StepFixture::new();
-        world.node_mut("node3").disks.push(disk_without_device("/mnt/mfs2", Some('*'), Some("-5GiB")));
+        world.node_mut("node3").disks.push(disk_without_device(
+            "/mnt/mfs2",
+            Some('*'),
+            Some("-5GiB"),
+        ));
         world.node_mut("node3").chunkserver.insert("LABELS".into(), "A".into());
         world.cluster.moosefs.master.insert("MATOCS_LISTEN_PORT".into(), "9520".into());
-        insta::assert_snapshot!(render_outcome(&world.plan_and_apply("node3", plan_chunkserver_config)));
+        insta::assert_snapshot!(render_outcome(
+            &world.plan_and_apply("node3", plan_chunkserver_config)
+        ));
         assert!(matches!(world.plan("node3", plan_chunkserver_config), StepOutcome::Unchanged(_)));
     }
 
-    /// A chunkserver that is killed before it has written its list of chunks scans all its disks at the next start.
+    /// A chunkserver that is killed before it has written its list of chunks scans all its disks at
+    /// the next start.
     #[test]
     fn upstream_packages_get_a_longer_stop_timeout() {
         let mut world = StepFixture::new();
-        let text = |world: &StepFixture| render_outcome(&world.plan("node3", plan_chunkserver_config));
+        let text =
+            |world: &StepFixture| render_outcome(&world.plan("node3", plan_chunkserver_config));
         assert!(!text(&world).contains("TimeoutStopSec"));
         world.cluster.repositories.moosefs = MooseFsSource::Official;
         assert!(text(&world).contains("TimeoutStopSec=10min"), "{}", text(&world));
@@ -381,7 +526,8 @@ mod tests {
         world.install_package("node3", "moosefs-chunkserver", "4.57.5-1");
         world.node_mut("node3").chunkserver.insert("HDD_MIN_TEST_INTERVAL".into(), "7d".into());
         assert!(
-            render_outcome(&world.plan("node3", plan_chunkserver_config)).contains("| HDD_MIN_TEST_INTERVAL = 7d\n"),
+            render_outcome(&world.plan("node3", plan_chunkserver_config))
+                .contains("| HDD_MIN_TEST_INTERVAL = 7d\n"),
             "the operator's word counts"
         );
     }
@@ -389,11 +535,26 @@ mod tests {
     #[test]
     fn version_that_syncs_only_after_a_reload_is_reloaded_at_each_start() {
         let mut world = StepFixture::new();
-        for (version, expected) in [("3.0.97-1.rhsystemd", true), ("3.0.98-1.rhsystemd", false), ("3.0.118-1.rhsystemd", false)] {
+        for (version, expected) in [
+            ("3.0.97-1.rhsystemd", true),
+            ("3.0.98-1.rhsystemd", false),
+            ("3.0.118-1.rhsystemd", false),
+        ] {
             world.install_package("node3", "moosefs-chunkserver", version);
-            let text = render_outcome(&world.apply_and_assert_converged("node3", plan_chunkserver_config));
-            assert_eq!(text.contains("[Service]\n") && text.contains("/usr/sbin/mfschunkserver reload"), expected, "{text}");
-            assert_eq!(text.contains("[\"moosefs-chunkserver:daemon-reload\", \"moosefs-chunkserver:reload\"]"), expected, "{text}");
+            let text =
+                render_outcome(&world.apply_and_assert_converged("node3", plan_chunkserver_config));
+            assert_eq!(
+                text.contains("[Service]\n") && text.contains("/usr/sbin/mfschunkserver reload"),
+                expected,
+                "{text}"
+            );
+            assert_eq!(
+                text.contains(
+                    "[\"moosefs-chunkserver:daemon-reload\", \"moosefs-chunkserver:reload\"]"
+                ),
+                expected,
+                "{text}"
+            );
         }
     }
 
@@ -420,11 +581,25 @@ mod tests {
         let mut world = StepFixture::new();
         world.node_mut("node1").roles.insert(NodeRole::Chunkserver);
         let vip = world.cluster.vip.address;
-        let others: Vec<_> =
-            world.cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| n.name != "node1").map(|n| n.address).collect();
-        assert!(render_outcome(&world.plan("node1", plan_wait_for_chunkservers)).contains(&format!("node1=172.16.0.41,{vip}")));
-        world.facts_mut("node1").moosefs.peers.insert(9420, others.into_iter().chain([vip]).collect());
-        assert!(matches!(world.plan("node1", plan_wait_for_chunkservers), StepOutcome::Unchanged(_)));
+        let others: Vec<_> = world
+            .cluster
+            .nodes_with_role(NodeRole::Chunkserver)
+            .filter(|n| n.name != "node1")
+            .map(|n| n.address)
+            .collect();
+        assert!(
+            render_outcome(&world.plan("node1", plan_wait_for_chunkservers))
+                .contains(&format!("node1=172.16.0.41,{vip}"))
+        );
+        world
+            .facts_mut("node1")
+            .moosefs
+            .peers
+            .insert(9420, others.into_iter().chain([vip]).collect());
+        assert!(matches!(
+            world.plan("node1", plan_wait_for_chunkservers),
+            StepOutcome::Unchanged(_)
+        ));
     }
 
     #[test]
@@ -433,22 +608,42 @@ mod tests {
         world.node_mut("node1").roles.insert(NodeRole::Chunkserver);
         world.node_mut("node1").disks.push(disk_without_device("/mnt/mfs1", None, None));
         world.resurvey();
-        let text = |world: &StepFixture, node: &str| render_outcome(&world.plan(node, plan_chunkserver_config));
+        let text = |world: &StepFixture, node: &str| {
+            render_outcome(&world.plan(node, plan_chunkserver_config))
+        };
         assert!(!text(&world, "node1").contains("BIND_HOST"), "as the kernel does by itself");
         world.cluster.vip.prefix = 32;
-        assert!(text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"), "{}", text(&world, "node1"));
+        assert!(
+            text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"),
+            "{}",
+            text(&world, "node1")
+        );
         assert!(!text(&world, "node3").contains("BIND_HOST"), "it never has the virtual address");
         // Clients have a network of their own.
         let address = Ipv4Addr::new(10, 0, 0, 40);
         let interface = Some("vec1".into());
-        world.cluster.vip = VirtualIp { address, prefix: 24, has_prefix: true, command: None, interface, name: "mfsmaster".into() };
-        assert!(text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"), "{}", text(&world, "node1"));
+        world.cluster.vip = VirtualIp {
+            address,
+            prefix: 24,
+            has_prefix: true,
+            command: None,
+            interface,
+            name: "mfsmaster".into(),
+        };
+        assert!(
+            text(&world, "node1").contains("| BIND_HOST = 172.16.0.41\n"),
+            "{}",
+            text(&world, "node1")
+        );
         world.facts_mut("node1").network.addresses.push(InterfaceAddress {
             interface: "vec1".into(),
             address: Ipv4Addr::new(10, 0, 0, 41),
             prefix: 24,
         });
-        assert!(!text(&world, "node1").contains("BIND_HOST"), "it connects from 10.0.0.41 to either master");
+        assert!(
+            !text(&world, "node1").contains("BIND_HOST"),
+            "it connects from 10.0.0.41 to either master"
+        );
         world.node_mut("node1").chunkserver.insert("BIND_HOST".into(), "*".into());
         assert!(text(&world, "node1").contains("| BIND_HOST = *\n"), "the operator's word counts");
     }
@@ -475,12 +670,21 @@ mod tests {
         let mut world = cluster_with_running_chunkserver();
         assert!(matches!(world.plan("node3", plan_chunkserver_running), StepOutcome::Unchanged(_)));
         world.pending_markers.insert(RELOAD_MARKER.into());
-        assert_eq!(action_titles(&world.plan("node3", plan_chunkserver_running)), ["reload moosefs-chunkserver"]);
+        assert_eq!(
+            action_titles(&world.plan("node3", plan_chunkserver_running)),
+            ["reload moosefs-chunkserver"]
+        );
         world.pending_markers.insert("moosefs-chunkserver:restart".into());
-        assert_eq!(action_titles(&world.plan("node3", plan_chunkserver_running)), ["restart moosefs-chunkserver", wait]);
+        assert_eq!(
+            action_titles(&world.plan("node3", plan_chunkserver_running)),
+            ["restart moosefs-chunkserver", wait]
+        );
         world.pending_markers.clear();
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "disabled");
-        assert_eq!(action_titles(&world.plan("node3", plan_chunkserver_running)), ["start moosefs-chunkserver at boot"]);
+        assert_eq!(
+            action_titles(&world.plan("node3", plan_chunkserver_running)),
+            ["start moosefs-chunkserver at boot"]
+        );
     }
 
     #[test]
@@ -491,7 +695,11 @@ mod tests {
         world.connect_chunkservers(&["node3"]);
         assert!(first_running_action(&world).is_serialized());
         let text = render_outcome(&world.plan("node3", plan_chunkserver_running));
-        assert!(text.contains("moosefs-chunkserver.service restart") && text.contains("clears [\"moosefs-chunkserver:restart\""), "{text}");
+        assert!(
+            text.contains("moosefs-chunkserver.service restart")
+                && text.contains("clears [\"moosefs-chunkserver:restart\""),
+            "{text}"
+        );
     }
 
     #[test]
@@ -505,8 +713,11 @@ mod tests {
         world.add_process("node1", "mfsmaster");
         let vip = world.cluster.vip.address;
         world.facts_mut("node1").moosefs.peers.insert(9420, [vip].into());
-        let serialized = ["node1", "node2"]
-            .map(|name| planned_actions(&world.plan(name, plan_chunkserver_running)).iter().any(HostAction::is_serialized));
+        let serialized = ["node1", "node2"].map(|name| {
+            planned_actions(&world.plan(name, plan_chunkserver_running))
+                .iter()
+                .any(HostAction::is_serialized)
+        });
         assert_eq!(serialized, [true, false], "the standby's is not connected");
     }
 
@@ -516,18 +727,30 @@ mod tests {
         world.pending_markers.insert(RECONNECT_MARKER.into());
         let start = first_running_action(&world);
         assert!(
-            start.title.starts_with("enable and start ") && start.cleared_markers.iter().any(|mark| mark == RECONNECT_MARKER),
+            start.title.starts_with("enable and start ")
+                && start.cleared_markers.iter().any(|mark| mark == RECONNECT_MARKER),
             "{start:?}"
         );
         world.set_unit("node3", moosefs_layout::CHUNKSERVER_UNIT, "active", "enabled");
-        assert_eq!(first_running_action(&world).title, "reload moosefs-chunkserver", "no master serves");
+        assert_eq!(
+            first_running_action(&world).title,
+            "reload moosefs-chunkserver",
+            "no master serves"
+        );
         world.add_process("node1", "mfsmaster");
         // The chunkserver is connected to the master's previous port.
         let action = first_running_action(&world);
-        assert!(action.is_serialized() && action.title.ends_with("wait until its chunks are available again"), "{action:?}");
+        assert!(
+            action.is_serialized()
+                && action.title.ends_with("wait until its chunks are available again"),
+            "{action:?}"
+        );
         assert_eq!(action.cleared_markers, [RELOAD_MARKER, RECONNECT_MARKER]);
         let marks = [RELOAD_MARKER, RECONNECT_MARKER].map(|mark| format!("{PENDING_DIR}/{mark}"));
-        assert_eq!(action_argv(&action)[8..], ["reload", "172.16.0.43", "9422", "", &marks[0], &marks[1]]);
+        assert_eq!(
+            action_argv(&action)[8..],
+            ["reload", "172.16.0.43", "9422", "", &marks[0], &marks[1]]
+        );
     }
 
     #[test]
@@ -536,10 +759,19 @@ mod tests {
         world.pending_markers.insert(RELOAD_MARKER.into());
         world.connect_chunkservers(&["node3"]);
         world.set_directory("node3", moosefs_layout::DATA_DIR, 0o755);
-        for (version, serialized) in [("3.0.97-1.rhsystemd", true), ("3.0.112-1", true), ("3.0.113-1", false), ("1:4.59.2-1+b1", false)] {
+        for (version, serialized) in [
+            ("3.0.97-1.rhsystemd", true),
+            ("3.0.112-1", true),
+            ("3.0.113-1", false),
+            ("1:4.59.2-1+b1", false),
+        ] {
             world.install_package("node3", "moosefs-chunkserver", version);
             let action = first_running_action(&world);
-            assert!(action.title.starts_with("reload moosefs-chunkserver") && action.cleared_markers == [RELOAD_MARKER], "{action:?}");
+            assert!(
+                action.title.starts_with("reload moosefs-chunkserver")
+                    && action.cleared_markers == [RELOAD_MARKER],
+                "{action:?}"
+            );
             assert_eq!(action.is_serialized(), serialized, "{version}");
         }
     }
@@ -549,12 +781,19 @@ mod tests {
     fn replaced_program_gets_a_serialized_restart_instead_of_a_reload() {
         let mut world = cluster_with_running_chunkserver();
         world.facts_mut("node3").moosefs.chunkserver_binary_replaced = true;
-        assert!(matches!(world.plan("node3", plan_chunkserver_running), StepOutcome::Unchanged(_)), "nothing is to be read");
+        assert!(
+            matches!(world.plan("node3", plan_chunkserver_running), StepOutcome::Unchanged(_)),
+            "nothing is to be read"
+        );
         world.pending_markers.insert(RELOAD_MARKER.into());
         assert_eq!(first_running_action(&world).title, "restart moosefs-chunkserver");
         world.connect_chunkservers(&["node3"]);
         let action = first_running_action(&world);
-        assert!(action.is_serialized() && action.cleared_markers.iter().any(|mark| mark == RELOAD_MARKER), "{action:?}");
+        assert!(
+            action.is_serialized()
+                && action.cleared_markers.iter().any(|mark| mark == RELOAD_MARKER),
+            "{action:?}"
+        );
         for action in [action, rejoin_action(&world.view("node3"), "x", "reload", &[])] {
             assert_eq!(action_argv(&action)[8], "restart");
         }
@@ -576,7 +815,8 @@ mod tests {
                 world.install_package("node3", "moosefs-chunkserver", version);
                 world.pending_markers = [mark.to_owned()].into();
                 let action = first_running_action(&world);
-                // A chunkserver that disconnects may have to wait first, so its command does the check instead of a guard.
+                // A chunkserver that disconnects may have to wait first, so its command does the
+                // check instead of a guard.
                 assert_eq!(
                     action.is_guarded() || action_argv(&action).iter().any(|word| word == "spared"),
                     guarded,
@@ -589,13 +829,33 @@ mod tests {
     #[test]
     fn wait_is_skipped_when_all_chunkservers_are_connected() {
         let mut world = StepFixture::new();
-        let waits = |world: &StepFixture| action_argv(&planned_actions(&world.plan("node1", plan_wait_for_chunkservers))[0])[3..].to_vec();
-        assert_eq!(waits(&world), ["127.0.0.1", "9421", "90", "node3=172.16.0.43", "node4=172.16.0.44", "node5=172.16.0.45"]);
+        let waits = |world: &StepFixture| {
+            action_argv(&planned_actions(&world.plan("node1", plan_wait_for_chunkservers))[0])[3..]
+                .to_vec()
+        };
+        assert_eq!(
+            waits(&world),
+            [
+                "127.0.0.1",
+                "9421",
+                "90",
+                "node3=172.16.0.43",
+                "node4=172.16.0.44",
+                "node5=172.16.0.45"
+            ]
+        );
         world.connect_chunkservers(&["node3", "node4", "node5"]);
-        assert!(matches!(world.plan("node1", plan_wait_for_chunkservers), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            world.plan("node1", plan_wait_for_chunkservers),
+            StepOutcome::Unchanged(_)
+        ));
         world.facts_mut("node1").moosefs.peers.clear();
         world.state.insert("node4".to_owned(), Err("no route".to_owned()));
-        assert_eq!(waits(&world)[3..], ["node3=172.16.0.43", "node5=172.16.0.45"], "the dead are not waited for");
+        assert_eq!(
+            waits(&world)[3..],
+            ["node3=172.16.0.43", "node5=172.16.0.45"],
+            "the dead are not waited for"
+        );
         world.cluster.moosefs.master.insert("MATOCS_LISTEN_PORT".into(), "9520".into());
         assert_eq!(planned_actions(&world.plan("node1", plan_wait_for_chunkservers)).len(), 1);
     }

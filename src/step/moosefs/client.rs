@@ -1,8 +1,9 @@
-//! The steps that write a client's mounts to `/etc/fstab` and mount them. The entry point is [`STEPS`].
+//! The steps that write a client's mounts to `/etc/fstab` and mount them. The entry point is
+//! [`STEPS`].
 //!
-//! A password never appears in fstab or on a command line. It is kept in a separate options file with mode 0600, which `mfscfgfile=` names.
-//! `mfsdelayedinit` lets the mount come up before the master and connect later, so a boot without a master neither hangs nor loses the
-//! mount.
+//! A password never appears in fstab or on a command line. It is kept in a separate options file
+//! with mode 0600, which `mfscfgfile=` names. `mfsdelayedinit` lets the mount come up before the
+//! master and connect later, so a boot without a master neither hangs nor loses the mount.
 
 mod entry;
 mod mount;
@@ -30,7 +31,11 @@ use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefus
 const UPGRADE_MARKER_SUFFIX: &str = ":upgrade";
 
 pub const STEPS: &[StepDefinition] = &[
-    StepDefinition { name: "client-files", description: "First mounts of MooseFS in fstab", plan: plan_client_files },
+    StepDefinition {
+        name: "client-files",
+        description: "First mounts of MooseFS in fstab",
+        plan: plan_client_files,
+    },
     StepDefinition {
         name: "client-mounts",
         description: "Mounts of MooseFS, in fstab and now",
@@ -38,46 +43,66 @@ pub const STEPS: &[StepDefinition] = &[
     },
 ];
 
-/// Plans `client-files`: writes the configuration of a client that has no managed mounts yet. This needs no master, so it can run while the
-/// master starts.
+/// Plans `client-files`: writes the configuration of a client that has no managed mounts yet. This
+/// needs no master, so it can run while the master starts.
 fn plan_client_files(view: &StepView) -> StepOutcome {
     let node = departure::node_after_departures(view);
     let view = &StepView { node: &node, ..*view };
     if !is_new_client(view) {
-        return StepOutcome::Unchanged("these files change together with the mounts, when the master serves".to_owned());
+        return StepOutcome::Unchanged(
+            "these files change together with the mounts, when the master serves".to_owned(),
+        );
     }
     StepOutcome::from_result(mount_config_actions(view), "no mounts in the inventory")
 }
 
-/// Returns whether the client has no managed block in `/etc/fstab` and none of its mounts is mounted. Only then is there no existing mount
-/// that could, after a reboot, meet a master that does not know its new password or directory yet.
+/// Returns whether the client has no managed block in `/etc/fstab` and none of its mounts is
+/// mounted. Only then is there no existing mount that could, after a reboot, meet a master that
+/// does not know its new password or directory yet.
 fn is_new_client(view: &StepView) -> bool {
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
     let block_begin = managed_block::begin_line(FstabBlock::ClientMounts.name());
-    !fstab.lines().any(|line| line == block_begin) && !view.node.mounts.iter().any(|m| view.facts.client_mount(&m.path).is_some())
+    !fstab.lines().any(|line| line == block_begin)
+        && !view.node.mounts.iter().any(|m| view.facts.client_mount(&m.path).is_some())
 }
 
-/// Plans `client-mounts`: updates the configuration of an existing client, and mounts or remounts whatever differs from the inventory.
+/// Plans `client-mounts`: updates the configuration of an existing client, and mounts or remounts
+/// whatever differs from the inventory.
 fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let node = departure::node_after_departures(view);
     let view = &StepView { node: &node, ..*view };
     let mut actions = if is_new_client(view) { Vec::new() } else { mount_config_actions(view)? };
     let present_mounts: Vec<&ClientMount> = view.node.mounts.iter().filter(|m| m.present).collect();
     let plural = if present_mounts.len() == 1 { "mount is" } else { "mounts are" };
-    let new_markers: Vec<String> = actions.iter().filter_map(HostAction::file).flat_map(|file| &file.markers).cloned().collect();
-    actions.extend(present_mounts.iter().filter_map(|mount| mount_action_if_needed(view, mount, &new_markers)));
+    let new_markers: Vec<String> = actions
+        .iter()
+        .filter_map(HostAction::file)
+        .flat_map(|file| &file.markers)
+        .cloned()
+        .collect();
+    actions.extend(
+        present_mounts.iter().filter_map(|mount| mount_action_if_needed(view, mount, &new_markers)),
+    );
     actions.extend(clear_upgrade_markers_action(view));
-    Ok(StepOutcome::from_actions(actions, format!("{} {plural} in /etc/fstab, mounted, and answering", present_mounts.len())))
+    Ok(StepOutcome::from_actions(
+        actions,
+        format!("{} {plural} in /etc/fstab, mounted, and answering", present_mounts.len()),
+    ))
 }
 
-/// Returns the actions that unmount obsolete mounts and write the FUSE module list, the options files and `/etc/fstab`. Mounts whose line
-/// changes get a remount marker.
+/// Returns the actions that unmount obsolete mounts and write the FUSE module list, the options
+/// files and `/etc/fstab`. Mounts whose line changes get a remount marker.
 fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let present_mounts: Vec<&ClientMount> = view.node.mounts.iter().filter(|m| m.present).collect();
-    present_mounts.iter().try_for_each(|mount| fstab::refuse_symlinked_mount_point(view, &mount.path))?;
+    present_mounts
+        .iter()
+        .try_for_each(|mount| fstab::refuse_symlinked_mount_point(view, &mount.path))?;
     let entries = mount_fstab_entries(view);
-    // An earlier step handles the mounts that the operator asked to unmount, and checks who is using them.
-    let is_unmounted_earlier = |path: &String| !view.options.unmount.paths.is_empty() && view.options.unmount.covers(&view.node.name, path);
+    // An earlier step handles the mounts that the operator asked to unmount, and checks who is
+    // using them.
+    let is_unmounted_earlier = |path: &String| {
+        !view.options.unmount.paths.is_empty() && view.options.unmount.covers(&view.node.name, path)
+    };
     let mut actions: Vec<HostAction> = obsolete_mount_points(view)
         .iter()
         .filter(|path| view.facts.client_mount(path).is_some() && !is_unmounted_earlier(path))
@@ -85,16 +110,24 @@ fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
         .collect();
     if !present_mounts.is_empty() {
         let content = "# Written by mfsctl: mounts of MooseFS need it at boot.\nfuse\n";
-        actions.extend(file::ensure_file(view, ManagedFile::new(moosefs_layout::FUSE_MODULE, content))?);
+        actions.extend(file::ensure_file(
+            view,
+            ManagedFile::new(moosefs_layout::FUSE_MODULE, content),
+        )?);
     }
     actions.extend(options_file_actions(view)?);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
     let mounted: Vec<String> = fstab.lines().map(mount_option::strip_boot_options).collect();
-    let is_there = |entry: &FstabEntry| mounted.contains(&mount_option::strip_boot_options(&entry.to_line()));
+    let is_there =
+        |entry: &FstabEntry| mounted.contains(&mount_option::strip_boot_options(&entry.to_line()));
     // Both forms of a line produce the same mount.
-    let differs =
-        |mount: &ClientMount| ![MountForm::Classic, MountForm::Nfs].iter().any(|form| is_there(&mount_fstab_entry(view, mount, *form)));
-    let changed: Vec<String> = present_mounts.iter().filter(|m| differs(m)).map(|m| remount_marker(&m.path)).collect();
+    let differs = |mount: &ClientMount| {
+        ![MountForm::Classic, MountForm::Nfs]
+            .iter()
+            .any(|form| is_there(&mount_fstab_entry(view, mount, *form)))
+    };
+    let changed: Vec<String> =
+        present_mounts.iter().filter(|m| differs(m)).map(|m| remount_marker(&m.path)).collect();
     let mut fstab_write = fstab::ensure_block(view, FstabBlock::ClientMounts, &entries)?;
     if let Some(ActionKind::Write(write)) = fstab_write.as_mut().map(|a| &mut a.kind) {
         write.markers.extend(changed);
@@ -115,24 +148,30 @@ pub(in crate::step) fn upgrade_marker(path: &str) -> String {
     format!("mount-{}{UPGRADE_MARKER_SUFFIX}", moosefs_layout::escape_mount_point(path))
 }
 
-/// Returns the action that clears all pending upgrade markers, or `None` if there are none. It runs after all of the inventory's mounts
-/// have been mounted.
+/// Returns the action that clears all pending upgrade markers, or `None` if there are none. It runs
+/// after all of the inventory's mounts have been mounted.
 fn clear_upgrade_markers_action(view: &StepView) -> Option<HostAction> {
-    let markers: Vec<&String> =
-        view.pending_markers.iter().filter(|marker| marker.starts_with("mount-") && marker.ends_with(UPGRADE_MARKER_SUFFIX)).collect();
+    let markers: Vec<&String> = view
+        .pending_markers
+        .iter()
+        .filter(|marker| marker.starts_with("mount-") && marker.ends_with(UPGRADE_MARKER_SUFFIX))
+        .collect();
     let action = HostAction::run("record that no mount is missing after the upgrade", ["true"]);
     (!markers.is_empty()).then(|| markers.into_iter().fold(action, HostAction::clears_marker))
 }
 
-/// Returns the mount points that must not be mounted: those marked absent, and those of managed fstab lines that the inventory no longer
-/// has.
+/// Returns the mount points that must not be mounted: those marked absent, and those of managed
+/// fstab lines that the inventory no longer has.
 fn obsolete_mount_points(view: &StepView) -> Vec<String> {
     let listed = |path: &str| view.node.mounts.iter().any(|m| m.path == path);
     let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
     let begin = managed_block::begin_line(FstabBlock::ClientMounts.name());
     let end = managed_block::end_line(FstabBlock::ClientMounts.name());
     let managed_lines = fstab.lines().skip_while(|l| *l != begin).skip(1).take_while(|l| *l != end);
-    let dropped = managed_lines.filter_map(|l| l.split(' ').nth(1)).map(crate::fact::mount::unescape_octal).filter(|path| !listed(path));
+    let dropped = managed_lines
+        .filter_map(|l| l.split(' ').nth(1))
+        .map(crate::fact::mount::unescape_octal)
+        .filter(|path| !listed(path));
     let absent = view.node.mounts.iter().filter(|m| !m.present).map(|m| m.path.clone());
     absent.chain(dropped).collect()
 }
@@ -143,15 +182,30 @@ mod tests {
     use crate::fact::moosefs::FilesystemSpace;
     use crate::step::testing::{StepFixture, action_titles, planned_actions, render_outcome};
 
-    /// Plans `client-files` and `client-mounts` as a playbook does, so that the second sees the markers of the first.
+    /// Plans `client-files` and `client-mounts` as a playbook does, so that the second sees the
+    /// markers of the first.
     pub(super) fn plan_both_client_steps(view: &StepView) -> StepOutcome {
         let files = plan_client_files(view);
-        let new_markers = planned_actions(&files).iter().filter_map(HostAction::file).flat_map(|file| &file.markers).cloned();
+        let new_markers = planned_actions(&files)
+            .iter()
+            .filter_map(HostAction::file)
+            .flat_map(|file| &file.markers)
+            .cloned();
         let pending = view.pending_markers.iter().cloned().chain(new_markers).collect();
-        match (&files, StepOutcome::from(super::plan_client_mounts(&StepView { pending_markers: &pending, ..*view }))) {
+        match (
+            &files,
+            StepOutcome::from(super::plan_client_mounts(&StepView {
+                pending_markers: &pending,
+                ..*view
+            })),
+        ) {
             (StepOutcome::Refused(_), _) => files,
-            (_, StepOutcome::Unchanged(reason)) => StepOutcome::from_actions(planned_actions(&files).to_vec(), reason),
-            (_, mounts) => StepOutcome::Actions([planned_actions(&files), planned_actions(&mounts)].concat()),
+            (_, StepOutcome::Unchanged(reason)) => {
+                StepOutcome::from_actions(planned_actions(&files).to_vec(), reason)
+            }
+            (_, mounts) => {
+                StepOutcome::Actions([planned_actions(&files), planned_actions(&mounts)].concat())
+            }
         }
     }
 
@@ -159,13 +213,22 @@ mod tests {
     pub(super) fn unconfigured_client() -> StepFixture {
         let mut world = StepFixture::new();
         world.resurvey();
-        world.set_file("node6", moosefs_layout::FSTAB, "UUID=1f4c / ext4 errors=remount-ro 0 1\n", 0o644);
+        world.set_file(
+            "node6",
+            moosefs_layout::FSTAB,
+            "UUID=1f4c / ext4 errors=remount-ro 0 1\n",
+            0o644,
+        );
         world
     }
 
     fn add_responding_mount(world: &mut StepFixture, path: &str) {
         world.add_mount("node6", "mfs#mfsmaster:9421", path, "fuse");
-        world.facts_mut("node6").moosefs.mount_space.insert(path.into(), Some(FilesystemSpace::default()));
+        world
+            .facts_mut("node6")
+            .moosefs
+            .mount_space
+            .insert(path.into(), Some(FilesystemSpace::default()));
     }
 
     /// Returns a cluster in which node6 is configured and mounted, so that nothing is left to plan.
@@ -190,12 +253,18 @@ mod tests {
             present: true,
         };
         world.node_mut("node6").mounts.push(other.clone());
-        world.node_mut("node6").mounts.push(ClientMount { path: "/mnt/c".into(), form: MountForm::Classic, ..other });
+        world.node_mut("node6").mounts.push(ClientMount {
+            path: "/mnt/c".into(),
+            form: MountForm::Classic,
+            ..other
+        });
         world.resurvey();
         let outcome = world.plan("node6", plan_both_client_steps);
-        let files: Vec<HostAction> = planned_actions(&outcome).iter().filter(|a| a.file().is_some()).cloned().collect();
+        let files: Vec<HostAction> =
+            planned_actions(&outcome).iter().filter(|a| a.file().is_some()).cloned().collect();
         insta::assert_snapshot!(render_outcome(&StepOutcome::Actions(files)));
-        let now: Vec<&str> = action_titles(&outcome).into_iter().filter(|t| t.starts_with("mount ")).collect();
+        let now: Vec<&str> =
+            action_titles(&outcome).into_iter().filter(|t| t.starts_with("mount ")).collect();
         assert_eq!(now, ["mount /mnt/mfs", "mount /mnt/business1", "mount /mnt/c"]);
     }
 
@@ -207,15 +276,25 @@ mod tests {
         world.node_mut("node6").mounts.push(second);
         world.resurvey();
         let outcome = world.plan_and_apply("node6", plan_both_client_steps);
-        let mounts: Vec<&str> = action_titles(&outcome).into_iter().filter(|title| title.starts_with("mount ")).collect();
+        let mounts: Vec<&str> = action_titles(&outcome)
+            .into_iter()
+            .filter(|title| title.starts_with("mount "))
+            .collect();
         assert_eq!(mounts, ["mount /mnt/second"]);
         add_responding_mount(&mut world, "/mnt/second");
-        world.node_mut("node6").mounts[0].password = Some(crate::inventory::secret::Secret::new("changed"));
+        world.node_mut("node6").mounts[0].password =
+            Some(crate::inventory::secret::Secret::new("changed"));
         let outcome = world.plan_and_apply("node6", plan_both_client_steps);
-        assert_eq!(action_titles(&outcome), ["change /etc/mfs/mounts/mnt-mfs.cfg", "mount /mnt/mfs again, with its new options"]);
+        assert_eq!(
+            action_titles(&outcome),
+            ["change /etc/mfs/mounts/mnt-mfs.cfg", "mount /mnt/mfs again, with its new options"]
+        );
         assert_eq!(planned_actions(&outcome)[1].cleared_markers, ["mount-mnt-mfs:remount"]);
         world.pending_markers.insert("mount-mnt-mfs:remount".into());
-        assert_eq!(action_titles(&world.plan("node6", plan_both_client_steps)), ["mount /mnt/mfs again, with its new options"]);
+        assert_eq!(
+            action_titles(&world.plan("node6", plan_both_client_steps)),
+            ["mount /mnt/mfs again, with its new options"]
+        );
     }
 
     #[test]
@@ -224,7 +303,10 @@ mod tests {
         world.pending_markers.insert(upgrade_marker("/mnt/mfs"));
         let outcome = world.plan("node6", plan_both_client_steps);
         assert_eq!(
-            (planned_actions(&outcome).len(), planned_actions(&outcome)[0].cleared_markers.as_slice()),
+            (
+                planned_actions(&outcome).len(),
+                planned_actions(&outcome)[0].cleared_markers.as_slice()
+            ),
             (1, [upgrade_marker("/mnt/mfs")].as_slice())
         );
         world.facts_mut("node6").mounts.mounted.clear();
@@ -246,11 +328,23 @@ mod tests {
         let mut world = provisioned_client();
         world.node_mut("node6").mounts[0].present = false;
         let outcome = world.plan("node6", plan_both_client_steps);
-        assert_eq!(action_titles(&outcome)[..2], ["unmount /mnt/mfs", "remove /etc/mfs/mounts/mnt-mfs.cfg"]);
-        assert!(render_outcome(&outcome).contains("/mnt-mfs.cfg.mfsctl-previous\n"), "it may have a password that is still valid");
-        assert!(render_outcome(&outcome).contains("change /etc/fstab") && !render_outcome(&outcome).contains("| mfsmount"));
+        assert_eq!(
+            action_titles(&outcome)[..2],
+            ["unmount /mnt/mfs", "remove /etc/mfs/mounts/mnt-mfs.cfg"]
+        );
+        assert!(
+            render_outcome(&outcome).contains("/mnt-mfs.cfg.mfsctl-previous\n"),
+            "it may have a password that is still valid"
+        );
+        assert!(
+            render_outcome(&outcome).contains("change /etc/fstab")
+                && !render_outcome(&outcome).contains("| mfsmount")
+        );
         world.node_mut("node6").mounts.clear();
-        assert_eq!(action_titles(&world.plan("node6", plan_both_client_steps))[0], "unmount /mnt/mfs");
+        assert_eq!(
+            action_titles(&world.plan("node6", plan_both_client_steps))[0],
+            "unmount /mnt/mfs"
+        );
     }
 
     #[test]
@@ -259,6 +353,10 @@ mod tests {
         world.node_mut("node6").mounts[0].form = MountForm::Nfs;
         let outcome = world.plan("node6", plan_both_client_steps);
         assert!(render_outcome(&outcome).contains("/mnt/mfs moosefs "));
-        assert!(!action_titles(&outcome).iter().any(|title| title.starts_with("mount ")), "{:?}", action_titles(&outcome));
+        assert!(
+            !action_titles(&outcome).iter().any(|title| title.starts_with("mount ")),
+            "{:?}",
+            action_titles(&outcome)
+        );
     }
 }

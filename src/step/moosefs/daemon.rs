@@ -1,5 +1,5 @@
-//! Helpers that keep MooseFS daemons enabled and running under systemd with the configuration that is on disk. The entry point is
-//! [`ensure_running_actions`].
+//! Helpers that keep MooseFS daemons enabled and running under systemd with the configuration that
+//! is on disk. The entry point is [`ensure_running_actions`].
 
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use crate::step::action::UnitOperation;
 use crate::step::{ActionImpact, HostAction, StepRefusal, StepView};
 
 const WAIT_UNIT: &str = include_str!("../../../playbooks/files/mfs-wait-unit.sh");
-/// Enables and starts the unit `$1`. If the start fails, it prints the unit's log, which has the reason.
+/// Enables and starts the unit `$1`. If the start fails, it prints the unit's log, which has the
+/// reason.
 ///
-/// systemd reloads its unit files at most once: as part of `enable`, or if `$2` is `reload`. Updating SysV links would take two more
-/// reloads, so that is done only for a service that cannot be enabled otherwise.
+/// systemd reloads its unit files at most once: as part of `enable`, or if `$2` is `reload`.
+/// Updating SysV links would take two more reloads, so that is done only for a service that cannot
+/// be enabled otherwise.
 const START_SCRIPT: &str = r#"if systemctl is-enabled --quiet "$1"; then
   [ "${2-}" != reload ] || systemctl daemon-reload || exit
 else
@@ -22,14 +24,15 @@ fi
 systemctl start "$1" && exit
 systemctl status --no-pager --full --lines=10 "$1" >&2
 exit 1"#;
-/// Disables and stops units. It avoids `disable --now`, with which systemd on CentOS 7.3 stops only units that were enabled.
+/// Disables and stops units. It avoids `disable --now`, with which systemd on CentOS 7.3 stops only
+/// units that were enabled.
 const DISABLE_AND_STOP_SCRIPT: &str = r#"systemctl disable "$@" && systemctl stop "$@""#;
 /// How long a start or a stop may take. A chunkserver's unit allows ten minutes for its stop.
 pub const START_STOP_TIMEOUT: Duration = Duration::from_secs(660);
 /// Stops a daemon that runs outside its unit. Arguments: the pid, the process name and the unit.
 ///
-/// The daemon gets as much time as its unit would give it. The unit is stopped first, so that systemd does not keep retrying it, and can be
-/// started afterwards.
+/// The daemon gets as much time as its unit would give it. The unit is stopped first, so that
+/// systemd does not keep retrying it, and can be started afterwards.
 const STOP_STRAY_SCRIPT: &str = r#"systemctl stop "$3" 2>/dev/null
 [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ] && kill "$1"
 while [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ]; do sleep 0.2; done
@@ -43,7 +46,8 @@ pub const CHECK_NO_MASTER_RUNS: &str = concat!(
 /// How long a daemon may take until it listens.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the command line that runs a shell script with arguments: `sh -c SCRIPT mfsctl ARGUMENT…`.
+/// Returns the command line that runs a shell script with arguments:
+/// `sh -c SCRIPT mfsctl ARGUMENT…`.
 pub fn script_command<S: AsRef<str>>(script: &str, arguments: &[S]) -> Vec<String> {
     let head = ["sh", "-c", script, "mfsctl"].into_iter();
     head.chain(arguments.iter().map(AsRef::as_ref)).map(str::to_owned).collect()
@@ -54,12 +58,19 @@ pub fn writes_file(actions: &[HostAction], path: &str) -> bool {
     actions.iter().any(|action| action.writes_file(path))
 }
 
-/// Returns a `systemctl daemon-reload` action if `actions` write a file under `/etc/systemd`, or if systemd's copy of one of `units` is
-/// outdated.
-pub fn daemon_reload_if_needed(view: &StepView, units: &[&str], actions: &[HostAction]) -> Option<HostAction> {
-    let writes = actions.iter().filter_map(HostAction::file).any(|file| file.path.starts_with("/etc/systemd/"));
-    // systemd 219 always reports a unit that has a drop-in but does not exist as outdated, and drbd-utils on Enterprise Linux 7 has no
-    // drbd@.service.
+/// Returns a `systemctl daemon-reload` action if `actions` write a file under `/etc/systemd`, or if
+/// systemd's copy of one of `units` is outdated.
+pub fn daemon_reload_if_needed(
+    view: &StepView,
+    units: &[&str],
+    actions: &[HostAction],
+) -> Option<HostAction> {
+    let writes = actions
+        .iter()
+        .filter_map(HostAction::file)
+        .any(|file| file.path.starts_with("/etc/systemd/"));
+    // systemd 219 always reports a unit that has a drop-in but does not exist as outdated, and
+    // drbd-utils on Enterprise Linux 7 has no drbd@.service.
     let stale = |unit: &UnitFacts| unit.exists() && unit.needs_reload;
     let needed = writes || units.iter().any(|unit| stale(&view.facts.units.get(unit)));
     needed.then(|| HostAction::run("reload systemd's unit files", ["systemctl", "daemon-reload"]))
@@ -75,7 +86,8 @@ pub fn hex_port(port: u16) -> String {
     format!("{port:04X}")
 }
 
-/// Returns a refusal if `unit` is masked. Such a unit cannot be started, so a daemon that runs in its place would be stopped for nothing.
+/// Returns a refusal if `unit` is masked. Such a unit cannot be started, so a daemon that runs in
+/// its place would be stopped for nothing.
 pub fn refusal_if_masked(view: &StepView, unit: &str) -> Option<StepRefusal> {
     let name = unit.trim_end_matches(".service");
     (view.facts.units.get(unit).load == "masked").then(|| StepRefusal {
@@ -84,22 +96,31 @@ pub fn refusal_if_masked(view: &StepView, unit: &str) -> Option<StepRefusal> {
     })
 }
 
-/// Returns the actions that enable `unit` and make it run with its current files, applying and clearing its pending markers. The list is
-/// empty if nothing has to be done.
+/// Returns the actions that enable `unit` and make it run with its current files, applying and
+/// clearing its pending markers. The list is empty if nothing has to be done.
 ///
-/// The markers are `NAME:daemon-reload`, `NAME:restart` and `NAME:reload`, where `NAME` is the unit without `.service`.
+/// The markers are `NAME:daemon-reload`, `NAME:restart` and `NAME:reload`, where `NAME` is the unit
+/// without `.service`.
 pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
     let name = unit.trim_end_matches(".service");
     let marker_for = |operation: &str| format!("{name}:{operation}");
     let is_pending = |operation: &str| view.pending_markers.contains(&marker_for(operation));
     let with_markers_cleared = |action: HostAction| {
-        action.with_timeout(START_STOP_TIMEOUT).clears_marker(marker_for("restart")).clears_marker(marker_for("reload"))
+        action
+            .with_timeout(START_STOP_TIMEOUT)
+            .clears_marker(marker_for("restart"))
+            .clears_marker(marker_for("reload"))
     };
     let fact = view.facts.units.get(unit);
     let mut actions = Vec::new();
     // Only the package creates the data directory, and only on installation.
-    let dir = if unit == moosefs_layout::METALOGGER_UNIT { moosefs_layout::metalogger_dir(view.node) } else { moosefs_layout::DATA_DIR };
-    let is_data_dir_lost = [moosefs_layout::METALOGGER_UNIT, moosefs_layout::CHUNKSERVER_UNIT].contains(&unit)
+    let dir = if unit == moosefs_layout::METALOGGER_UNIT {
+        moosefs_layout::metalogger_dir(view.node)
+    } else {
+        moosefs_layout::DATA_DIR
+    };
+    let is_data_dir_lost = [moosefs_layout::METALOGGER_UNIT, moosefs_layout::CHUNKSERVER_UNIT]
+        .contains(&unit)
         && view.facts.files.get(dir) == Some(&FileFact::Missing)
         && view.facts.packages.installed.contains_key(name);
     if is_data_dir_lost {
@@ -111,9 +132,16 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
     if !fact.is_active() || stray.is_some() {
         actions.extend(stray);
         let arguments: &[&str] = if needs_reload { &[unit, "reload"] } else { &[unit] };
-        let start = HostAction::run(format!("enable and start {name}"), script_command(START_SCRIPT, arguments));
+        let start = HostAction::run(
+            format!("enable and start {name}"),
+            script_command(START_SCRIPT, arguments),
+        );
         let start = with_markers_cleared(start.with_unit_operation(UnitOperation::Start));
-        actions.push(if needs_reload { start.clears_marker(marker_for("daemon-reload")) } else { start });
+        actions.push(if needs_reload {
+            start.clears_marker(marker_for("daemon-reload"))
+        } else {
+            start
+        });
         return actions;
     }
     if needs_reload {
@@ -121,11 +149,13 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
         actions.push(action.clears_marker(marker_for("daemon-reload")));
     }
     if !fact.is_enabled() {
-        actions.push(HostAction::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
+        actions
+            .push(HostAction::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
     }
     if is_pending("restart") || is_data_dir_lost {
         actions.push(with_markers_cleared(
-            HostAction::run(format!("restart {name}"), ["systemctl", "restart", unit]).with_unit_operation(UnitOperation::Restart),
+            HostAction::run(format!("restart {name}"), ["systemctl", "restart", unit])
+                .with_unit_operation(UnitOperation::Restart),
         ));
     } else if is_pending("reload") {
         actions.push(
@@ -137,8 +167,9 @@ pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
     actions
 }
 
-/// Returns the action that cleanly stops a daemon that was started by hand outside `unit`, or `None` if there is no such process. It holds
-/// the lock and the port, so the unit would fail repeatedly.
+/// Returns the action that cleanly stops a daemon that was started by hand outside `unit`, or
+/// `None` if there is no such process. It holds the lock and the port, so the unit would fail
+/// repeatedly.
 pub fn stop_stray_daemon_action(view: &StepView, unit: &str) -> Option<HostAction> {
     let process = view.facts.moosefs.process_blocking_unit(unit, &view.facts.units.get(unit))?;
     let name = process.name.as_str();
@@ -153,11 +184,13 @@ pub fn stop_stray_daemon_action(view: &StepView, unit: &str) -> Option<HostActio
 
 /// Returns whether `actions` start or restart a unit, which must then be waited for.
 pub fn starts_unit(actions: &[HostAction]) -> bool {
-    actions.iter().any(|action| matches!(action.unit_operation(), Some(UnitOperation::Start | UnitOperation::Restart)))
+    actions.iter().any(|action| {
+        matches!(action.unit_operation(), Some(UnitOperation::Start | UnitOperation::Restart))
+    })
 }
 
-/// Returns an action that waits until `unit` is active and, if `port` is given, listens on it. On failure the error includes the unit's
-/// last log lines.
+/// Returns an action that waits until `unit` is active and, if `port` is given, listens on it. On
+/// failure the error includes the unit's last log lines.
 pub fn wait_for_unit_action(unit: &str, port: Option<u16>) -> HostAction {
     let name = unit.trim_end_matches(".service");
     let title = match port {
@@ -166,10 +199,12 @@ pub fn wait_for_unit_action(unit: &str, port: Option<u16>) -> HostAction {
     };
     let port = port.map_or_else(|| "-".to_owned(), hex_port);
     let seconds = LISTEN_TIMEOUT.as_secs().to_string();
-    HostAction::run(title, script_command(WAIT_UNIT, &[unit, &port, &seconds])).with_timeout(LISTEN_TIMEOUT * 2)
+    HostAction::run(title, script_command(WAIT_UNIT, &[unit, &port, &seconds]))
+        .with_timeout(LISTEN_TIMEOUT * 2)
 }
 
-/// Returns the name of the systemd unit for a mount point, escaped as `systemd-escape --path` does (man systemd.unit).
+/// Returns the name of the systemd unit for a mount point, escaped as `systemd-escape --path` does
+/// (man systemd.unit).
 pub fn mount_unit_name(path: &str) -> String {
     let mut name = String::new();
     for (index, byte) in path.trim_matches('/').bytes().enumerate() {
@@ -199,15 +234,30 @@ mod tests {
             world.set_unit("node3", CHUNKSERVER_UNIT, active, "enabled");
             world.facts_mut("node3").units.0.get_mut(CHUNKSERVER_UNIT).unwrap().sub = sub.into();
             let actions = ensure_running_actions(&world.view("node3"), CHUNKSERVER_UNIT);
-            assert_eq!(actions.first().is_some_and(|a| a.title.contains("process 77")), ended, "{active} {sub}: {actions:?}");
-            assert_eq!(actions.last().is_some_and(|a| a.title.starts_with("enable and start")), ended || active != "active");
+            assert_eq!(
+                actions.first().is_some_and(|a| a.title.contains("process 77")),
+                ended,
+                "{active} {sub}: {actions:?}"
+            );
+            assert_eq!(
+                actions.last().is_some_and(|a| a.title.starts_with("enable and start")),
+                ended || active != "active"
+            );
         };
-        for (active, sub, ended) in [("failed", "failed", true), ("activating", "auto-restart", true), ("activating", "start", false)] {
+        for (active, sub, ended) in [
+            ("failed", "failed", true),
+            ("activating", "auto-restart", true),
+            ("activating", "start", false),
+        ] {
             planned(&mut world, active, sub, ended);
         }
         // The unit fails repeatedly, and briefly appears to be running each time.
         planned(&mut world, "active", "running", false);
-        world.facts_mut("node3").moosefs.stray_daemons.insert(77, StrayDaemon { cgroup: "session-3.scope".into(), uses_unit_config: true });
+        world
+            .facts_mut("node3")
+            .moosefs
+            .stray_daemons
+            .insert(77, StrayDaemon { cgroup: "session-3.scope".into(), uses_unit_config: true });
         planned(&mut world, "active", "running", true);
     }
 
@@ -217,7 +267,11 @@ mod tests {
         world.add_process("node3", "mfschunkserver");
         world.set_unit("node3", CHUNKSERVER_UNIT, "inactive", "masked");
         let outcome = world.plan("node3", step_planner("chunkserver-running"));
-        assert!(crate::step::testing::expect_refusal(&outcome).fix.contains("`systemctl unmask moosefs-chunkserver`"));
+        assert!(
+            crate::step::testing::expect_refusal(&outcome)
+                .fix
+                .contains("`systemctl unmask moosefs-chunkserver`")
+        );
     }
 
     #[test]
@@ -225,21 +279,37 @@ mod tests {
         let mut argv = disable_and_stop_command(&["a.path", "a.service"]);
         argv[2].insert_str(0, "systemctl() { echo \"$*\"; }\n");
         let out = run_locally(&argv);
-        assert_eq!(String::from_utf8_lossy(&out.stdout), "disable a.path a.service\nstop a.path a.service\n");
+        assert_eq!(
+            String::from_utf8_lossy(&out.stdout),
+            "disable a.path a.service\nstop a.path a.service\n"
+        );
     }
 
     #[test]
     fn a_lost_directory_is_made_again() {
         let mut world = StepFixture::new();
         let titles = |world: &StepFixture| {
-            ensure_running_actions(&world.view("node1"), moosefs_layout::METALOGGER_UNIT).into_iter().map(|a| a.title).collect::<Vec<_>>()
+            ensure_running_actions(&world.view("node1"), moosefs_layout::METALOGGER_UNIT)
+                .into_iter()
+                .map(|a| a.title)
+                .collect::<Vec<_>>()
         };
         world.facts_mut("node1").files.insert(moosefs_layout::DATA_DIR, FileFact::Missing);
-        assert_eq!(titles(&world), ["enable and start moosefs-metalogger"], "the package will make it");
+        assert_eq!(
+            titles(&world),
+            ["enable and start moosefs-metalogger"],
+            "the package will make it"
+        );
         world.install_package("node1", "moosefs-metalogger", "3.0.117-1");
-        assert_eq!(titles(&world), ["recreate the missing directory /var/lib/mfs", "enable and start moosefs-metalogger"]);
+        assert_eq!(
+            titles(&world),
+            ["recreate the missing directory /var/lib/mfs", "enable and start moosefs-metalogger"]
+        );
         world.set_unit("node1", moosefs_layout::METALOGGER_UNIT, "active", "enabled");
-        assert_eq!(titles(&world), ["recreate the missing directory /var/lib/mfs", "restart moosefs-metalogger"]);
+        assert_eq!(
+            titles(&world),
+            ["recreate the missing directory /var/lib/mfs", "restart moosefs-metalogger"]
+        );
     }
 
     #[test]
@@ -247,15 +317,27 @@ mod tests {
         let systemctl = r#"systemctl() { case $1 in start) return 1 ;; status) echo "can't create lock file" ;; esac; }"#;
         let argv = script_command(&format!("{systemctl}\n{START_SCRIPT}"), &[CHUNKSERVER_UNIT]);
         let out = run_locally(&argv);
-        assert_eq!((out.status.code(), String::from_utf8(out.stderr).unwrap()), (Some(1), "can't create lock file\n".to_owned()));
+        assert_eq!(
+            (out.status.code(), String::from_utf8(out.stderr).unwrap()),
+            (Some(1), "can't create lock file\n".to_owned())
+        );
     }
 
     #[test]
     fn stray_script_kills_only_the_named_process() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = child.id().to_string();
-        let end = |name: &str| run_locally(&script_command(STOP_STRAY_SCRIPT, &[pid.as_str(), name, "mfsctl-no-such.service"])).status;
-        assert!(end("other").success() && child.try_wait().unwrap().is_none(), "another process with that number is left alone");
+        let end = |name: &str| {
+            run_locally(&script_command(
+                STOP_STRAY_SCRIPT,
+                &[pid.as_str(), name, "mfsctl-no-such.service"],
+            ))
+            .status
+        };
+        assert!(
+            end("other").success() && child.try_wait().unwrap().is_none(),
+            "another process with that number is left alone"
+        );
         let reaper = std::thread::spawn(move || child.wait());
         assert!(end("sleep").success());
         assert!(!reaper.join().unwrap().unwrap().success());
@@ -289,8 +371,12 @@ mod tests {
     #[test]
     fn a_start_reloads_systemd_at_most_once() {
         let calls = |enabled_status: u8, arguments: &str| {
-            let systemctl = format!(r#"systemctl() {{ [ "$1" != is-enabled ] || return {enabled_status}; echo "$1"; }}"#);
-            crate::fact::testing::run_shell(&format!("{systemctl}\nset -- {arguments}\n{START_SCRIPT}"))
+            let systemctl = format!(
+                r#"systemctl() {{ [ "$1" != is-enabled ] || return {enabled_status}; echo "$1"; }}"#
+            );
+            crate::fact::testing::run_shell(&format!(
+                "{systemctl}\nset -- {arguments}\n{START_SCRIPT}"
+            ))
         };
         assert_eq!(calls(1, "unit reload"), "enable\nstart\n");
         assert_eq!(calls(0, "unit reload"), "daemon-reload\nstart\n");

@@ -1,6 +1,8 @@
-//! The step that writes `mfsexports.cfg`, which controls who may mount what. The entry point is [`plan_exports`].
+//! The step that writes `mfsexports.cfg`, which controls who may mount what. The entry point is
+//! [`plan_exports`].
 //!
-//! An inventory never has an empty list of exports, which would revoke every client's access at the next reload.
+//! An inventory never has an empty list of exports, which would revoke every client's access at the
+//! next reload.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,10 @@ use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::{client, daemon};
-use crate::step::{ClusterState, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, active_master, facts_of};
+use crate::step::{
+    ClusterState, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, active_master,
+    facts_of,
+};
 
 const TEMPLATE: &str = include_str!("../../../playbooks/files/mfsexports.cfg.j2");
 const MASTER_MARKERS: [&str; 2] = [MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER];
@@ -25,13 +30,17 @@ pub const STEPS: &[StepDefinition] = &[StepDefinition {
     plan: |v| plan_exports(v).into(),
 }];
 
-/// Plans `exports`: writes `mfsexports.cfg`, keeping old passwords valid until every client uses the new ones.
+/// Plans `exports`: writes `mfsexports.cfg`, keeping old passwords valid until every client uses
+/// the new ones.
 pub(in crate::step) fn plan_exports(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let old = transitional_exports(view);
-    let mut actions: Vec<HostAction> = file::ensure_file(view, render_exports_cfg(view, &old)?)?.into_iter().collect();
+    let mut actions: Vec<HostAction> =
+        file::ensure_file(view, render_exports_cfg(view, &old)?)?.into_iter().collect();
     if let Some(action) = actions.first_mut() {
         if !old.is_empty() {
-            action.title.push_str(", with the old passwords too, until every client uses the new ones");
+            action
+                .title
+                .push_str(", with the old passwords too, until every client uses the new ones");
         }
         let revoked = revoked_exports(view, &old);
         if !revoked.is_empty() {
@@ -40,37 +49,65 @@ pub(in crate::step) fn plan_exports(view: &StepView) -> Result<StepOutcome, Step
     }
     clear_markers_if_master_stopped(view, &mut actions);
     let rotation_note = "old passwords stay valid until every client uses the new ones";
-    Ok(StepOutcome::from_actions(actions, if old.is_empty() { "mfsexports.cfg is correct" } else { rotation_note }))
+    Ok(StepOutcome::from_actions(
+        actions,
+        if old.is_empty() { "mfsexports.cfg is correct" } else { rotation_note },
+    ))
 }
 
 /// Renders `mfsexports.cfg` from the inventory's exports, followed by the `transitional` ones.
-fn render_exports_cfg(view: &StepView, transitional: &[ExportRule]) -> Result<ManagedFile, StepRefusal> {
+fn render_exports_cfg(
+    view: &StepView,
+    transitional: &[ExportRule],
+) -> Result<ManagedFile, StepRefusal> {
     let all: Vec<&ExportRule> = view.cluster.exports.iter().chain(transitional).collect();
     let lines: Vec<Value> = all.iter().copied().map(export_template_value).collect();
-    let content = template::render_template("mfsexports.cfg.j2", TEMPLATE, json!({ "cluster": view.cluster.name, "lines": lines }))?;
-    let file =
-        ManagedFile::new(moosefs_layout::EXPORTS_CFG, content).with_mode(0o640).with_owner("root", "mfs").with_marker(MASTER_RELOAD_MARKER);
+    let content = template::render_template(
+        "mfsexports.cfg.j2",
+        TEMPLATE,
+        json!({ "cluster": view.cluster.name, "lines": lines }),
+    )?;
+    let file = ManagedFile::new(moosefs_layout::EXPORTS_CFG, content)
+        .with_mode(0o640)
+        .with_owner("root", "mfs")
+        .with_marker(MASTER_RELOAD_MARKER);
     Ok(all.iter().filter_map(|e| e.password.as_ref()).fold(file, ManagedFile::with_secret))
 }
 
-/// Returns the existing exports whose passwords the inventory no longer has, but which a client may still use.
+/// Returns the existing exports whose passwords the inventory no longer has, but which a client may
+/// still use.
 ///
-/// At a reload, mfsmaster disconnects every client whose password matches no line (mfsmaster/matoclserv.c, `matoclserv_reload_sessions`).
-/// Each old export keeps its own options, because those of another export could allow more. They are read from the active master's file, so
-/// that a new standby gets them too. An export without a password is kept as well, but only while a master is running, because a package's
-/// sample file opens everything to everybody.
+/// At a reload, mfsmaster disconnects every client whose password matches no line
+/// (mfsmaster/matoclserv.c, `matoclserv_reload_sessions`). Each old export keeps its own options,
+/// because those of another export could allow more. They are read from the active master's file,
+/// so that a new standby gets them too. An export without a password is kept as well, but only
+/// while a master is running, because a package's sample file opens everything to everybody.
 fn transitional_exports(view: &StepView) -> Vec<ExportRule> {
     let active = active_master_exports_cfg(view.cluster, view.state);
     let text = active.or(view.facts.files.content(moosefs_layout::EXPORTS_CFG)).unwrap_or_default();
-    outdated_exports_in_use(view.cluster, view.state, text).into_iter().map(|(old, _)| old).collect()
+    outdated_exports_in_use(view.cluster, view.state, text)
+        .into_iter()
+        .map(|(old, _)| old)
+        .collect()
 }
 
-/// Returns the exports, as `PATH from NETWORK`, that this node's running master offers and the new file does not. Their clients are
-/// disconnected at the reload. This happens if an outdated inventory lacks the latest tenant.
+/// Returns the exports, as `PATH from NETWORK`, that this node's running master offers and the new
+/// file does not. Their clients are disconnected at the reload. This happens if an outdated
+/// inventory lacks the latest tenant.
 fn revoked_exports(view: &StepView, transitional: &[ExportRule]) -> Vec<String> {
-    let text =
-        view.facts.files.content(moosefs_layout::EXPORTS_CFG).filter(|_| view.facts.moosefs.is_running("mfsmaster")).unwrap_or_default();
-    let stays = |network: &str, path: &str| view.cluster.exports.iter().chain(transitional).any(|e| e.network == network && e.path == path);
+    let text = view
+        .facts
+        .files
+        .content(moosefs_layout::EXPORTS_CFG)
+        .filter(|_| view.facts.moosefs.is_running("mfsmaster"))
+        .unwrap_or_default();
+    let stays = |network: &str, path: &str| {
+        view.cluster
+            .exports
+            .iter()
+            .chain(transitional)
+            .any(|e| e.network == network && e.path == path)
+    };
     let place = |line: &str| {
         let mut words = line.split_whitespace();
         let network = words.next().filter(|word| !word.starts_with('#'))?;
@@ -85,47 +122,86 @@ fn active_master_exports_cfg<'a>(cluster: &Cluster, state: &'a ClusterState) -> 
     facts_of(state, &active_master(cluster, state).name)?.files.content(moosefs_layout::EXPORTS_CFG)
 }
 
-/// Returns the exports in `exports_cfg` whose password differs from the inventory's, each with the names of the clients that may still
-/// depend on it. Exports without such clients are left out.
-fn outdated_exports_in_use<'a>(cluster: &'a Cluster, state: &ClusterState, exports_cfg: &str) -> Vec<(ExportRule, BTreeSet<&'a str>)> {
-    let same_place = |first: &ExportRule, second: &ExportRule| first.network == second.network && first.path == second.path;
-    let serves = facts_of(state, &active_master(cluster, state).name).is_some_and(|f| f.moosefs.is_running("mfsmaster"));
+/// Returns the exports in `exports_cfg` whose password differs from the inventory's, each with the
+/// names of the clients that may still depend on it. Exports without such clients are left out.
+fn outdated_exports_in_use<'a>(
+    cluster: &'a Cluster,
+    state: &ClusterState,
+    exports_cfg: &str,
+) -> Vec<(ExportRule, BTreeSet<&'a str>)> {
+    let same_place = |first: &ExportRule, second: &ExportRule| {
+        first.network == second.network && first.path == second.path
+    };
+    let serves = facts_of(state, &active_master(cluster, state).name)
+        .is_some_and(|f| f.moosefs.is_running("mfsmaster"));
     let dependent_clients = |existing: &ExportRule| -> BTreeSet<&'a str> {
-        let same_place_exports: Vec<&ExportRule> = cluster.exports.iter().filter(|e| same_place(e, existing)).collect();
-        if same_place_exports.iter().any(|e| e.password == existing.password) || (existing.password.is_none() && !serves) {
+        let same_place_exports: Vec<&ExportRule> =
+            cluster.exports.iter().filter(|e| same_place(e, existing)).collect();
+        if same_place_exports.iter().any(|e| e.password == existing.password)
+            || (existing.password.is_none() && !serves)
+        {
             return BTreeSet::new();
         }
-        let uses = |m: &ClientMount| m.present && m.password.is_some() && same_place_exports.iter().any(|e| e.password == m.password);
-        let has_outdated_mount = |node: &&Node| node.mounts.iter().any(|m| uses(m) && !client::has_no_outdated_password(state, node, m));
-        cluster.nodes_with_role(NodeRole::Client).filter(has_outdated_mount).map(|node| node.name.as_str()).collect()
+        let uses = |m: &ClientMount| {
+            m.present
+                && m.password.is_some()
+                && same_place_exports.iter().any(|e| e.password == m.password)
+        };
+        let has_outdated_mount = |node: &&Node| {
+            node.mounts.iter().any(|m| uses(m) && !client::has_no_outdated_password(state, node, m))
+        };
+        cluster
+            .nodes_with_role(NodeRole::Client)
+            .filter(has_outdated_mount)
+            .map(|node| node.name.as_str())
+            .collect()
     };
-    let lines = exports_cfg.lines().filter_map(parse_export_line).map(|old| (dependent_clients(&old), old));
+    let lines =
+        exports_cfg.lines().filter_map(parse_export_line).map(|old| (dependent_clients(&old), old));
     lines.filter(|(clients, _)| !clients.is_empty()).map(|(clients, old)| (old, clients)).collect()
 }
 
-/// Returns a sentence that names the clients for which old export passwords are still valid, or `None` if there are none.
+/// Returns a sentence that names the clients for which old export passwords are still valid, or
+/// `None` if there are none.
 pub fn old_passwords_notice(cluster: &Cluster, state: &ClusterState) -> Option<String> {
     let old = outdated_exports_in_use(cluster, state, active_master_exports_cfg(cluster, state)?);
     let clients: BTreeSet<&str> = old.into_iter().flat_map(|(_, clients)| clients).collect();
     let names = clients.into_iter().collect::<Vec<_>>().join(", ");
     (!names.is_empty()).then(|| {
-        format!("old export passwords and passwordless access stay valid until `mfsctl provision` sees the new passwords in use on {names}")
+        format!(
+            "old export passwords and passwordless access stay valid until `mfsctl provision` sees \
+             the new passwords in use on {names}"
+        )
     })
 }
 
-/// Parses a line of `mfsexports.cfg`. Returns `None` if it does not have three fields, or if its password is a digest or cannot be written
-/// back.
+/// Parses a line of `mfsexports.cfg`. Returns `None` if it does not have three fields, or if its
+/// password is a digest or cannot be written back.
 fn parse_export_line(line: &str) -> Option<ExportRule> {
-    let [network, path, options] = line.split_whitespace().collect::<Vec<_>>()[..] else { return None };
+    let [network, path, options] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        return None;
+    };
     let password = options.split(',').find_map(|option| option.strip_prefix("password="));
-    if options.contains("md5pass=") || password.is_some_and(|p| rule::validate_export_password(p).is_err()) {
+    if options.contains("md5pass=")
+        || password.is_some_and(|p| rule::validate_export_password(p).is_err())
+    {
         return None;
     }
-    let options = options.split(',').filter(|option| !option.starts_with("password=")).map(str::to_owned).collect();
-    Some(ExportRule { network: network.to_owned(), path: path.to_owned(), options, password: password.map(Secret::new) })
+    let options = options
+        .split(',')
+        .filter(|option| !option.starts_with("password="))
+        .map(str::to_owned)
+        .collect();
+    Some(ExportRule {
+        network: network.to_owned(),
+        path: path.to_owned(),
+        options,
+        password: password.map(Secret::new),
+    })
 }
 
-/// Returns the template variables for one export's line. An export with neither options nor a password gets `ro`.
+/// Returns the template variables for one export's line. An export with neither options nor a
+/// password gets `ro`.
 fn export_template_value(export: &ExportRule) -> Value {
     let mut options = export.options.clone();
     if let Some(password) = &export.password {
@@ -137,21 +213,32 @@ fn export_template_value(export: &ExportRule) -> Value {
     json!({ "network": export.network, "path": export.path, "options": options.join(",") })
 }
 
-/// Appends an action that clears the master's reload and restart markers if no mfsmaster runs on this node, because its next start reads
-/// the new files anyway. A guard keeps the markers if a master has started in the meantime.
-pub(in crate::step) fn clear_markers_if_master_stopped(view: &StepView, actions: &mut Vec<HostAction>) {
+/// Appends an action that clears the master's reload and restart markers if no mfsmaster runs on
+/// this node, because its next start reads the new files anyway. A guard keeps the markers if a
+/// master has started in the meantime.
+pub(in crate::step) fn clear_markers_if_master_stopped(
+    view: &StepView,
+    actions: &mut Vec<HostAction>,
+) {
     if view.facts.moosefs.is_running("mfsmaster") {
         return;
     }
     let new_markers = actions.iter().filter_map(HostAction::file).flat_map(|file| &file.markers);
-    let markers: BTreeSet<String> =
-        new_markers.chain(view.pending_markers.iter()).filter(|m| MASTER_MARKERS.contains(&m.as_str())).cloned().collect();
+    let markers: BTreeSet<String> = new_markers
+        .chain(view.pending_markers.iter())
+        .filter(|m| MASTER_MARKERS.contains(&m.as_str()))
+        .cloned()
+        .collect();
     if markers.is_empty() {
         return;
     }
     let idle = ["sh", "-c", daemon::CHECK_NO_MASTER_RUNS];
     let action = HostAction::run("clear the pending reload: no master runs here", ["true"]);
-    actions.push(markers.into_iter().fold(action.only_if("no mfsmaster runs here", idle), HostAction::clears_marker));
+    actions.push(
+        markers
+            .into_iter()
+            .fold(action.only_if("no mfsmaster runs here", idle), HostAction::clears_marker),
+    );
 }
 
 #[cfg(test)]
@@ -168,8 +255,18 @@ mod tests {
     #[test]
     fn exports_are_written_in_order_and_passwords_are_marked_secret() {
         let mut world = cluster_with_running_master();
-        world.cluster.exports.push(ExportRule { network: "*".into(), path: ".".into(), options: vec!["rw".into()], password: None });
-        world.cluster.exports.push(ExportRule { network: "10.0.0.1".into(), path: "/a".into(), options: vec![], password: None });
+        world.cluster.exports.push(ExportRule {
+            network: "*".into(),
+            path: ".".into(),
+            options: vec!["rw".into()],
+            password: None,
+        });
+        world.cluster.exports.push(ExportRule {
+            network: "10.0.0.1".into(),
+            path: "/a".into(),
+            options: vec![],
+            password: None,
+        });
         let outcome = world.plan("node1", plan_exports);
         insta::assert_snapshot!(render_outcome(&outcome));
         assert_eq!(planned_actions(&outcome)[0].file().unwrap().secrets.len(), 1);
@@ -197,10 +294,20 @@ mod tests {
         };
         assert!(both(&world));
         let outcome = world.plan("node1", plan_exports);
-        assert_eq!(planned_actions(&outcome)[0].file().unwrap().secrets.len(), 2, "the old one is masked too");
-        let mut later = StepFixture { cluster: world.cluster.clone(), state: world.state.clone(), ..StepFixture::new() };
+        assert_eq!(
+            planned_actions(&outcome)[0].file().unwrap().secrets.len(),
+            2,
+            "the old one is masked too"
+        );
+        let mut later = StepFixture {
+            cluster: world.cluster.clone(),
+            state: world.state.clone(),
+            ..StepFixture::new()
+        };
         later.plan_and_apply("node1", plan_exports);
-        assert!(matches!(later.plan("node1", plan_exports), StepOutcome::Unchanged(reason) if reason.contains("old passwords stay valid")));
+        assert!(
+            matches!(later.plan("node1", plan_exports), StepOutcome::Unchanged(reason) if reason.contains("old passwords stay valid"))
+        );
         // The client's file is written, but the mount is in use and could not be remounted.
         mount(&mut world);
         world.facts_mut("node7").pending.insert("mount-mnt-mfs:remount".into());
@@ -214,20 +321,34 @@ mod tests {
     #[test]
     fn old_password_keeps_its_options_on_both_masters() {
         let mut world = StepFixture::new();
-        let guests =
-            ExportRule { options: vec!["ro".into()], password: Some(Secret::new("guests-old")), ..world.cluster.exports[0].clone() };
+        let guests = ExportRule {
+            options: vec!["ro".into()],
+            password: Some(Secret::new("guests-old")),
+            ..world.cluster.exports[0].clone()
+        };
         world.cluster.exports.push(guests);
         world.plan_and_apply("node1", plan_exports);
         world.cluster.exports[1].password = Some(Secret::new("guests-new"));
         world.state.insert("node8".into(), Err("no route".into()));
         let lines = |node: &str| -> Vec<String> {
             let text = render_outcome(&world.plan(node, plan_exports));
-            text.lines().filter(|line| line.contains("password=")).map(|line| line.trim_start_matches([' ', '|']).to_owned()).collect()
+            text.lines()
+                .filter(|line| line.contains("password="))
+                .map(|line| line.trim_start_matches([' ', '|']).to_owned())
+                .collect()
         };
-        let expected = ["rw,alldirs,maproot=0,password=export-password", "ro,password=guests-new", "ro,password=guests-old"];
+        let expected = [
+            "rw,alldirs,maproot=0,password=export-password",
+            "ro,password=guests-new",
+            "ro,password=guests-old",
+        ];
         assert_eq!(lines("node1"), expected.map(|options| format!("172.16.0.0/24\t/\t{options}")));
         assert_eq!(lines("node2"), lines("node1"), "its file is not written yet");
-        assert!(old_passwords_notice(&world.cluster, &world.state).unwrap().ends_with("in use on node8"));
+        assert!(
+            old_passwords_notice(&world.cluster, &world.state)
+                .unwrap()
+                .ends_with("in use on node8")
+        );
         world.state = StepFixture::new().state;
         assert_eq!(old_passwords_notice(&world.cluster, &world.state), None);
     }
@@ -240,7 +361,9 @@ mod tests {
         world.plan_and_apply("node1", plan_exports);
         world.cluster.exports[0].password = password;
         let open = |world: &StepFixture| {
-            render_outcome(&world.plan("node1", plan_exports)).lines().any(|line| line.ends_with("rw,alldirs,maproot=0"))
+            render_outcome(&world.plan("node1", plan_exports))
+                .lines()
+                .any(|line| line.ends_with("rw,alldirs,maproot=0"))
         };
         assert!(!open(&world), "no client has it mounted");
         world.state.insert("node8".into(), Err("no route".into()));
@@ -257,7 +380,12 @@ mod tests {
         world.apply_and_assert_converged("node1", plan_exports);
         world.cluster.exports.pop();
         let text = render_outcome(&world.plan("node1", plan_exports));
-        assert!(text.contains("mfsexports.cfg, which revokes access to /business9 from 172.16.0.0/24\n"), "{text}");
+        assert!(
+            text.contains(
+                "mfsexports.cfg, which revokes access to /business9 from 172.16.0.0/24\n"
+            ),
+            "{text}"
+        );
     }
 
     #[test]
@@ -268,6 +396,9 @@ mod tests {
         assert_eq!(forget.cleared_markers, ["moosefs-master:reload"]);
         assert!(forget.is_guarded());
         world.pending_markers.insert("moosefs-master:restart".into());
-        assert_eq!(planned_actions(&world.plan("node2", plan_exports))[0].cleared_markers, ["moosefs-master:restart"]);
+        assert_eq!(
+            planned_actions(&world.plan("node2", plan_exports))[0].cleared_markers,
+            ["moosefs-master:restart"]
+        );
     }
 }

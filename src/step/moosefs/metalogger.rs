@@ -1,5 +1,5 @@
-//! The steps that configure and start metaloggers, and wait until they have downloaded a copy of the metadata. The entry point is
-//! [`STEPS`].
+//! The steps that configure and start metaloggers, and wait until they have downloaded a copy of
+//! the metadata. The entry point is [`STEPS`].
 
 use std::time::Duration;
 
@@ -25,7 +25,11 @@ const DOWNLOAD_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(7200);
 
 pub const STEPS: &[StepDefinition] = &[
-    StepDefinition { name: "metalogger-config", description: "mfsmetalogger.cfg", plan: plan_metalogger_config },
+    StepDefinition {
+        name: "metalogger-config",
+        description: "mfsmetalogger.cfg",
+        plan: plan_metalogger_config,
+    },
     StepDefinition {
         name: "metalogger-running",
         description: "The metalogger runs, also after a boot, and has a copy of the metadata",
@@ -35,15 +39,18 @@ pub const STEPS: &[StepDefinition] = &[
 
 /// Plans `metalogger-config`: writes `mfsmetalogger.cfg` and the systemd drop-in.
 fn plan_metalogger_config(view: &StepView) -> StepOutcome {
-    let drop_in = ManagedFile::new(moosefs_layout::METALOGGER_DROP_IN, DROP_IN).with_marker("moosefs-metalogger:daemon-reload");
-    let actions = metalogger_cfg_action(view).and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure_file(view, drop_in)?)));
+    let drop_in = ManagedFile::new(moosefs_layout::METALOGGER_DROP_IN, DROP_IN)
+        .with_marker("moosefs-metalogger:daemon-reload");
+    let actions = metalogger_cfg_action(view)
+        .and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure_file(view, drop_in)?)));
     StepOutcome::from_result(actions, "mfsmetalogger.cfg is correct")
 }
 
 /// Returns the action that writes `mfsmetalogger.cfg`, or `None` if the file is up to date.
 pub fn metalogger_cfg_action(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let port = moosefs_layout::port_for_metaloggers(view.cluster).to_string();
-    // An hourly download keeps the copy close to the retained changelogs, and a fast reconnect keeps it so after a failover.
+    // An hourly download keeps the copy close to the retained changelogs, and a fast reconnect
+    // keeps it so after a failover.
     let mut defaults = vec![
         ("DATA_PATH", moosefs_layout::DATA_DIR),
         ("MASTER_HOST", view.cluster.vip.name.as_str()),
@@ -55,11 +62,17 @@ pub fn metalogger_cfg_action(view: &StepView) -> Result<Option<HostAction>, Step
     if port != "9419" {
         defaults.push(("MASTER_PORT", &port));
     }
-    let file = daemon_config::render_daemon_config(view, MooseFsDaemon::Metalogger, &defaults, &view.node.metalogger)?;
+    let file = daemon_config::render_daemon_config(
+        view,
+        MooseFsDaemon::Metalogger,
+        &defaults,
+        &view.node.metalogger,
+    )?;
     file::ensure_file(view, file.with_mode(0o644).with_owner("root", "root"))
 }
 
-/// Plans `metalogger-running`: enables and starts the metalogger, and waits for its first download if it has no copy of the metadata.
+/// Plans `metalogger-running`: enables and starts the metalogger, and waits for its first download
+/// if it has no copy of the metadata.
 fn plan_metalogger_running(view: &StepView) -> StepOutcome {
     if departure::stays_removed(view) {
         return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
@@ -69,10 +82,14 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
     }
     let dir = moosefs_layout::metalogger_dir(view.node);
     let mut actions = daemon::ensure_running_actions(view, moosefs_layout::METALOGGER_UNIT);
-    let start = actions.iter().position(|action| action.unit_operation() == Some(UnitOperation::Start));
+    let start =
+        actions.iter().position(|action| action.unit_operation() == Some(UnitOperation::Start));
     let new_copy = start.and_then(|index| Some((index, discard_pre_restore_copy_action(view)?)));
-    let has_copy =
-        new_copy.is_none() && matches!(view.facts.moosefs.metalogger.headers.get(METADATA_COPY_FILE), Some(MetadataHeader::Saved { .. }));
+    let has_copy = new_copy.is_none()
+        && matches!(
+            view.facts.moosefs.metalogger.headers.get(METADATA_COPY_FILE),
+            Some(MetadataHeader::Saved { .. })
+        );
     if let Some((index, action)) = new_copy {
         actions.insert(index, action);
     }
@@ -82,7 +99,9 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
     if !has_copy {
         if actions.is_empty() && has_nothing_to_download(view) {
             return StepOutcome::Unchanged(
-                "the metalogger runs; the master has not saved metadata yet, so there is nothing to download".to_owned(),
+                "the metalogger runs; the master has not saved metadata yet, so there is nothing \
+                 to download"
+                    .to_owned(),
             );
         }
         if !daemon::starts_unit(&actions) {
@@ -93,23 +112,34 @@ fn plan_metalogger_running(view: &StepView) -> StepOutcome {
             );
         }
         let seconds = DOWNLOAD_STALL_TIMEOUT.as_secs().to_string();
-        let wait = script_command(WAIT_FOR_COPY_SCRIPT, &[moosefs_layout::METALOGGER_UNIT, dir, &seconds]);
-        actions.push(HostAction::run(format!("wait until {dir}/{METADATA_COPY_FILE} exists"), wait).with_timeout(DOWNLOAD_TIMEOUT));
+        let wait =
+            script_command(WAIT_FOR_COPY_SCRIPT, &[moosefs_layout::METALOGGER_UNIT, dir, &seconds]);
+        actions.push(
+            HostAction::run(format!("wait until {dir}/{METADATA_COPY_FILE} exists"), wait)
+                .with_timeout(DOWNLOAD_TIMEOUT),
+        );
     }
     StepOutcome::from_actions(actions, format!("the metalogger runs and has a copy in {dir}"))
 }
 
-/// Returns the action that backs up and then deletes the old copy of a metalogger which a restore has stopped and not started again.
-/// Returns `None` if the node records no unfinished restore.
+/// Returns the action that backs up and then deletes the old copy of a metalogger which a restore
+/// has stopped and not started again. Returns `None` if the node records no unfinished restore.
 ///
-/// mfsmetalogger downloads all metadata when it starts, but it keeps older metadata and appends to its existing changelogs whatever their
-/// last number is (masterconn.c, `masterconn_metachanges_log`). If a restore has discarded changes, that creates two histories with the
-/// same numbers. A later restore then refuses the copy, or picks the older history because it reaches further.
+/// mfsmetalogger downloads all metadata when it starts, but it keeps older metadata and appends to
+/// its existing changelogs whatever their last number is (masterconn.c,
+/// `masterconn_metachanges_log`). If a restore has discarded changes, that creates two histories
+/// with the same numbers. A later restore then refuses the copy, or picks the older history because
+/// it reaches further.
 ///
-/// The marker may also stem from a restore that ended without this node, or that changed nothing. A new copy is just as good then, so the
-/// marker is no reason to refuse the start.
+/// The marker may also stem from a restore that ended without this node, or that changed nothing. A
+/// new copy is just as good then, so the marker is no reason to refuse the start.
 pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
-    let run_id = view.facts.files.content(moosefs_layout::RESTORE_IN_PROGRESS_FILE).map(str::trim).filter(|run_id| !run_id.is_empty())?;
+    let run_id = view
+        .facts
+        .files
+        .content(moosefs_layout::RESTORE_IN_PROGRESS_FILE)
+        .map(str::trim)
+        .filter(|run_id| !run_id.is_empty())?;
     let work_dir = format!("{}/{run_id}", moosefs_layout::RESTORE_DIR);
     let argv = node_program::node_program_call([
         "metadata",
@@ -120,16 +150,26 @@ pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
     ]);
     let vip = view.cluster.vip.address.to_string();
     let port = moosefs_layout::port_for_metaloggers(view.cluster).to_string();
-    let action = HostAction::run(format!("save moosefs-metalogger's copy from before the restore {run_id}, and begin a new one"), argv);
+    let action = HostAction::run(
+        format!(
+            "save moosefs-metalogger's copy from before the restore {run_id}, and begin a new one"
+        ),
+        argv,
+    );
     // Without a master to download from, the old copy may be the best there is.
-    Some(action.with_timeout(DOWNLOAD_TIMEOUT).require(format!("a master serves at {vip}"), script_command(CHECK_PORT_OPEN, &[vip, port])))
+    Some(action.with_timeout(DOWNLOAD_TIMEOUT).require(
+        format!("a master serves at {vip}"),
+        script_command(CHECK_PORT_OPEN, &[vip, port]),
+    ))
 }
 
-/// Returns whether the active master serves a new file system that it has never saved. Metaloggers discard such metadata.
+/// Returns whether the active master serves a new file system that it has never saved. Metaloggers
+/// discard such metadata.
 fn has_nothing_to_download(view: &StepView) -> bool {
     let active = facts_of(view.state, &view.active_master().name);
     active.is_some_and(|f| {
-        f.moosefs.is_running("mfsmaster") && f.moosefs.data.headers.get("metadata.mfs.back") == Some(&MetadataHeader::Fresh)
+        f.moosefs.is_running("mfsmaster")
+            && f.moosefs.data.headers.get("metadata.mfs.back") == Some(&MetadataHeader::Fresh)
     })
 }
 
@@ -138,7 +178,8 @@ mod tests {
     use super::*;
     use crate::step::GuardFailurePolicy;
     use crate::step::testing::{
-        StepFixture, action_argv, action_titles, assert_in_order, planned_actions, render_outcome, run_locally, saved_metadata_header,
+        StepFixture, action_argv, action_titles, assert_in_order, planned_actions, render_outcome,
+        run_locally, saved_metadata_header,
     };
 
     fn set_metalogger_running(world: &mut StepFixture) {
@@ -150,14 +191,18 @@ mod tests {
     fn config_files_are_written_once() {
         let mut world = StepFixture::new();
         world.node_mut("node1").metalogger.insert("META_DOWNLOAD_FREQ".into(), "2".into());
-        insta::assert_snapshot!(render_outcome(&world.plan_and_apply("node1", plan_metalogger_config)));
+        insta::assert_snapshot!(render_outcome(
+            &world.plan_and_apply("node1", plan_metalogger_config)
+        ));
         assert!(matches!(world.plan("node1", plan_metalogger_config), StepOutcome::Unchanged(_)));
     }
 
     #[test]
     fn incomplete_last_changelog_line_is_trimmed_before_a_start() {
         let trim = DROP_IN.split('\'').nth(1).unwrap().replace("$$", "$");
-        assert!(DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", moosefs_layout::DATA_DIR)));
+        assert!(
+            DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", moosefs_layout::DATA_DIR))
+        );
         let log = tempfile::NamedTempFile::new().unwrap();
         for (before, runs, after) in [
             ("1: A\n2: B\n", false, "1: A\n2: B\n"),
@@ -167,7 +212,10 @@ mod tests {
             ("1: A\n2: B", true, "1: A\n2: B"),
         ] {
             std::fs::write(&log, before).unwrap();
-            crate::fact::testing::run_shell(&format!("pidof() {{ {runs}; }}; set -- {}; {trim}", log.path().display()));
+            crate::fact::testing::run_shell(&format!(
+                "pidof() {{ {runs}; }}; set -- {}; {trim}",
+                log.path().display()
+            ));
             assert_eq!(std::fs::read_to_string(&log).unwrap(), after, "{before:?}");
         }
     }
@@ -177,36 +225,78 @@ mod tests {
         let mut world = StepFixture::new();
         let outcome = world.plan("node1", plan_metalogger_running);
         let copy = "wait until /var/lib/mfs/metadata_ml.mfs.back exists";
-        assert_eq!(action_titles(&outcome), ["enable and start moosefs-metalogger", "wait until moosefs-metalogger runs", copy]);
+        assert_eq!(
+            action_titles(&outcome),
+            ["enable and start moosefs-metalogger", "wait until moosefs-metalogger runs", copy]
+        );
         set_metalogger_running(&mut world);
         let outcome = world.plan("node1", plan_metalogger_running);
-        assert_eq!(action_titles(&outcome), ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]);
-        world.facts_mut("node1").moosefs.metalogger.headers.insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
+        assert_eq!(
+            action_titles(&outcome),
+            ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]
+        );
+        world
+            .facts_mut("node1")
+            .moosefs
+            .metalogger
+            .headers
+            .insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
         assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
         world.pending_markers.insert("moosefs-metalogger:reload".into());
-        assert_eq!(action_titles(&world.plan("node1", plan_metalogger_running)), ["reload moosefs-metalogger"]);
+        assert_eq!(
+            action_titles(&world.plan("node1", plan_metalogger_running)),
+            ["reload moosefs-metalogger"]
+        );
         world.pending_markers.insert("moosefs-metalogger:restart".into());
         let outcome = world.plan("node1", plan_metalogger_running);
-        assert_eq!(action_titles(&outcome), ["restart moosefs-metalogger", "wait until moosefs-metalogger runs"]);
-        assert_eq!(planned_actions(&outcome)[0].cleared_markers, ["moosefs-metalogger:restart", "moosefs-metalogger:reload"]);
+        assert_eq!(
+            action_titles(&outcome),
+            ["restart moosefs-metalogger", "wait until moosefs-metalogger runs"]
+        );
+        assert_eq!(
+            planned_actions(&outcome)[0].cleared_markers,
+            ["moosefs-metalogger:restart", "moosefs-metalogger:reload"]
+        );
     }
 
     #[test]
     fn metalogger_stopped_by_a_restore_starts_without_its_old_copy() {
         let mut world = StepFixture::new();
-        world.facts_mut("node1").moosefs.metalogger.headers.insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
-        world.set_file("node1", moosefs_layout::RESTORE_IN_PROGRESS_FILE, "20261222T061200\n", 0o600);
+        world
+            .facts_mut("node1")
+            .moosefs
+            .metalogger
+            .headers
+            .insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
+        world.set_file(
+            "node1",
+            moosefs_layout::RESTORE_IN_PROGRESS_FILE,
+            "20261222T061200\n",
+            0o600,
+        );
         let outcome = world.plan("node1", plan_metalogger_running);
         let titles = action_titles(&outcome);
         assert_in_order(
             &titles,
-            &["begin a new one", "enable and start moosefs-metalogger", "wait until /var/lib/mfs/metadata_ml.mfs.back exists"],
+            &[
+                "begin a new one",
+                "enable and start moosefs-metalogger",
+                "wait until /var/lib/mfs/metadata_ml.mfs.back exists",
+            ],
         );
         let new_copy = &planned_actions(&outcome)[0];
-        let words = ["afresh", "/var/lib/mfsctl-restore/20261222T061200", "moosefs-metalogger.service", "/var/lib/mfs"];
+        let words = [
+            "afresh",
+            "/var/lib/mfsctl-restore/20261222T061200",
+            "moosefs-metalogger.service",
+            "/var/lib/mfs",
+        ];
         assert_eq!(action_argv(new_copy)[..2], [node_program::PLACEHOLDER_COMMAND, "metadata"]);
         assert_eq!(action_argv(new_copy)[2..], words);
-        assert_eq!(new_copy.guards.first().map(|guard| guard.on_failure), Some(GuardFailurePolicy::Stop));
+        assert_eq!(
+            new_copy.guards.first().map(|guard| guard.on_failure),
+            Some(GuardFailurePolicy::Stop)
+        );
         // The marker alone causes no action on a running metalogger.
         set_metalogger_running(&mut world);
         assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
@@ -216,7 +306,11 @@ mod tests {
     fn port_check_distinguishes_open_and_closed_ports() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port().to_string();
-        let answers = || run_locally(&script_command(CHECK_PORT_OPEN, &["127.0.0.1", port.as_str()])).status.success();
+        let answers = || {
+            run_locally(&script_command(CHECK_PORT_OPEN, &["127.0.0.1", port.as_str()]))
+                .status
+                .success()
+        };
         assert!(answers());
         drop(listener);
         assert!(!answers());
@@ -227,7 +321,12 @@ mod tests {
         let mut world = StepFixture::new();
         set_metalogger_running(&mut world);
         world.add_process("node1", "mfsmaster");
-        world.facts_mut("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), MetadataHeader::Fresh);
+        world
+            .facts_mut("node1")
+            .moosefs
+            .data
+            .headers
+            .insert("metadata.mfs.back".into(), MetadataHeader::Fresh);
         assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
     }
 }

@@ -1,6 +1,8 @@
-//! Applies `chunkservers.sync_writes` to the data directories. The entry point is [`plan_sync_writes`].
+//! Applies `chunkservers.sync_writes` to the data directories. The entry point is
+//! [`plan_sync_writes`].
 //!
-//! MooseFS has no such setting, so each chunk file gets the attribute `S`. Unlike a mount option, that needs no file system of its own.
+//! MooseFS has no such setting, so each chunk file gets the attribute `S`. Unlike a mount option,
+//! that needs no file system of its own.
 
 use std::time::Duration;
 
@@ -18,8 +20,19 @@ const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns an action for each data directory that does not have the inventory's setting.
 pub fn plan_sync_writes(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let (desired, mode) = if view.cluster.sync_writes { (SyncWritesState::On, "on") } else { (SyncWritesState::Off, "off") };
-    let state_of = |disk: &ChunkDisk| view.facts.moosefs.disks.get(&disk.path).map(|directory| directory.sync_writes).unwrap_or_default();
+    let (desired, mode) = if view.cluster.sync_writes {
+        (SyncWritesState::On, "on")
+    } else {
+        (SyncWritesState::Off, "off")
+    };
+    let state_of = |disk: &ChunkDisk| {
+        view.facts
+            .moosefs
+            .disks
+            .get(&disk.path)
+            .map(|directory| directory.sync_writes)
+            .unwrap_or_default()
+    };
 
     let mut actions = Vec::new();
     for disk in view.node.disks.iter().filter(|disk| state_of(disk) != desired) {
@@ -30,7 +43,10 @@ pub fn plan_sync_writes(view: &StepView) -> Result<Vec<HostAction>, StepRefusal>
         // The user mfs can put links there, which root must not follow.
         let as_mfs = ["chroot", "--userspec=mfs:mfs", "/"].map(str::to_owned);
         let command = as_mfs.into_iter().chain(script_command(SCRIPT, &[mode, &disk.path]));
-        actions.push(HostAction::run(format!("turn synchronous writes {mode} in {}", disk.path), command).with_timeout(TIMEOUT));
+        actions.push(
+            HostAction::run(format!("turn synchronous writes {mode} in {}", disk.path), command)
+                .with_timeout(TIMEOUT),
+        );
     }
     Ok(actions)
 }
@@ -42,9 +58,13 @@ fn ensure_supported(view: &StepView, disk: &ChunkDisk) -> Result<(), StepRefusal
         return Ok(());
     }
 
-    let alternative = if file_system == "zfs" { ", and run `zfs set sync=always DATASET` instead" } else { "" };
+    let alternative =
+        if file_system == "zfs" { ", and run `zfs set sync=always DATASET` instead" } else { "" };
     Err(StepRefusal {
-        found: format!("{} on {} is on {file_system}, but chunkservers.sync_writes needs XFS or ext4", disk.path, view.node.name),
+        found: format!(
+            "{} on {} is on {file_system}, but chunkservers.sync_writes needs XFS or ext4",
+            disk.path, view.node.name
+        ),
         fix: format!("use one of those file systems; or remove that key{alternative}"),
     })
 }
@@ -60,23 +80,40 @@ mod tests {
         let mut world = StepFixture::new();
         world.cluster.sync_writes = is_wanted;
         world.add_mount("node3", "/dev/sdb", "/mnt/mfs1", file_system);
-        world.facts_mut("node3").moosefs.disks.insert("/mnt/mfs1".into(), ChunkDirFacts { sync_writes, ..ChunkDirFacts::default() });
+        world
+            .facts_mut("node3")
+            .moosefs
+            .disks
+            .insert("/mnt/mfs1".into(), ChunkDirFacts { sync_writes, ..ChunkDirFacts::default() });
 
         world.plan("node3", |view| StepOutcome::from_result(plan_sync_writes(view), "ready"))
     }
 
     #[test]
     fn an_interrupted_change_is_completed_in_either_direction() {
-        assert_eq!(action_titles(&plan(true, SyncWritesState::Partial, "xfs")), ["turn synchronous writes on in /mnt/mfs1"]);
-        assert_eq!(action_titles(&plan(false, SyncWritesState::Partial, "xfs")), ["turn synchronous writes off in /mnt/mfs1"]);
+        assert_eq!(
+            action_titles(&plan(true, SyncWritesState::Partial, "xfs")),
+            ["turn synchronous writes on in /mnt/mfs1"]
+        );
+        assert_eq!(
+            action_titles(&plan(false, SyncWritesState::Partial, "xfs")),
+            ["turn synchronous writes off in /mnt/mfs1"]
+        );
         assert!(matches!(plan(true, SyncWritesState::On, "ext4"), StepOutcome::Unchanged(_)));
     }
 
     #[test]
     fn another_file_system_is_refused_by_name_only_with_the_setting() {
         for file_system in ["zfs", "btrfs"] {
-            assert!(expect_refusal(&plan(true, SyncWritesState::Off, file_system)).found.contains(file_system));
-            assert!(matches!(plan(false, SyncWritesState::Off, file_system), StepOutcome::Unchanged(_)));
+            assert!(
+                expect_refusal(&plan(true, SyncWritesState::Off, file_system))
+                    .found
+                    .contains(file_system)
+            );
+            assert!(matches!(
+                plan(false, SyncWritesState::Off, file_system),
+                StepOutcome::Unchanged(_)
+            ));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Describes what a cluster lacks because of its installed MooseFS versions. No action can fix that, so it is reported with the plan. The
-//! entry point is [`version_limit_notes`].
+//! Describes what a cluster lacks because of its installed MooseFS versions. No action can fix
+//! that, so it is reported with the plan. The entry point is [`version_limit_notes`].
 
 use std::collections::BTreeMap;
 
@@ -30,27 +30,39 @@ const ADDED_SETTINGS: &[(&str, ReleaseVersion)] = &[
     ("RESERVE_SPACE", ReleaseVersion::new(3, 0, 103)),
 ];
 /// The settings that were removed, each with the first version that no longer reads it.
-const REMOVED_SETTINGS: &[(&str, ReleaseVersion)] =
-    &[("REPLICATIONS_DELAY_DISCONNECT", ReleaseVersion::new(3, 0, 101)), ("WORKERS_QUEUE_LENGTH", ReleaseVersion::new(3, 0, 114))];
-/// The settings whose maximum was raised, each with the old maximum and the first version that accepts more.
-const CAPPED_SETTINGS: &[(&str, u64, ReleaseVersion)] = &[("CHANGELOG_PRESERVE_SECONDS", 3600, ReleaseVersion::new(3, 0, 106))];
+const REMOVED_SETTINGS: &[(&str, ReleaseVersion)] = &[
+    ("REPLICATIONS_DELAY_DISCONNECT", ReleaseVersion::new(3, 0, 101)),
+    ("WORKERS_QUEUE_LENGTH", ReleaseVersion::new(3, 0, 114)),
+];
+/// The settings whose maximum was raised, each with the old maximum and the first version that
+/// accepts more.
+const CAPPED_SETTINGS: &[(&str, u64, ReleaseVersion)] =
+    &[("CHANGELOG_PRESERVE_SECONDS", 3600, ReleaseVersion::new(3, 0, 106))];
 
-/// Returns a clause for each of `settings` that `version` ignores or caps, such as "ignores the setting X, which 3.0.109 reads".
+/// Returns a clause for each of `settings` that `version` ignores or caps, such as "ignores the
+/// setting X, which 3.0.109 reads".
 fn describe_ignored_settings(version: ReleaseVersion, settings: &DaemonSettings) -> Vec<String> {
     let is_set = |key: &str| settings.contains_key(key);
     let too_new = ADDED_SETTINGS.iter().filter(|(key, since)| version < *since && is_set(key));
     let removed = REMOVED_SETTINGS.iter().filter(|(key, until)| version >= *until && is_set(key));
-    let too_new = too_new.map(|(key, since)| format!("ignores the setting {key}, which {since} reads"));
-    let removed = removed.map(|(key, until)| format!("ignores the setting {key}, which was removed in {until}"));
+    let too_new =
+        too_new.map(|(key, since)| format!("ignores the setting {key}, which {since} reads"));
+    let removed = removed
+        .map(|(key, until)| format!("ignores the setting {key}, which was removed in {until}"));
     let number = |key: &str| settings.get(key).and_then(|value| value.parse::<u64>().ok());
-    let capped = CAPPED_SETTINGS.iter().filter(|(key, maximum, until)| version < *until && number(key) > Some(*maximum));
-    let capped = capped.map(|(key, maximum, until)| format!("uses at most {maximum} for the setting {key}; {until} allows more"));
+    let capped = CAPPED_SETTINGS
+        .iter()
+        .filter(|(key, maximum, until)| version < *until && number(key) > Some(*maximum));
+    let capped = capped.map(|(key, maximum, until)| {
+        format!("uses at most {maximum} for the setting {key}; {until} allows more")
+    });
     too_new.chain(removed).chain(capped).collect()
 }
 
 /// Returns whether this version of mfsmaster obeys the export option `disable=`.
 fn supports_export_disable(version: ReleaseVersion) -> bool {
-    version >= ReleaseVersion::new(4, 21, 0) || (version.major < 4 && version >= ReleaseVersion::new(3, 0, 112))
+    version >= ReleaseVersion::new(4, 21, 0)
+        || (version.major < 4 && version >= ReleaseVersion::new(3, 0, 112))
 }
 
 /// Returns whether a setting is present and is not a form of zero, such as `0` or `0s`.
@@ -58,18 +70,24 @@ fn is_nonzero_duration(setting: Option<&String>) -> bool {
     setting.is_some_and(|time| time.contains(|c: char| c.is_ascii_digit() && c != '0'))
 }
 
-/// The capabilities whose absence has a cost. For all others mfsctl achieves the same in another way.
+/// The capabilities whose absence has a cost. For all others mfsctl achieves the same in another
+/// way.
 const CAPABILITIES_WITHOUT_WORKAROUND: &[&Capability] =
     &[&capability::SYNCED_CHANGES, &capability::AUTH_CODE_CHECK, &capability::INVALID_DISKS];
 
-/// Returns one sentence for each limitation of the installed versions, with the affected nodes and the remedy if there is one.
+/// Returns one sentence for each limitation of the installed versions, with the affected nodes and
+/// the remedy if there is one.
 pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<String> {
     let mut notes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in &cluster.nodes {
         let Some(Ok(facts)) = state.get(&node.name) else { continue };
         let mut note = |text: String| notes.entry(text).or_default().push(&node.name);
         let applies_to_node = |capability: &&'static Capability| match capability.program {
-            _ if **capability == capability::SYNCED_CHANGES && facts.ha_agent.has_proven_flushes() => false,
+            _ if **capability == capability::SYNCED_CHANGES
+                && facts.ha_agent.has_proven_flushes() =>
+            {
+                false
+            }
             capability::ExternalProgram::Master => node.has_role(NodeRole::Master),
             _ => node.disks.len() > 1,
         };
@@ -83,25 +101,60 @@ pub fn version_limit_notes(cluster: &Cluster, state: &ClusterState) -> Vec<Strin
             note(format!("{lack}; without it {}. `{upgrade}` fixes this", lack.capability.without));
         }
         let peer = cluster.peer(node);
-        let peer_version = facts_of(state, &peer.name).and_then(|facts| facts.version_of(ExternalProgram::Master));
-        let both = facts.version_of(ExternalProgram::Master).zip(peer_version).filter(|_| node.has_role(NodeRole::Master));
-        if let Some((own_version, later)) = both.filter(|(own_version, later)| !capability::can_take_over_from(*own_version, *later)) {
+        let peer_version =
+            facts_of(state, &peer.name).and_then(|facts| facts.version_of(ExternalProgram::Master));
+        let both = facts
+            .version_of(ExternalProgram::Master)
+            .zip(peer_version)
+            .filter(|_| node.has_role(NodeRole::Master));
+        if let Some((own_version, later)) = both
+            .filter(|(own_version, later)| !capability::can_take_over_from(*own_version, *later))
+        {
             let fix = format!("`mfsctl upgrade masters --to {later}` fixes this");
-            note(format!("MooseFS {own_version} cannot take over from {later} on {}. {fix}", peer.name));
+            note(format!(
+                "MooseFS {own_version} cannot take over from {later} on {}. {fix}",
+                peer.name
+            ));
         }
         let daemons = [
-            (NodeRole::Master, MooseFsDaemon::Master, ExternalProgram::Master, &cluster.moosefs.master),
-            (NodeRole::Metalogger, MooseFsDaemon::Metalogger, ExternalProgram::Metalogger, &node.metalogger),
-            (NodeRole::Chunkserver, MooseFsDaemon::Chunkserver, ExternalProgram::Chunkserver, &node.chunkserver),
+            (
+                NodeRole::Master,
+                MooseFsDaemon::Master,
+                ExternalProgram::Master,
+                &cluster.moosefs.master,
+            ),
+            (
+                NodeRole::Metalogger,
+                MooseFsDaemon::Metalogger,
+                ExternalProgram::Metalogger,
+                &node.metalogger,
+            ),
+            (
+                NodeRole::Chunkserver,
+                MooseFsDaemon::Chunkserver,
+                ExternalProgram::Chunkserver,
+                &node.chunkserver,
+            ),
         ];
-        for (_, daemon, program, settings) in daemons.into_iter().filter(|(role, ..)| node.has_role(*role)) {
+        for (_, daemon, program, settings) in
+            daemons.into_iter().filter(|(role, ..)| node.has_role(*role))
+        {
             let Some(version) = facts.version_of(program) else { continue };
-            let disables = cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
+            let disables =
+                cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
             if program == ExternalProgram::Master && disables && !supports_export_disable(version) {
-                note(format!("mfsmaster {version} ignores disable= in exports: clients may do what it forbids"));
+                note(format!(
+                    "mfsmaster {version} ignores disable= in exports: clients may do what it \
+                     forbids"
+                ));
             }
-            if capability::chunkserver_never_tests_chunks(version) && is_nonzero_duration(settings.get("HDD_MIN_TEST_INTERVAL")) {
-                note(format!("mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never checks for corrupt chunks: remove that setting"));
+            if capability::chunkserver_never_tests_chunks(version)
+                && is_nonzero_duration(settings.get("HDD_MIN_TEST_INTERVAL"))
+            {
+                note(format!(
+                    "mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never checks for corrupt \
+                     chunks: remove that setting"
+                ));
             }
             for ignored in describe_ignored_settings(version, settings) {
                 note(format!("{} {version} {ignored}", daemon.program()));
@@ -120,39 +173,74 @@ mod tests {
     #[test]
     fn added_removed_and_capped_settings_are_reported() {
         let of = |patch, key: &str| {
-            describe_ignored_settings(ReleaseVersion::new(3, 0, patch), &DaemonSettings::from([(key.to_owned(), "1".to_owned())])).len()
+            describe_ignored_settings(
+                ReleaseVersion::new(3, 0, patch),
+                &DaemonSettings::from([(key.to_owned(), "1".to_owned())]),
+            )
+            .len()
         };
         assert_eq!((of(97, "WORKERS_QUEUE_LENGTH"), of(117, "WORKERS_QUEUE_LENGTH")), (0, 1));
-        assert_eq!((of(97, "HDD_TEST_SPEED"), of(103, "HDD_TEST_SPEED"), of(97, "ATIME_MODE")), (1, 0, 0));
+        assert_eq!(
+            (of(97, "HDD_TEST_SPEED"), of(103, "HDD_TEST_SPEED"), of(97, "ATIME_MODE")),
+            (1, 0, 0)
+        );
         let kept = |patch, seconds: &str| {
             describe_ignored_settings(
                 ReleaseVersion::new(3, 0, patch),
-                &DaemonSettings::from([("CHANGELOG_PRESERVE_SECONDS".to_owned(), seconds.to_owned())]),
+                &DaemonSettings::from([(
+                    "CHANGELOG_PRESERVE_SECONDS".to_owned(),
+                    seconds.to_owned(),
+                )]),
             )
         };
-        assert_eq!(kept(105, "7200"), ["uses at most 3600 for the setting CHANGELOG_PRESERVE_SECONDS; 3.0.106 allows more"]);
+        assert_eq!(
+            kept(105, "7200"),
+            ["uses at most 3600 for the setting CHANGELOG_PRESERVE_SECONDS; 3.0.106 allows more"]
+        );
         assert!(kept(105, "3600").is_empty() && kept(106, "7200").is_empty());
         // The option was introduced separately in both version lines.
-        let of = |major, minor, patch| supports_export_disable(ReleaseVersion::new(major, minor, patch));
+        let of =
+            |major, minor, patch| supports_export_disable(ReleaseVersion::new(major, minor, patch));
         assert!(!of(3, 0, 97) && of(3, 0, 112) && !of(4, 20, 0) && of(4, 21, 0));
     }
 
     #[test]
     fn each_limitation_is_reported_once_with_its_nodes() {
         let mut world = StepFixture::new();
-        assert!(version_limit_notes(&world.cluster, &world.state).is_empty(), "nothing is installed");
-        for (node, package) in [("node1", "moosefs-master"), ("node2", "moosefs-master"), ("node3", "moosefs-chunkserver")] {
+        assert!(
+            version_limit_notes(&world.cluster, &world.state).is_empty(),
+            "nothing is installed"
+        );
+        for (node, package) in [
+            ("node1", "moosefs-master"),
+            ("node2", "moosefs-master"),
+            ("node3", "moosefs-chunkserver"),
+        ] {
             world.install_package(node, package, "3.0.97-1.rhsystemd");
         }
         world.cluster.moosefs.master.insert("RESERVE_SPACE".into(), "1GiB".into());
         let reported = version_limit_notes(&world.cluster, &world.state);
         assert_eq!(reported.len(), 2, "{reported:#?}");
-        assert!(reported[0].starts_with("node1, node2: MooseFS 3.0.97 cannot flush every change"), "{reported:#?}");
-        assert!(reported[0].contains("3.0.104 can") && reported[0].contains("half a minute"), "{reported:#?}");
-        assert_eq!(reported[1], "node1, node2: mfsmaster 3.0.97 ignores the setting RESERVE_SPACE, which 3.0.103 reads");
+        assert!(
+            reported[0].starts_with("node1, node2: MooseFS 3.0.97 cannot flush every change"),
+            "{reported:#?}"
+        );
+        assert!(
+            reported[0].contains("3.0.104 can") && reported[0].contains("half a minute"),
+            "{reported:#?}"
+        );
+        assert_eq!(
+            reported[1],
+            "node1, node2: mfsmaster 3.0.97 ignores the setting RESERVE_SPACE, which 3.0.103 reads"
+        );
         world.cluster.exports[0].options.push("disable=unlink".into());
         let reported = version_limit_notes(&world.cluster, &world.state);
-        assert!(reported.iter().any(|note| note.starts_with("node1, node2: mfsmaster 3.0.97 ignores disable=")), "{reported:#?}");
+        assert!(
+            reported
+                .iter()
+                .any(|note| note.starts_with("node1, node2: mfsmaster 3.0.97 ignores disable=")),
+            "{reported:#?}"
+        );
     }
 
     #[test]
@@ -160,11 +248,22 @@ mod tests {
         let mut world = StepFixture::new();
         world.install_package("node1", "moosefs-master", "3.0.97-1");
 
-        for (state, flushes, notes) in
-            [("restart-pending", 0, 1), ("unsupported", 0, 1), ("active", 0, 1), ("active", 1, 0), ("ready", 0, 0)]
-        {
-            let status = format!("state={state}\nreason=\nupdated_at=0\ntotal=1 {flushes} 1\nrecent=0 0 0");
-            world.facts_mut("node1").ha_agent.group_commit = agent_status::GroupCommitStatus::parse(&status, 0);
+        for (state, flushes, notes) in [
+            ("restart-pending", 0, 1),
+            ("unsupported", 0, 1),
+            ("active", 0, 1),
+            ("active", 1, 0),
+            ("ready", 0, 0),
+        ] {
+            let status = format!(
+                "state={state}\n\
+                 reason=\n\
+                 updated_at=0\n\
+                 total=1 {flushes} 1\n\
+                 recent=0 0 0"
+            );
+            world.facts_mut("node1").ha_agent.group_commit =
+                agent_status::GroupCommitStatus::parse(&status, 0);
             assert_eq!(version_limit_notes(&world.cluster, &world.state).len(), notes, "{status}");
         }
     }
@@ -178,7 +277,10 @@ mod tests {
         }
         let reported = version_limit_notes(&world.cluster, &world.state);
         let note = reported.iter().find(|note| note.contains("AUTH_CODE")).unwrap();
-        assert!(note.starts_with("node1, node2: MooseFS 2.0.91 cannot refuse chunkservers"), "{note}");
+        assert!(
+            note.starts_with("node1, node2: MooseFS 2.0.91 cannot refuse chunkservers"),
+            "{note}"
+        );
         assert!(note.ends_with("`mfsctl upgrade all --to 3.0` fixes this"), "{note}");
     }
 
@@ -194,18 +296,27 @@ mod tests {
             [format!("node1: MooseFS 3.0.111 cannot take over from 3.0.118 on node2. {fix}")]
         );
         world.install_package("node1", "moosefs-master", "3.0.117-1");
-        assert!(version_limit_notes(&world.cluster, &world.state).is_empty(), "it reads all that the other one writes");
+        assert!(
+            version_limit_notes(&world.cluster, &world.state).is_empty(),
+            "it reads all that the other one writes"
+        );
     }
 
     #[test]
     fn interval_that_disables_chunk_tests_is_reported() {
         let mut world = StepFixture::new();
-        for (version, interval, expected) in [("4.57.5-1", "7d", true), ("4.57.5-1", "0s", false), ("4.59.2-1", "7d", false)] {
+        for (version, interval, expected) in
+            [("4.57.5-1", "7d", true), ("4.57.5-1", "0s", false), ("4.59.2-1", "7d", false)]
+        {
             world.install_package("node3", "moosefs-chunkserver", version);
-            world.node_mut("node3").chunkserver.insert("HDD_MIN_TEST_INTERVAL".into(), interval.into());
+            world
+                .node_mut("node3")
+                .chunkserver
+                .insert("HDD_MIN_TEST_INTERVAL".into(), interval.into());
             let all = version_limit_notes(&world.cluster, &world.state);
             assert_eq!(
-                all.iter().any(|note| note.starts_with("node3: mfschunkserver 4.57.5 with HDD_MIN")),
+                all.iter()
+                    .any(|note| note.starts_with("node3: mfschunkserver 4.57.5 with HDD_MIN")),
                 expected,
                 "{interval}: {all:?}"
             );

@@ -1,5 +1,5 @@
-//! Installs the packages that a node's roles need and that it lacks, in one installation per host. The entry points are
-//! [`required_packages`] and the step in [`STEPS`].
+//! Installs the packages that a node's roles need and that it lacks, in one installation per host.
+//! The entry points are [`required_packages`] and the step in [`STEPS`].
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -10,7 +10,9 @@ use crate::fact::drbd_versions::{INCOMPATIBILITY_REMEDY, incompatible_releases};
 use crate::fact::package::PolicyRcState;
 use crate::fact::release;
 use crate::fact::system::{InitSystem, PackageFamily};
-use crate::inventory::layout::storage::{APT_LIST, NEEDRESTART_CONF, UNATTENDED_UPGRADES_CONF, moosefs_mirror};
+use crate::inventory::layout::storage::{
+    APT_LIST, NEEDRESTART_CONF, UNATTENDED_UPGRADES_CONF, moosefs_mirror,
+};
 use crate::inventory::model::{Cluster, DiskLayout, Node, NodeRole, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::os::repository::{package_family, package_tool, version_prefix};
@@ -18,21 +20,28 @@ use crate::step::storage::disk;
 use crate::step::storage::drbd::{incompatible_modules_refusal, leftover_el8_packages_refusal};
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
-pub const STEPS: &[StepDefinition] =
-    &[StepDefinition { name: "packages", description: "All packages the node's roles need", plan: plan_packages }];
+pub const STEPS: &[StepDefinition] = &[StepDefinition {
+    name: "packages",
+    description: "All packages the node's roles need",
+    plan: plan_packages,
+}];
 
-/// Script that installs packages with apt. Its arguments are the version prefix, the sources list or `-`, optionally `--like` and a
-/// release, and the packages.
+/// Script that installs packages with apt. Its arguments are the version prefix, the sources list
+/// or `-`, optionally `--like` and a release, and the packages.
 pub const APT_INSTALL_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/replace.sh"),
     include_str!("../../../playbooks/files/apt-lists.sh"),
     include_str!("../../../playbooks/files/install-apt.sh")
 );
-/// Script that installs packages with yum or dnf. Its arguments are the version prefix, the tool, and then the same as for apt.
-pub const RPM_INSTALL_SCRIPT: &str =
-    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/install-rpm.sh"));
-/// Script that fails with the message `$3` if the release of package `$2` that tool `$1` offers is within one of the ranges given as pairs
-/// from `$4` on. It allows for yum 3 wrapping long lines, and for LINBIT's versions ending in the kernel's version.
+/// Script that installs packages with yum or dnf. Its arguments are the version prefix, the tool,
+/// and then the same as for apt.
+pub const RPM_INSTALL_SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/replace.sh"),
+    include_str!("../../../playbooks/files/install-rpm.sh")
+);
+/// Script that fails with the message `$3` if the release of package `$2` that tool `$1` offers is
+/// within one of the ranges given as pairs from `$4` on. It allows for yum 3 wrapping long lines,
+/// and for LINBIT's versions ending in the kernel's version.
 const CHECK_OFFERED_DRBD_SCRIPT: &str = r#"[ "$1" = yum ] && available=available || available=--available
 offered=$(LC_ALL=C "$1" -q list "$available" "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
   sed -n 's/^[0-9]*://; s/^\([0-9][0-9.]*\)[-_].*/\1/p' | sort -V | tail -n 1)
@@ -42,24 +51,31 @@ while [ -n "$offered" ] && [ $# -gt 0 ]; do
   if printf '%s\n' "$1" "$offered" "$2" | sort -V -C; then echo "$refusal" >&2; exit 1; fi
   shift 2
 done"#;
-/// Timeout for an installation. Slow nodes need minutes for a master's packages, and a mirror behind a slow link adds to that.
+/// Timeout for an installation. Slow nodes need minutes for a master's packages, and a mirror
+/// behind a slow link adds to that.
 pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(1800);
-/// Bytes that must be free under `/` and `/var`. A master's packages take about 60 MB, and twice that while they are unpacked.
+/// Bytes that must be free under `/` and `/var`. A master's packages take about 60 MB, and twice
+/// that while they are unpacked.
 const MIN_FREE_BYTES: u64 = 200 << 20;
 
-/// Plans the step `packages`, which installs missing packages and exempts the cluster's daemons from automatic restarts.
+/// Plans the step `packages`, which installs missing packages and exempts the cluster's daemons
+/// from automatic restarts.
 fn plan_packages(view: &StepView) -> StepOutcome {
     let actions = missing_package_actions(view).and_then(|installation| {
-        Ok(ensure_needrestart_exemptions(view)?.into_iter().chain(ensure_unattended_upgrade_exemptions(view)?).chain(installation))
+        Ok(ensure_needrestart_exemptions(view)?
+            .into_iter()
+            .chain(ensure_unattended_upgrade_exemptions(view)?)
+            .chain(installation))
     });
     StepOutcome::from_result(actions, "all packages are installed")
 }
 
-/// Returns the action that configures needrestart to leave the daemons of masters and chunkservers alone. Returns `None` if needrestart is
-/// not installed, the node has neither role, or the file is up to date.
+/// Returns the action that configures needrestart to leave the daemons of masters and chunkservers
+/// alone. Returns `None` if needrestart is not installed, the node has neither role, or the file is
+/// up to date.
 ///
-/// Ubuntu 24.04 restarts daemons by itself after a library update, on all nodes within the same hour. The active master would step down,
-/// and several chunkservers would be down at once.
+/// Ubuntu 24.04 restarts daemons by itself after a library update, on all nodes within the same
+/// hour. The active master would step down, and several chunkservers would be down at once.
 fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let mut units: Vec<&str> = Vec::new();
     if view.node.has_role(NodeRole::Master) {
@@ -71,39 +87,55 @@ fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, 
     if units.is_empty() || !view.facts.packages.is_installed("needrestart") {
         return Ok(None);
     }
-    let mut text = "# Written by mfsctl: `mfsctl restart` restarts them one after the other.\n".to_owned();
+    let mut text =
+        "# Written by mfsctl: `mfsctl restart` restarts them one after the other.\n".to_owned();
     for unit in units {
         text += &format!("$nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
     }
     file::ensure_file(view, ManagedFile::new(NEEDRESTART_CONF, text))
 }
 
-/// Returns the action that keeps unattended-upgrades away from the packages whose upgrade restarts a service of the cluster. Clients are
-/// included, because their MooseFS must not be newer than the master's.
-fn ensure_unattended_upgrade_exemptions(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
+/// Returns the action that keeps unattended-upgrades away from the packages whose upgrade restarts
+/// a service of the cluster. Clients are included, because their MooseFS must not be newer than the
+/// master's.
+fn ensure_unattended_upgrade_exemptions(
+    view: &StepView,
+) -> Result<Option<HostAction>, StepRefusal> {
     if !view.facts.packages.is_installed("unattended-upgrades") {
         return Ok(None);
     }
-    let of_masters = if view.node.has_role(NodeRole::Master) { r#" "keepalived$"; "drbd";"# } else { "" };
+    let of_masters =
+        if view.node.has_role(NodeRole::Master) { r#" "keepalived$"; "drbd";"# } else { "" };
     let text = format!(
-        "// Written by mfsctl: `mfsctl upgrade` and `mfsctl reboot --before CMD` update these on one node at a time.\n\
+        "// Written by mfsctl: `mfsctl upgrade` and `mfsctl reboot --before CMD` update these on \
+         one node at a time.\n\
          Unattended-Upgrade::Package-Blacklist {{ \"moosefs-\";{of_masters} }};\n"
     );
     file::ensure_file(view, ManagedFile::new(UNATTENDED_UPGRADES_CONF, text))
 }
 
-/// Returns the actions that install the node's missing packages. If none is missing, it only removes a `policy-rc.d` that an interrupted
-/// installation left behind.
+/// Returns the actions that install the node's missing packages. If none is missing, it only
+/// removes a `policy-rc.d` that an interrupted installation left behind.
 ///
 /// # Errors
-/// Refuses if a daemon would run without systemd, the system is unsupported, another version line of MooseFS or an unusable DRBD is
-/// installed, a required package is held back, or disk space is short.
+/// Refuses if a daemon would run without systemd, the system is unsupported, another version line
+/// of MooseFS or an unusable DRBD is installed, a required package is held back, or disk space is
+/// short.
 fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    let daemon_role = [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver].into_iter().find(|role| view.node.has_role(*role));
+    let daemon_role = [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver]
+        .into_iter()
+        .find(|role| view.node.has_role(*role));
     if let Some(role) = daemon_role.filter(|_| view.facts.system.init == InitSystem::Sysv) {
         return Err(StepRefusal {
-            found: format!("{} has no systemd, which a {} needs here", view.node.name, role.as_str()),
-            fix: "use a newer system there (Enterprise Linux 7 or later); clients can stay as they are".to_owned(),
+            found: format!(
+                "{} has no systemd, which a {} needs here",
+                view.node.name,
+                role.as_str()
+            ),
+            fix:
+                "use a newer system there (Enterprise Linux 7 or later); clients can stay as they \
+                 are"
+                .to_owned(),
         });
     }
     let family = package_family(view)?;
@@ -111,15 +143,21 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
     let facts = &view.facts.packages;
     check_version_line(view)?;
     leftover_el8_packages_refusal(view).map_or(Ok(()), Err)?;
-    let missing: Vec<String> = required.into_iter().filter(|name| facts.version(name).is_none()).collect();
+    let missing: Vec<String> =
+        required.into_iter().filter(|name| facts.version(name).is_none()).collect();
     if missing.is_empty() {
         if facts.policy == PolicyRcState::Stale {
             let path = "/usr/sbin/policy-rc.d";
-            return Ok(vec![HostAction::run(format!("remove {path}, left by an interrupted installation"), ["rm", "-f", "--", path])]);
+            return Ok(vec![HostAction::run(
+                format!("remove {path}, left by an interrupted installation"),
+                ["rm", "-f", "--", path],
+            )]);
         }
         return Ok(Vec::new());
     }
-    incompatible_modules_refusal(view).filter(|_| view.node.has_role(NodeRole::Master)).map_or(Ok(()), Err)?;
+    incompatible_modules_refusal(view)
+        .filter(|_| view.node.has_role(NodeRole::Master))
+        .map_or(Ok(()), Err)?;
     if let Some(held) = facts.held.iter().find(|name| missing.contains(name)) {
         return Err(StepRefusal {
             found: format!("package {held} is needed on {}, but held back", view.node.name),
@@ -142,53 +180,79 @@ fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefus
     }
     let mut title = format!("install {}", missing.join(", ").replace('|', " or "));
     let mut args = Vec::new();
-    if let Some((master, release)) = installed_master_release(view).filter(|_| missing.iter().any(|name| name.starts_with("moosefs-"))) {
-        title += &format!(" (MooseFS {release} as on {master}, or the newest if that is not offered)");
+    if let Some((master, release)) = installed_master_release(view)
+        .filter(|_| missing.iter().any(|name| name.starts_with("moosefs-")))
+    {
+        title +=
+            &format!(" (MooseFS {release} as on {master}, or the newest if that is not offered)");
         args.extend(["--like", release]);
     }
     args.extend(missing.iter().map(String::as_str));
-    Ok(drbd_compatibility_check(view, family, &missing).into_iter().chain([install_action(view, family, title, &args)]).collect())
+    Ok(drbd_compatibility_check(view, family, &missing)
+        .into_iter()
+        .chain([install_action(view, family, title, &args)])
+        .collect())
 }
 
-/// Returns the action that runs the installation script for `family`. `args` holds the script's options and the packages.
-pub fn install_action(view: &StepView, family: PackageFamily, title: String, args: &[&str]) -> HostAction {
+/// Returns the action that runs the installation script for `family`. `args` holds the script's
+/// options and the packages.
+pub fn install_action(
+    view: &StepView,
+    family: PackageFamily,
+    title: String,
+    args: &[&str],
+) -> HostAction {
     let (script, sources_or_tool) = match family {
         PackageFamily::Apt => (APT_INSTALL_SCRIPT, exclusive_apt_sources(view.cluster)),
         PackageFamily::Yum | PackageFamily::Dnf => (RPM_INSTALL_SCRIPT, package_tool(family)),
     };
-    let argv = [&["sh", "-s", "--", version_prefix(view.cluster.moosefs.version), sources_or_tool], args].concat();
+    let argv =
+        [&["sh", "-s", "--", version_prefix(view.cluster.moosefs.version), sources_or_tool], args]
+            .concat();
     HostAction::run(title, argv).with_stdin(script).with_timeout(INSTALL_TIMEOUT)
 }
 
-/// Returns the path of the only sources list that apt may use if the cluster has an exclusive mirror, or `-` to allow all sources.
+/// Returns the path of the only sources list that apt may use if the cluster has an exclusive
+/// mirror, or `-` to allow all sources.
 pub fn exclusive_apt_sources(cluster: &Cluster) -> &'static str {
     if moosefs_mirror(cluster).is_some_and(|mirror| mirror.exclusive) { APT_LIST } else { "-" }
 }
 
-/// Returns an action that fails if the DRBD module package on offer cannot replicate with the peer's module. Returns `None` if no module
-/// package is missing or the peer's version is unknown.
+/// Returns an action that fails if the DRBD module package on offer cannot replicate with the
+/// peer's module. Returns `None` if no module package is missing or the peer's version is unknown.
 ///
-/// The check runs on the node, because the offered release is known only once the repositories are set up.
-fn drbd_compatibility_check(view: &StepView, family: PackageFamily, missing: &[String]) -> Option<HostAction> {
+/// The check runs on the node, because the offered release is known only once the repositories are
+/// set up.
+fn drbd_compatibility_check(
+    view: &StepView,
+    family: PackageFamily,
+    missing: &[String],
+) -> Option<HostAction> {
     let package = missing.iter().find(|name| name.starts_with("kmod-drbd"))?;
     let peer = &view.cluster.peer(view.node).name;
     let peer_version = view.peer_facts()?.drbd.module_version()?;
-    let refusal = format!("is offered, which does not replicate with DRBD {peer_version} on {peer}: {INCOMPATIBILITY_REMEDY}");
+    let refusal = format!(
+        "is offered, which does not replicate with DRBD {peer_version} on {peer}: \
+         {INCOMPATIBILITY_REMEDY}"
+    );
     let mut argv = vec!["sh", "-s", "--", package_tool(family), package, &refusal];
     incompatible_releases(peer_version).for_each(|releases| argv.extend(releases));
     Some(
-        HostAction::run(format!("check that {package} replicates with DRBD {peer_version} on {peer}"), argv)
-            .with_stdin(CHECK_OFFERED_DRBD_SCRIPT)
-            .with_timeout(INSTALL_TIMEOUT),
+        HostAction::run(
+            format!("check that {package} replicates with DRBD {peer_version} on {peer}"),
+            argv,
+        )
+        .with_stdin(CHECK_OFFERED_DRBD_SCRIPT)
+        .with_timeout(INSTALL_TIMEOUT),
     )
 }
 
-/// Returns the name and the MooseFS release of the active master, or else of its peer. Returns `None` if neither has MooseFS or the release
-/// is not of the inventory's version line.
+/// Returns the name and the MooseFS release of the active master, or else of its peer. Returns
+/// `None` if neither has MooseFS or the release is not of the inventory's version line.
 ///
-/// New installations prefer this release: a newer one may write metadata that this master cannot read, and MooseFS requires masters to be
-/// upgraded first. It is only a preference, because systems offer different releases, and no upgrade can be run first while a master is
-/// missing.
+/// New installations prefer this release: a newer one may write metadata that this master cannot
+/// read, and MooseFS requires masters to be upgraded first. It is only a preference, because
+/// systems offer different releases, and no upgrade can be run first while a master is missing.
 fn installed_master_release<'a>(view: &'a StepView) -> Option<(&'a str, &'a str)> {
     let active = view.active_master();
     let release_of = |master: &'a Node| {
@@ -196,18 +260,22 @@ fn installed_master_release<'a>(view: &'a StepView) -> Option<(&'a str, &'a str)
         Some((master.name.as_str(), release::upstream_version(installed)))
     };
     let installed_release = release_of(active).or_else(|| release_of(view.cluster.peer(active)));
-    installed_release.filter(|(_, release)| release.starts_with(version_prefix(view.cluster.moosefs.version)))
+    installed_release
+        .filter(|(_, release)| release.starts_with(version_prefix(view.cluster.moosefs.version)))
 }
 
-/// Refuses if the node has MooseFS packages of a version line other than the inventory's, unless it is a client that may stay on an older
-/// line.
+/// Refuses if the node has MooseFS packages of a version line other than the inventory's, unless it
+/// is a client that may stay on an older line.
 ///
-/// Changing the line is the job of `mfsctl upgrade`, which keeps the required order and takes a backup. An unfinished upgrade leaves both
-/// lines in the cluster for a while, and gets its own advice.
+/// Changing the line is the job of `mfsctl upgrade`, which keeps the required order and takes a
+/// backup. An unfinished upgrade leaves both lines in the cluster for a while, and gets its own
+/// advice.
 fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
     let prefix = version_prefix(view.cluster.moosefs.version);
     let is_expected_line = |version: &str| release::upstream_version(version).starts_with(prefix);
-    let Some((name, version)) = installed_moosefs_packages(view.facts).find(|(_, version)| !is_expected_line(version)) else {
+    let Some((name, version)) =
+        installed_moosefs_packages(view.facts).find(|(_, version)| !is_expected_line(version))
+    else {
         return Ok(());
     };
     if can_client_stay_on_older_line(view, prefix, version) {
@@ -217,25 +285,46 @@ fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
         installed_moosefs_packages(facts).next().is_some()
             && installed_moosefs_packages(facts).all(|(_, version)| is_expected_line(version))
     };
-    let not_upgraded =
-        view.cluster.nodes.iter().map(|n| n.name.as_str()).filter(|name| facts_of(view.state, name).is_some_and(is_fully_on_line));
+    let not_upgraded = view
+        .cluster
+        .nodes
+        .iter()
+        .map(|n| n.name.as_str())
+        .filter(|name| facts_of(view.state, name).is_some_and(is_fully_on_line));
     let not_upgraded = not_upgraded.collect::<Vec<_>>().join(", ");
     let line = prefix.trim_end_matches('.');
     let upstream = release::upstream_version(version);
     if !not_upgraded.is_empty() && release::compare_versions(upstream, line) == Ordering::Greater {
         return Err(StepRefusal {
-            found: format!("an upgrade from MooseFS {line} to {upstream} is not finished: {not_upgraded} still have {line}"),
+            found: format!(
+                "an upgrade from MooseFS {line} to {upstream} is not finished: {not_upgraded} \
+                 still have {line}"
+            ),
             fix: format!(
-                "finish it with `mfsctl upgrade all --to {upstream}`; that also changes moosefs.version in the inventory. If only clients \
-                 are to stay on {line}, change it yourself"
+                "finish it with `mfsctl upgrade all --to {upstream}`; that also changes \
+                 moosefs.version in the inventory. If only clients are to stay on {line}, change \
+                 it yourself"
             ),
         });
     }
     let fix = match release::compare_versions(upstream, line) {
-        Ordering::Less => format!("upgrade with `mfsctl upgrade all --to {line}`, or set moosefs.version to the installed version"),
-        _ => "set moosefs.version to the installed version; `mfsctl provision` does not upgrade or downgrade".to_owned(),
+        Ordering::Less => format!(
+            "upgrade with `mfsctl upgrade all --to {line}`, or set moosefs.version to the \
+             installed version"
+        ),
+        _ => {
+            "set moosefs.version to the installed version; `mfsctl provision` does not upgrade or \
+             downgrade"
+                .to_owned()
+        }
     };
-    Err(StepRefusal { found: format!("{name} {version} is installed on {}, the inventory says MooseFS {line}", view.node.name), fix })
+    Err(StepRefusal {
+        found: format!(
+            "{name} {version} is installed on {}, the inventory says MooseFS {line}",
+            view.node.name
+        ),
+        fix,
+    })
 }
 
 /// Returns the names and versions of the installed MooseFS packages.
@@ -243,20 +332,23 @@ fn installed_moosefs_packages(facts: &HostFacts) -> impl Iterator<Item = (&Strin
     facts.packages.installed.iter().filter(|(name, _)| name.starts_with("moosefs-"))
 }
 
-/// Returns whether this node may keep MooseFS `version`, which is older than the line `prefix`: it is only a client, and both masters have
-/// that line. Older clients work with newer masters, and the newer line is not available for every system.
+/// Returns whether this node may keep MooseFS `version`, which is older than the line `prefix`: it
+/// is only a client, and both masters have that line. Older clients work with newer masters, and
+/// the newer line is not available for every system.
 fn can_client_stay_on_older_line(view: &StepView, prefix: &str, version: &str) -> bool {
     let is_on_line = |master: &Node| {
         let facts = facts_of(view.state, &master.name);
-        facts.and_then(|f| f.packages.version("moosefs-master")).is_some_and(|v| release::upstream_version(v).starts_with(prefix))
+        facts
+            .and_then(|f| f.packages.version("moosefs-master"))
+            .is_some_and(|v| release::upstream_version(v).starts_with(prefix))
     };
     view.node.roles.iter().all(|role| *role == NodeRole::Client)
         && release::compare_versions(release::upstream_version(version), prefix) == Ordering::Less
         && view.cluster.nodes_with_role(NodeRole::Master).all(is_on_line)
 }
 
-/// Returns the sorted names of the packages that this node's roles need on `family`. `ONE|OTHER` stands for the first of these that is
-/// offered.
+/// Returns the sorted names of the packages that this node's roles need on `family`. `ONE|OTHER`
+/// stands for the first of these that is offered.
 pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> {
     let mut names: BTreeSet<&str> = BTreeSet::new();
     let node = view.node;
@@ -278,7 +370,11 @@ pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> 
         let notify = &view.cluster.notify;
         if !notify.is_empty() {
             // On Enterprise Linux, curl-minimal conflicts with curl.
-            names.insert(if view.facts.packages.is_installed("curl-minimal") { "curl-minimal" } else { "curl" });
+            names.insert(if view.facts.packages.is_installed("curl-minimal") {
+                "curl-minimal"
+            } else {
+                "curl"
+            });
             // The system's certificates are not needed if the inventory provides its own.
             if notify.uses_tls() && notify.ca.is_none() {
                 names.insert("ca-certificates");
@@ -309,8 +405,8 @@ pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> 
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Returns the packages of MooseFS's web monitor. From 4.57.7 on, `moosefs-gui` replaces the two CGI packages, and only a repository's
-/// package lists show which it has.
+/// Returns the packages of MooseFS's web monitor. From 4.57.7 on, `moosefs-gui` replaces the two
+/// CGI packages, and only a repository's package lists show which it has.
 fn web_monitor_packages(view: &StepView) -> &'static [&'static str] {
     let packages = &view.facts.packages;
     if view.cluster.moosefs.version != VersionLine::V4 || packages.is_installed("moosefs-cgiserv") {
@@ -324,14 +420,16 @@ fn web_monitor_packages(view: &StepView) -> &'static [&'static str] {
 
 /// Returns the packages with DRBD's tools and, where needed, its kernel module.
 ///
-/// Debian's kernels include DRBD 8.4. Enterprise Linux gets module and tools from ELRepo, whose DRBD 9 packages have different names from
-/// EL9 on. Installed packages are kept, including LINBIT's own, because packages of another version or origin conflict with them.
+/// Debian's kernels include DRBD 8.4. Enterprise Linux gets module and tools from ELRepo, whose
+/// DRBD 9 packages have different names from EL9 on. Installed packages are kept, including
+/// LINBIT's own, because packages of another version or origin conflict with them.
 fn drbd_packages(view: &StepView, family: PackageFamily) -> &'static [&'static str] {
     const ELREPO_84: &[&str] = &["drbd84-utils", "kmod-drbd84"];
     const ELREPO_90: &[&str] = &["drbd90-utils", "kmod-drbd90"];
     const ELREPO_9X: &[&str] = &["drbd9x-utils", "kmod-drbd9x"];
     const LINBIT: &[&str] = &["drbd-utils", "kmod-drbd"];
-    let installed = |names: &[&str]| names.iter().any(|name| view.facts.packages.is_installed(name));
+    let installed =
+        |names: &[&str]| names.iter().any(|name| view.facts.packages.is_installed(name));
     match family {
         PackageFamily::Apt => &["drbd-utils"],
         PackageFamily::Yum | PackageFamily::Dnf if installed(ELREPO_84) => ELREPO_84,
@@ -345,12 +443,14 @@ fn drbd_packages(view: &StepView, family: PackageFamily) -> &'static [&'static s
     }
 }
 
-/// Returns the package with mount(8)'s helper for FUSE 2 or 3, or `None` if an apt system has one already. No MooseFS package depends on
-/// it.
+/// Returns the package with mount(8)'s helper for FUSE 2 or 3, or `None` if an apt system has one
+/// already. No MooseFS package depends on it.
 fn fuse_package(view: &StepView, family: PackageFamily) -> Option<&'static str> {
     let packages = &view.facts.packages;
     match family {
-        PackageFamily::Apt if packages.is_installed("fuse") || packages.is_installed("fuse3") => None,
+        PackageFamily::Apt if packages.is_installed("fuse") || packages.is_installed("fuse3") => {
+            None
+        }
         // Ubuntu 18.04 has only FUSE 2.
         PackageFamily::Apt if view.facts.system.os.major() >= 12 => Some("fuse3|fuse"),
         PackageFamily::Apt | PackageFamily::Yum | PackageFamily::Dnf => Some("fuse"),
@@ -375,7 +475,8 @@ mod tests {
     fn install_all_required(world: &mut StepFixture, node: &str, version: &str) {
         let view = world.view(node);
         let all = required_packages(&view, package_family(&view).unwrap());
-        world.facts_mut(node).packages.installed = all.into_iter().map(|name| (name, version.to_owned())).collect();
+        world.facts_mut(node).packages.installed =
+            all.into_iter().map(|name| (name, version.to_owned())).collect();
     }
 
     #[test]
@@ -384,7 +485,10 @@ mod tests {
         for node in ["node3", "node6"] {
             world.facts_mut(node).system.init = InitSystem::Sysv;
         }
-        assert!(render_outcome(&world.plan("node3", plan_packages)).contains("node3 has no systemd, which a chunkserver needs here"));
+        assert!(
+            render_outcome(&world.plan("node3", plan_packages))
+                .contains("node3 has no systemd, which a chunkserver needs here")
+        );
         assert!(matches!(world.plan("node6", plan_packages), StepOutcome::Actions(_)));
     }
 
@@ -396,14 +500,19 @@ mod tests {
             if system != "debian" {
                 world.use_centos(system);
             }
-            list.extend(["node1", "node3", "node6"].map(|node| format!("{system} {node}: {}", required_package_names(&world, node))));
+            list.extend(
+                ["node1", "node3", "node6"].map(|node| {
+                    format!("{system} {node}: {}", required_package_names(&world, node))
+                }),
+            );
         }
         world.cluster.moosefs.version = VersionLine::V4;
         list.push(format!("9 node1, 4: {}", required_package_names(&world, "node1")));
         insta::assert_snapshot!(list.join("\n"));
     }
 
-    /// ELRepo's names are drbd90-utils and kmod-drbd90 for EL7 and EL8, and drbd9x-utils and kmod-drbd9x from EL9 on.
+    /// ELRepo's names are drbd90-utils and kmod-drbd90 for EL7 and EL8, and drbd9x-utils and
+    /// kmod-drbd9x from EL9 on.
     #[test]
     fn drbd_packages_follow_the_os_release_unless_already_installed() {
         let mut world = StepFixture::new();
@@ -411,9 +520,11 @@ mod tests {
             let all = required_package_names(world, "node1");
             all.split(' ').filter(|name| name.contains("drbd")).collect::<Vec<_>>().join(" ")
         };
-        for (system, expected) in
-            [("7", "drbd84-utils kmod-drbd84"), ("8.10", "drbd90-utils kmod-drbd90"), ("9.4", "drbd9x-utils kmod-drbd9x")]
-        {
+        for (system, expected) in [
+            ("7", "drbd84-utils kmod-drbd84"),
+            ("8.10", "drbd90-utils kmod-drbd90"),
+            ("9.4", "drbd9x-utils kmod-drbd9x"),
+        ] {
             world.use_centos(system);
             assert_eq!(drbd(&world), expected, "{system}");
         }
@@ -423,15 +534,18 @@ mod tests {
             ("9.4", "kmod-drbd", "drbd-utils kmod-drbd"),
         ] {
             world.use_centos(system);
-            world.facts_mut("node1").packages.installed = [(installed.to_owned(), "9.1".to_owned())].into();
+            world.facts_mut("node1").packages.installed =
+                [(installed.to_owned(), "9.1".to_owned())].into();
             assert_eq!(drbd(&world), expected, "{system} with {installed}");
         }
-        world.facts_mut("node1").packages.installed = [("kmod-drbd9x".to_owned(), "9.1".to_owned())].into();
+        world.facts_mut("node1").packages.installed =
+            [("kmod-drbd9x".to_owned(), "9.1".to_owned())].into();
         world.cluster.repositories.elrepo = false;
         assert_eq!(drbd(&world), "drbd9x-utils kmod-drbd9x", "copied there by hand");
     }
 
-    /// No repository of Enterprise Linux 9 has these packages, and they have no module for its kernels.
+    /// No repository of Enterprise Linux 9 has these packages, and they have no module for its
+    /// kernels.
     #[test]
     fn drbd_packages_of_the_previous_os_release_must_be_removed_first() {
         let mut world = StepFixture::new();
@@ -439,7 +553,10 @@ mod tests {
         world.install_package("node1", "drbd90-utils", "9.31.0-1.el8.elrepo");
         assert!(matches!(world.plan("node1", plan_packages), StepOutcome::Actions(_)));
         world.use_centos("9.6");
-        assert!(render_outcome(&world.plan("node1", plan_packages)).contains("`dnf remove drbd90-utils` there"));
+        assert!(
+            render_outcome(&world.plan("node1", plan_packages))
+                .contains("`dnf remove drbd90-utils` there")
+        );
         assert!(
             render_outcome(&world.plan("node1", crate::step::testing::step_planner("drbd-module")))
                 .contains("`dnf remove drbd90-utils` there")
@@ -467,9 +584,14 @@ mod tests {
             world.use_centos("9.6");
             world.facts_mut("node2").drbd.status.version = Some(peer_version.into());
             let planned = world.plan("node1", plan_packages);
-            let [check, install] = planned_actions(&planned) else { panic!("{}", render_outcome(&planned)) };
+            let [check, install] = planned_actions(&planned) else {
+                panic!("{}", render_outcome(&planned))
+            };
             assert!(install.title.starts_with("install "));
-            let script = format!("dnf() {{ printf 'Available Packages\\n{listed}  elrepo\\n'; }}\n{CHECK_OFFERED_DRBD_SCRIPT}");
+            let script = format!(
+                "dnf() {{ printf 'Available Packages\\n{listed}  elrepo\\n'; }}\n\
+                 {CHECK_OFFERED_DRBD_SCRIPT}"
+            );
             let out = std::process::Command::new("sh")
                 .args(["-c", &script])
                 .args(&crate::step::testing::action_argv(check)[2..])
@@ -479,7 +601,12 @@ mod tests {
             String::from_utf8(out.stderr).unwrap()
         };
         let refused = stderr_of_check("9.2.2", "kmod-drbd9x.x86_64  9.3.3-1.el9_8.elrepo");
-        assert!(refused.starts_with("kmod-drbd9x 9.3.3 is offered, which does not replicate with DRBD 9.2.2 on node2"), "{refused}");
+        assert!(
+            refused.starts_with(
+                "kmod-drbd9x 9.3.3 is offered, which does not replicate with DRBD 9.2.2 on node2"
+            ),
+            "{refused}"
+        );
         for (peer_version, listed, is_compatible) in [
             ("9.2.2", "kmod-drbd9x.x86_64  9.2.16-1.el9_6.elrepo", true),
             ("9.2.2", "kmod-drbd9x.x86_64\\n    1:9.2.17_5.14.0_570-1", false),
@@ -488,7 +615,11 @@ mod tests {
             ("9.1.22", "kmod-drbd9x.x86_64  9.3.3-1.el9", true),
             ("9.2.2", "", true),
         ] {
-            assert_eq!(stderr_of_check(peer_version, listed).is_empty(), is_compatible, "{peer_version} and {listed}");
+            assert_eq!(
+                stderr_of_check(peer_version, listed).is_empty(),
+                is_compatible,
+                "{peer_version} and {listed}"
+            );
         }
     }
 
@@ -497,13 +628,16 @@ mod tests {
         let mut world = StepFixture::new();
         world.cluster.repositories.fastestmirror = true;
         world.node_mut("node3").disks[0].lvm = Some(("a".into(), "b".into()));
-        for (system, elrepo) in [("debian", true), ("7", true), ("8.10", true), ("9", true), ("9", false)] {
+        for (system, elrepo) in
+            [("debian", true), ("7", true), ("8.10", true), ("9", true), ("9", false)]
+        {
             if system != "debian" {
                 world.use_centos(system);
             }
             world.cluster.repositories.elrepo = elrepo;
             for node in &world.cluster.nodes {
-                let surveyed = crate::inventory::layout::storage::surveyed_packages(&world.cluster, node);
+                let surveyed =
+                    crate::inventory::layout::storage::surveyed_packages(&world.cluster, node);
                 for name in required_package_names(&world, &node.name).split([' ', '|']) {
                     assert!(surveyed.iter().any(|a| a == name), "{name} on {}", node.name);
                 }
@@ -515,17 +649,26 @@ mod tests {
     fn only_what_is_missing_is_installed_in_one_go() {
         let mut world = StepFixture::new();
         install_all_required(&mut world, "node1", "3.0.117-1");
-        assert_eq!(world.plan("node1", plan_packages), StepOutcome::Unchanged("all packages are installed".into()));
+        assert_eq!(
+            world.plan("node1", plan_packages),
+            StepOutcome::Unchanged("all packages are installed".into())
+        );
         let installed = &mut world.facts_mut("node1").packages.installed;
         installed.remove("moosefs-master");
         installed.remove("keepalived");
         let plan = render_outcome(&world.plan("node1", plan_packages));
         assert!(
-            plan.starts_with("- install keepalived, moosefs-master\n    run (1800 s): sh -s -- 3. - keepalived moosefs-master\n"),
+            plan.starts_with(
+                "- install keepalived, moosefs-master\n    run (1800 s): sh -s -- 3. - keepalived \
+                 moosefs-master\n"
+            ),
             "{plan}"
         );
         world.use_centos("9");
-        assert!(render_outcome(&world.plan("node3", plan_packages)).contains("sh -s -- 3. dnf moosefs-chunkserver"));
+        assert!(
+            render_outcome(&world.plan("node3", plan_packages))
+                .contains("sh -s -- 3. dnf moosefs-chunkserver")
+        );
     }
 
     #[test]
@@ -534,12 +677,22 @@ mod tests {
         install_all_required(&mut world, "node2", "3.0.117-1+b1");
         for node in ["node1", "node3", "node6"] {
             let plan = render_outcome(&world.plan(node, plan_packages));
-            assert!(plan.contains("(MooseFS 3.0.117 as on node2, or the newest") && plan.contains(" 3. - --like 3.0.117 "), "{plan}");
+            assert!(
+                plan.contains("(MooseFS 3.0.117 as on node2, or the newest")
+                    && plan.contains(" 3. - --like 3.0.117 "),
+                "{plan}"
+            );
         }
         world.facts_mut("node2").packages.installed.remove("keepalived");
-        assert!(!render_outcome(&world.plan("node2", plan_packages)).contains("--like"), "it is not about MooseFS");
+        assert!(
+            !render_outcome(&world.plan("node2", plan_packages)).contains("--like"),
+            "it is not about MooseFS"
+        );
         install_all_required(&mut world, "node2", "4.59.2-1");
-        assert!(!render_outcome(&world.plan("node3", plan_packages)).contains("--like"), "the inventory says 3");
+        assert!(
+            !render_outcome(&world.plan("node3", plan_packages)).contains("--like"),
+            "the inventory says 3"
+        );
     }
 
     #[test]
@@ -555,29 +708,46 @@ mod tests {
     #[test]
     fn needrestart_leaves_masters_and_chunkservers_alone() {
         let mut world = StepFixture::new();
-        for (node, unit) in [("node1", "moosefs-master"), ("node3", "moosefs-chunkserver"), ("node6", "")] {
+        for (node, unit) in
+            [("node1", "moosefs-master"), ("node3", "moosefs-chunkserver"), ("node6", "")]
+        {
             install_all_required(&mut world, node, "3.0.117-1");
-            assert!(matches!(world.plan(node, plan_packages), StepOutcome::Unchanged(_)), "without needrestart");
+            assert!(
+                matches!(world.plan(node, plan_packages), StepOutcome::Unchanged(_)),
+                "without needrestart"
+            );
             world.install_package(node, "needrestart", "3.6-7ubuntu4");
             let outcome = world.apply_and_assert_converged(node, plan_packages);
             let line = format!("    | $nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
-            assert_eq!(render_outcome(&outcome).contains(&line), !unit.is_empty(), "{}", render_outcome(&outcome));
-            assert_eq!(render_outcome(&outcome).contains("qr(^mfs-warm\\.service$)"), node == "node1");
+            assert_eq!(
+                render_outcome(&outcome).contains(&line),
+                !unit.is_empty(),
+                "{}",
+                render_outcome(&outcome)
+            );
+            assert_eq!(
+                render_outcome(&outcome).contains("qr(^mfs-warm\\.service$)"),
+                node == "node1"
+            );
         }
     }
 
     #[test]
     fn an_exclusive_mirror_is_the_only_source() {
         let mut world = StepFixture::new();
-        world.cluster.repositories.moosefs = MooseFsSource::Mirror(crate::inventory::model::PackageMirror {
-            url: "http://172.16.0.1/debian".into(),
-            suite: "./".into(),
-            components: Vec::new(),
-            key: None,
-            exclusive: true,
-        });
+        world.cluster.repositories.moosefs =
+            MooseFsSource::Mirror(crate::inventory::model::PackageMirror {
+                url: "http://172.16.0.1/debian".into(),
+                suite: "./".into(),
+                components: Vec::new(),
+                key: None,
+                exclusive: true,
+            });
         let outcome = world.plan("node6", plan_packages);
-        assert!(render_outcome(&outcome).contains(&format!("sh -s -- 3. {APT_LIST} 'fuse3|fuse' moosefs-client")));
+        assert!(
+            render_outcome(&outcome)
+                .contains(&format!("sh -s -- 3. {APT_LIST} 'fuse3|fuse' moosefs-client"))
+        );
         assert_eq!(planned_actions(&outcome).len(), 1);
     }
 
@@ -585,8 +755,9 @@ mod tests {
     fn low_disk_space_is_refused_only_if_packages_are_missing() {
         let mut world = StepFixture::new();
         world.facts_mut("node1").system.free_var = 100 << 20;
-        let expected = "refused: /var on node1 has 100.0 MiB free; installing packages needs 200.0 MiB\n\
-                    fix: free up space under /var\n";
+        let expected = "refused: /var on node1 has 100.0 MiB free; installing packages needs 200.0 \
+                        MiB\n\
+                        fix: free up space under /var\n";
         assert_eq!(render_outcome(&world.plan("node1", plan_packages)), expected);
         install_all_required(&mut world, "node1", "3.0.117-1");
         assert!(matches!(world.plan("node1", plan_packages), StepOutcome::Unchanged(_)));
@@ -596,12 +767,18 @@ mod tests {
     fn another_version_line_installed_is_refused() {
         let mut world = StepFixture::new();
         install_all_required(&mut world, "node3", "4.57.7-1");
-        let expected = "refused: moosefs-chunkserver 4.57.7-1 is installed on node3, the inventory says MooseFS 3\n\
-                    fix: set moosefs.version to the installed version; `mfsctl provision` does not upgrade or downgrade\n";
+        let expected = "refused: moosefs-chunkserver 4.57.7-1 is installed on node3, the inventory \
+                        says MooseFS 3\n\
+                        fix: set moosefs.version to the installed version; `mfsctl provision` does \
+                        not upgrade or downgrade\n";
         assert_eq!(render_outcome(&world.plan("node3", plan_packages)), expected);
         install_all_required(&mut world, "node3", "3.0.117-1");
         world.cluster.moosefs.version = VersionLine::V4;
-        assert!(render_outcome(&world.plan("node3", plan_packages)).contains("mfsctl upgrade all --to 4"), "the inventory is ahead");
+        assert!(
+            render_outcome(&world.plan("node3", plan_packages))
+                .contains("mfsctl upgrade all --to 4"),
+            "the inventory is ahead"
+        );
     }
 
     #[test]
@@ -609,7 +786,11 @@ mod tests {
         let mut world = StepFixture::new();
         world.cluster.moosefs.version = VersionLine::V4;
         install_all_required(&mut world, "node6", "3.0.117-1");
-        assert!(render_outcome(&world.plan("node6", plan_packages)).contains("mfsctl upgrade all --to 4"), "the masters are to be first");
+        assert!(
+            render_outcome(&world.plan("node6", plan_packages))
+                .contains("mfsctl upgrade all --to 4"),
+            "the masters are to be first"
+        );
         for master in ["node1", "node2"] {
             install_all_required(&mut world, master, "4.59.2-1");
         }
@@ -620,16 +801,24 @@ mod tests {
     fn held_package_is_refused_and_stale_policy_file_is_removed() {
         let mut world = StepFixture::new();
         world.facts_mut("node6").packages.held.push("moosefs-client".into());
-        assert!(render_outcome(&world.plan("node6", plan_packages)).contains("apt-mark unhold moosefs-client"));
+        assert!(
+            render_outcome(&world.plan("node6", plan_packages))
+                .contains("apt-mark unhold moosefs-client")
+        );
         install_all_required(&mut world, "node6", "3.0.117-1");
         world.facts_mut("node6").packages.policy = PolicyRcState::Stale;
-        assert!(render_outcome(&world.plan("node6", plan_packages)).contains("rm -f -- /usr/sbin/policy-rc.d"));
+        assert!(
+            render_outcome(&world.plan("node6", plan_packages))
+                .contains("rm -f -- /usr/sbin/policy-rc.d")
+        );
         world.facts_mut("node6").packages.policy = PolicyRcState::Foreign;
         assert!(matches!(world.plan("node6", plan_packages), StepOutcome::Unchanged(_)));
     }
 
     #[test]
     fn install_script_and_probe_use_the_same_policy_marker() {
-        assert!(APT_INSTALL_SCRIPT.contains(&format!("mark='{}'", crate::fact::package::POLICY_MARKER)));
+        assert!(
+            APT_INSTALL_SCRIPT.contains(&format!("mark='{}'", crate::fact::package::POLICY_MARKER))
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Sets up package repositories: MooseFS's with its signing key, and ELRepo on masters that run Enterprise Linux. The entry point is
-//! [`repository_actions`].
+//! Sets up package repositories: MooseFS's with its signing key, and ELRepo on masters that run
+//! Enterprise Linux. The entry point is [`repository_actions`].
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
@@ -8,23 +8,34 @@ use std::time::Duration;
 use crate::fact::release;
 use crate::fact::system::PackageFamily;
 use crate::inventory::layout::storage::{
-    APT_KEY, APT_LIST, ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO, moosefs_mirror,
+    APT_KEY, APT_LIST, ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO,
+    moosefs_mirror,
 };
 use crate::inventory::model::{MooseFsSource, NodeRole, PackageMirror, VersionLine};
 use crate::inventory::pgp;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-pub const STEPS: &[StepDefinition] =
-    &[StepDefinition { name: "repository", description: "Package repositories and their signing keys", plan: plan_repository }];
+pub const STEPS: &[StepDefinition] = &[StepDefinition {
+    name: "repository",
+    description: "Package repositories and their signing keys",
+    plan: plan_repository,
+}];
 
-/// Script that downloads a small file atomically. Its arguments are the URL, the path, a pattern that must occur in the file, and
-/// optionally a line to append.
-const DOWNLOAD_SCRIPT: &str =
-    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/fetch.sh"));
-/// Script that refreshes apt's package lists. Its arguments are the only sources list to use, and options for apt.
-const APT_UPDATE_SCRIPT: &str = concat!(include_str!("../../../playbooks/files/apt-lists.sh"), "sources=$1\nshift\nfresh_lists \"$@\"\n");
-/// Line that is appended to a `.repo` file that mfsctl downloaded. A file without it belongs to the administrator.
+/// Script that downloads a small file atomically. Its arguments are the URL, the path, a pattern
+/// that must occur in the file, and optionally a line to append.
+const DOWNLOAD_SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/replace.sh"),
+    include_str!("../../../playbooks/files/fetch.sh")
+);
+/// Script that refreshes apt's package lists. Its arguments are the only sources list to use, and
+/// options for apt.
+const APT_UPDATE_SCRIPT: &str = concat!(
+    include_str!("../../../playbooks/files/apt-lists.sh"),
+    "sources=$1\nshift\nfresh_lists \"$@\"\n"
+);
+/// Line that is appended to a `.repo` file that mfsctl downloaded. A file without it belongs to the
+/// administrator.
 const DOWNLOADED_COMMENT: &str = "# fetched by mfsctl";
 const KEY_PATTERN: &str = "BEGIN PGP PUBLIC KEY BLOCK";
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
@@ -35,12 +46,14 @@ const YUM_REFRESH_MARKER: &str = "yum:refresh";
 const OFFICIAL_APT_KEY: &str = "https://repository.moosefs.com/moosefs.key";
 const OFFICIAL_YUM_KEY: &str = "https://repository.moosefs.com/RPM-GPG-KEY-MooseFS";
 const OFFICIAL_ELREPO_KEY: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org";
-/// The key that signs ELRepo's packages for Enterprise Linux 10. The rpm of that release refuses to import the older key, which is 1024-bit
-/// DSA.
+/// The key that signs ELRepo's packages for Enterprise Linux 10. The rpm of that release refuses to
+/// import the older key, which is 1024-bit DSA.
 const OFFICIAL_ELREPO_KEY_10: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
-/// Creation time of that older key. A master may still have it, from an earlier mfsctl or an earlier release of the system.
+/// Creation time of that older key. A master may still have it, from an earlier mfsctl or an
+/// earlier release of the system.
 const OLD_ELREPO_KEY_CREATED: u32 = 0x49be_ffa4;
-/// Major releases of Enterprise Linux. Related systems, such as Fedora and Amazon Linux, are numbered differently.
+/// Major releases of Enterprise Linux. Related systems, such as Fedora and Amazon Linux, are
+/// numbered differently.
 const ENTERPRISE_LINUX_RELEASES: RangeInclusive<u32> = 6..=11;
 
 /// Plans the step `repository`, which sets up the package repositories and their signing keys.
@@ -51,8 +64,9 @@ fn plan_repository(view: &StepView) -> StepOutcome {
     StepOutcome::from_result(repository_actions(view), describe_package_source(view))
 }
 
-/// Returns the reason to leave a client's repositories unchanged, if there is no official repository of the inventory's version line for
-/// its system and it has an older MooseFS, which works with newer masters. Returns `None` in all other cases.
+/// Returns the reason to leave a client's repositories unchanged, if there is no official
+/// repository of the inventory's version line for its system and it has an older MooseFS, which
+/// works with newer masters. Returns `None` in all other cases.
 fn reason_to_skip_client(view: &StepView) -> Option<String> {
     let is_client = view.node.roles.iter().all(|role| *role == NodeRole::Client);
     let is_rpm = matches!(package_family(view), Ok(PackageFamily::Yum | PackageFamily::Dnf));
@@ -61,11 +75,14 @@ fn reason_to_skip_client(view: &StepView) -> Option<String> {
     }
     let no_repository = official_repo_file_url(view).err()?;
     let installed = release::upstream_version(view.facts.packages.version("moosefs-client")?);
-    let is_older = release::compare_versions(installed, version_prefix(view.cluster.moosefs.version)) == Ordering::Less;
+    let is_older =
+        release::compare_versions(installed, version_prefix(view.cluster.moosefs.version))
+            == Ordering::Less;
     is_older.then(|| format!("{}; the client stays on {installed}", no_repository.found))
 }
 
-/// Returns the actions that set up the node's repositories for its package manager. The list is empty if they are up to date.
+/// Returns the actions that set up the node's repositories for its package manager. The list is
+/// empty if they are up to date.
 pub(in crate::step) fn repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     match package_family(view)? {
         PackageFamily::Apt => apt_repository_actions(view),
@@ -73,14 +90,21 @@ pub(in crate::step) fn repository_actions(view: &StepView) -> Result<Vec<HostAct
     }
 }
 
-/// Returns the new content of mfsctl's apt sources list if it is about to change, as in an upgrade: the official repository has a separate
-/// URL for each version line. Returns `None` if it is unchanged, or unless the node uses apt with the official repository.
+/// Returns the new content of mfsctl's apt sources list if it is about to change, as in an upgrade:
+/// the official repository has a separate URL for each version line. Returns `None` if it is
+/// unchanged, or unless the node uses apt with the official repository.
 pub fn pending_apt_sources_list(view: &StepView) -> Option<String> {
-    if view.cluster.repositories.moosefs != MooseFsSource::Official || !matches!(package_family(view), Ok(PackageFamily::Apt)) {
+    if view.cluster.repositories.moosefs != MooseFsSource::Official
+        || !matches!(package_family(view), Ok(PackageFamily::Apt))
+    {
         return None;
     }
     let actions = apt_repository_actions(view).ok()?;
-    actions.iter().filter_map(HostAction::file).find(|file| file.path == APT_LIST).map(|file| file.content.clone())
+    actions
+        .iter()
+        .filter_map(HostAction::file)
+        .find(|file| file.path == APT_LIST)
+        .map(|file| file.content.clone())
 }
 
 /// Returns the node's package manager family, or refuses if its system is unsupported.
@@ -101,18 +125,24 @@ fn describe_package_source(view: &StepView) -> String {
     match &view.cluster.repositories.moosefs {
         MooseFsSource::Official => "the official MooseFS repository is set up".to_owned(),
         MooseFsSource::Distribution => "packages come from the distribution".to_owned(),
-        MooseFsSource::Mirror(mirror) => format!("{} is set up", url_without_credentials(&mirror.url)),
+        MooseFsSource::Mirror(mirror) => {
+            format!("{} is set up", url_without_credentials(&mirror.url))
+        }
     }
 }
 
-/// Returns the actions that write MooseFS's apt source and key and refresh its package list. They remove mfsctl's files instead if packages
-/// come from the distribution, and its sources list if the host already has the same source.
+/// Returns the actions that write MooseFS's apt source and key and refresh its package list. They
+/// remove mfsctl's files instead if packages come from the distribution, and its sources list if
+/// the host already has the same source.
 fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let os = &view.facts.system.os;
     let mut actions = Vec::new();
     let line = match &view.cluster.repositories.moosefs {
         MooseFsSource::Distribution => {
-            return Ok([APT_LIST, APT_KEY].into_iter().filter_map(|path| remove_file_if_present(view, path)).collect());
+            return Ok([APT_LIST, APT_KEY]
+                .into_iter()
+                .filter_map(|path| remove_file_if_present(view, path))
+                .collect());
         }
         MooseFsSource::Official => {
             actions.extend(download_key_if_missing(view, APT_KEY, OFFICIAL_APT_KEY));
@@ -122,23 +152,42 @@ fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
             if let Some(key) = mirror_key_file(mirror, APT_KEY) {
                 actions.extend(file::ensure_file(view, key.with_marker(APT_UPDATE_MARKER))?);
             }
-            let signed = if mirror.key.is_some() { format!("[signed-by={APT_KEY}] ") } else { String::new() };
-            let components = if mirror.suite.ends_with('/') { String::new() } else { format!(" {}", mirror.components.join(" ")) };
+            let signed = if mirror.key.is_some() {
+                format!("[signed-by={APT_KEY}] ")
+            } else {
+                String::new()
+            };
+            let components = if mirror.suite.ends_with('/') {
+                String::new()
+            } else {
+                format!(" {}", mirror.components.join(" "))
+            };
             format!("deb {signed}{} {}{components}\n", mirror.url, mirror.suite)
         }
     };
-    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}")).with_marker(APT_UPDATE_MARKER);
+    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}"))
+        .with_marker(APT_UPDATE_MARKER);
     let list = file::ensure_file(view, list)?;
-    if list.is_some() && has_apt_source(view, &line) && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive) {
+    if list.is_some()
+        && has_apt_source(view, &line)
+        && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive)
+    {
         return Ok(remove_file_if_present(view, APT_LIST).into_iter().collect());
     }
     actions.extend(list);
     if !actions.is_empty() || view.pending_markers.contains(APT_UPDATE_MARKER) {
-        // Refresh only this list. The host's other sources may be unreachable, and do not matter here.
-        let options = ["APT::Update::Error-Mode=any", "Acquire::Retries=2", "Acquire::http::Timeout=20"];
-        let argv = ["sh", "-s", "--", APT_LIST].into_iter().chain(options.into_iter().flat_map(|o| ["-o", o]));
-        let official = "the official MooseFS repository, and its signing key again if that has changed".to_owned();
-        let from = moosefs_mirror(view.cluster).map_or(official, |m| url_without_credentials(&m.url));
+        // Refresh only this list. The host's other sources may be unreachable, and do not matter
+        // here.
+        let options =
+            ["APT::Update::Error-Mode=any", "Acquire::Retries=2", "Acquire::http::Timeout=20"];
+        let argv = ["sh", "-s", "--", APT_LIST]
+            .into_iter()
+            .chain(options.into_iter().flat_map(|o| ["-o", o]));
+        let official = "the official MooseFS repository, and its signing key again if that has \
+                        changed"
+            .to_owned();
+        let from =
+            moosefs_mirror(view.cluster).map_or(official, |m| url_without_credentials(&m.url));
         actions.push(
             HostAction::run(format!("read the package list of {from}"), argv)
                 .with_stdin(APT_UPDATE_SCRIPT)
@@ -149,25 +198,53 @@ fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusa
     Ok(actions)
 }
 
-/// Returns whether one of the host's own enabled lists already has the apt source in `line`, as it does after following MooseFS's
-/// instructions.
+/// Returns whether one of the host's own enabled lists already has the apt source in `line`, as it
+/// does after following MooseFS's instructions.
 ///
-/// If one source is configured twice with two keys, apt reads no list at all (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). It treats HTTP
-/// and HTTPS as the same source.
+/// If one source is configured twice with two keys, apt reads no list at all
+/// (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). It treats HTTP and HTTPS as the same source.
 fn has_apt_source(view: &StepView, line: &str) -> bool {
-    let normalize = |token: &str| url_without_credentials(token).rsplit("://").next().unwrap_or_default().trim_end_matches('/').to_owned();
-    let expected: Vec<String> = line.split_whitespace().skip(1).filter(|token| !token.starts_with('[')).map(normalize).collect();
-    let mut enabled = view.facts.packages.sources.values().filter(|tokens| !tokens.windows(2).any(|pair| pair == ["Enabled:", "no"]));
-    enabled.any(|tokens| expected.iter().all(|expected| tokens.iter().any(|token| normalize(token) == *expected)))
+    let normalize = |token: &str| {
+        url_without_credentials(token)
+            .rsplit("://")
+            .next()
+            .unwrap_or_default()
+            .trim_end_matches('/')
+            .to_owned()
+    };
+    let expected: Vec<String> = line
+        .split_whitespace()
+        .skip(1)
+        .filter(|token| !token.starts_with('['))
+        .map(normalize)
+        .collect();
+    let mut enabled = view
+        .facts
+        .packages
+        .sources
+        .values()
+        .filter(|tokens| !tokens.windows(2).any(|pair| pair == ["Enabled:", "no"]));
+    enabled.any(|tokens| {
+        expected.iter().all(|expected| tokens.iter().any(|token| normalize(token) == *expected))
+    })
 }
 
-/// Returns the base URL of the official apt repository for this distribution and version line, or refuses if there is none.
+/// Returns the base URL of the official apt repository for this distribution and version line, or
+/// refuses if there is none.
 fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
     let os = &view.facts.system.os;
-    if view.cluster.moosefs.version == VersionLine::V2 || !matches!(os.id.as_str(), "debian" | "ubuntu") || os.codename.is_empty() {
+    if view.cluster.moosefs.version == VersionLine::V2
+        || !matches!(os.id.as_str(), "debian" | "ubuntu")
+        || os.codename.is_empty()
+    {
         return Err(no_official_repository_refusal(view));
     }
-    Ok(format!("http://repository.moosefs.com/moosefs-{}/apt/{}/{}", major_version(view), os.id, os.codename))
+    Ok(format!(
+        "http://repository.moosefs.com/moosefs-{}/apt/{}/{}",
+        major_version(view),
+        os.id,
+        os.codename
+    ))
 }
 
 /// Builds the refusal for a system that has no official repository of the inventory's version line.
@@ -176,12 +253,18 @@ fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
     let system = &view.facts.system.os.pretty;
     StepRefusal {
         found: format!("there is no official repository of MooseFS {line} for {system}"),
-        fix: "choose another moosefs.version, or set repositories.moosefs to distribution or to a mirror".to_owned(),
+        fix: "choose another moosefs.version, or set repositories.moosefs to distribution or to a \
+              mirror"
+            .to_owned(),
     }
 }
 
-/// Returns the actions that set up the yum or dnf repositories: CentOS 7's base repositories, MooseFS's, and ELRepo on a master.
-fn rpm_repository_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostAction>, StepRefusal> {
+/// Returns the actions that set up the yum or dnf repositories: CentOS 7's base repositories,
+/// MooseFS's, and ELRepo on a master.
+fn rpm_repository_actions(
+    view: &StepView,
+    family: PackageFamily,
+) -> Result<Vec<HostAction>, StepRefusal> {
     let mut actions: Vec<HostAction> = ensure_centos7_base_repository(view)?.into_iter().collect();
     match &view.cluster.repositories.moosefs {
         MooseFsSource::Distribution => {
@@ -193,10 +276,16 @@ fn rpm_repository_actions(view: &StepView, family: PackageFamily) -> Result<Vec<
             actions.extend(download_and_import_key(view, YUM_KEY, OFFICIAL_YUM_KEY));
             // The file for another version line or system release has the same name.
             let is_outdated = |text: &str| {
-                ["2", "3", "4"].iter().any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
+                ["2", "3", "4"]
+                    .iter()
+                    .any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
                     || names_other_el_release(view, text, "/yum/")
             };
-            let is_current = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.contains("baseurl") && !is_outdated(text));
+            let is_current = view
+                .facts
+                .files
+                .content(YUM_OFFICIAL)
+                .is_some_and(|text| text.contains("baseurl") && !is_outdated(text));
             if !is_current {
                 actions.push(download_action(
                     format!("fetch {url} to {YUM_OFFICIAL}"),
@@ -209,36 +298,68 @@ fn rpm_repository_actions(view: &StepView, family: PackageFamily) -> Result<Vec<
         }
         MooseFsSource::Mirror(mirror) => {
             actions.extend(remove_downloaded_repo_file(view));
-            actions.extend(rpm_mirror_actions(view, mirror, "mfsctl-moosefs", "MooseFS", YUM_REPO, YUM_KEY)?);
+            actions.extend(rpm_mirror_actions(
+                view,
+                mirror,
+                "mfsctl-moosefs",
+                "MooseFS",
+                YUM_REPO,
+                YUM_KEY,
+            )?);
         }
     }
     // LINBIT's module comes from a repository of its own.
-    if view.node.has_role(NodeRole::Master) && view.cluster.repositories.elrepo && !view.facts.packages.is_installed("kmod-drbd") {
+    if view.node.has_role(NodeRole::Master)
+        && view.cluster.repositories.elrepo
+        && !view.facts.packages.is_installed("kmod-drbd")
+    {
         actions.extend(elrepo_actions(view, family)?);
     }
-    // The lists of a repository that moved must not come from the cache. An unreachable mirror is also reported here.
-    let changes_mirror = actions.iter().filter_map(HostAction::file).any(|file| file.markers.iter().any(|m| m == YUM_REFRESH_MARKER));
+    // The lists of a repository that moved must not come from the cache. An unreachable mirror is
+    // also reported here.
+    let changes_mirror = actions
+        .iter()
+        .filter_map(HostAction::file)
+        .any(|file| file.markers.iter().any(|m| m == YUM_REFRESH_MARKER));
     if changes_mirror || view.pending_markers.contains(YUM_REFRESH_MARKER) {
-        let argv = [package_tool(family), "-q", "--disablerepo=*", "--enablerepo=mfsctl-*", "makecache"];
+        let argv =
+            [package_tool(family), "-q", "--disablerepo=*", "--enablerepo=mfsctl-*", "makecache"];
         actions.push(
-            HostAction::run("read the package lists of the mirrors", argv).with_timeout(DOWNLOAD_TIMEOUT).clears_marker(YUM_REFRESH_MARKER),
+            HostAction::run("read the package lists of the mirrors", argv)
+                .with_timeout(DOWNLOAD_TIMEOUT)
+                .clears_marker(YUM_REFRESH_MARKER),
         );
     }
     Ok(actions)
 }
 
-/// Returns the action that points CentOS 7's own repositories to `repositories.base_url`, because its mirror lists no longer exist. Returns
-/// `None` on other systems, without that setting, or if the file is up to date.
+/// Returns the action that points CentOS 7's own repositories to `repositories.base_url`, because
+/// its mirror lists no longer exist. Returns `None` on other systems, without that setting, or if
+/// the file is up to date.
 fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let os = &view.facts.system.os;
-    let Some(url) = view.cluster.repositories.base_url.as_ref().filter(|_| os.id == "centos" && os.major() == 7) else { return Ok(None) };
+    let Some(url) = view
+        .cluster
+        .repositories
+        .base_url
+        .as_ref()
+        .filter(|_| os.id == "centos" && os.major() == 7)
+    else {
+        return Ok(None);
+    };
     let section = |name: &str, dir: &str| {
         format!(
-            "[{name}]\nname=CentOS-7 - {dir}\nbaseurl={url}/{dir}/$basearch/\nenabled=1\ngpgcheck=1\n\
+            "[{name}]\n\
+             name=CentOS-7 - {dir}\n\
+             baseurl={url}/{dir}/$basearch/\n\
+             enabled=1\n\
+             gpgcheck=1\n\
              gpgkey=file:///etc/pki/rpm-gpg/RPM-GPG-KEY-CentOS-7\n"
         )
     };
-    let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")].map(|(name, dir)| section(name, dir)).join("\n");
+    let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")]
+        .map(|(name, dir)| section(name, dir))
+        .join("\n");
     file::ensure_file(view, ManagedFile::new(YUM_BASE, format!("# written by mfsctl\n{text}")))
 }
 
@@ -251,7 +372,8 @@ pub fn version_prefix(line: VersionLine) -> &'static str {
     }
 }
 
-/// Returns the major version of the inventory's MooseFS line, such as `3`, as it appears in the names of the official repositories.
+/// Returns the major version of the inventory's MooseFS line, such as `3`, as it appears in the
+/// names of the official repositories.
 fn major_version(view: &StepView) -> &'static str {
     version_prefix(view.cluster.moosefs.version).trim_end_matches('.')
 }
@@ -265,7 +387,8 @@ pub fn package_tool(family: PackageFamily) -> &'static str {
     }
 }
 
-/// Returns the URL of the official `.repo` file for this system and version line, or refuses if there is none.
+/// Returns the URL of the official `.repo` file for this system and version line, or refuses if
+/// there is none.
 fn official_repo_file_url(view: &StepView) -> Result<String, StepRefusal> {
     let major = view.facts.system.os.major();
     let host = match (view.cluster.moosefs.version, major) {
@@ -276,19 +399,28 @@ fn official_repo_file_url(view: &StepView) -> Result<String, StepRefusal> {
     Ok(format!("{host}/MooseFS-{}-el{major}.repo", major_version(view)))
 }
 
-/// Returns whether `text` names a release of Enterprise Linux other than the node's, such as `el8`, directly after `preceded_by`. This
-/// shows that the system was upgraded from that release.
+/// Returns whether `text` names a release of Enterprise Linux other than the node's, such as `el8`,
+/// directly after `preceded_by`. This shows that the system was upgraded from that release.
 fn names_other_el_release(view: &StepView, text: &str, preceded_by: &str) -> bool {
     let major = view.facts.system.os.major();
     ENTERPRISE_LINUX_RELEASES.contains(&major)
-        && ENTERPRISE_LINUX_RELEASES.into_iter().any(|n| n != major && text.contains(&format!("{preceded_by}el{n}")))
+        && ENTERPRISE_LINUX_RELEASES
+            .into_iter()
+            .any(|n| n != major && text.contains(&format!("{preceded_by}el{n}")))
 }
 
-/// Returns the actions that set up ELRepo or its mirror. It provides DRBD for Enterprise Linux, whose kernels lack it. Refuses a system
-/// that ELRepo does not cover.
+/// Returns the actions that set up ELRepo or its mirror. It provides DRBD for Enterprise Linux,
+/// whose kernels lack it. Refuses a system that ELRepo does not cover.
 fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostAction>, StepRefusal> {
     if let Some(mirror) = &view.cluster.repositories.elrepo_mirror {
-        return rpm_mirror_actions(view, mirror, "mfsctl-elrepo", "ELRepo", ELREPO_REPO, ELREPO_KEY);
+        return rpm_mirror_actions(
+            view,
+            mirror,
+            "mfsctl-elrepo",
+            "ELRepo",
+            ELREPO_REPO,
+            ELREPO_KEY,
+        );
     }
     let major = view.facts.system.os.major();
     if !ENTERPRISE_LINUX_RELEASES.contains(&major) {
@@ -299,16 +431,29 @@ fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostActi
     }
     let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
     let mut actions = download_and_import_key(view, ELREPO_KEY, key);
-    if view.facts.packages.version("elrepo-release").is_none_or(|version| names_other_el_release(view, version, ".")) {
+    if view
+        .facts
+        .packages
+        .version("elrepo-release")
+        .is_none_or(|version| names_other_el_release(view, version, "."))
+    {
         let file = format!("elrepo-release-{major}.el{major}.elrepo.noarch.rpm");
-        let argv = [package_tool(family), "-y", "-q", "install", &format!("https://www.elrepo.org/{file}")];
-        actions.push(HostAction::run("install elrepo-release", argv).with_timeout(DOWNLOAD_TIMEOUT));
+        let argv = [
+            package_tool(family),
+            "-y",
+            "-q",
+            "install",
+            &format!("https://www.elrepo.org/{file}"),
+        ];
+        actions
+            .push(HostAction::run("install elrepo-release", argv).with_timeout(DOWNLOAD_TIMEOUT));
     }
     Ok(actions)
 }
 
-/// Returns the actions that write the `.repo` file of `mirror` to `path` and import its key from `key_path`. The file disables
-/// `skip_if_unavailable`, because Enterprise Linux 8 and later otherwise skip an unreachable repository silently.
+/// Returns the actions that write the `.repo` file of `mirror` to `path` and import its key from
+/// `key_path`. The file disables `skip_if_unavailable`, because Enterprise Linux 8 and later
+/// otherwise skip an unreachable repository silently.
 fn rpm_mirror_actions(
     view: &StepView,
     mirror: &PackageMirror,
@@ -319,8 +464,15 @@ fn rpm_mirror_actions(
 ) -> Result<Vec<HostAction>, StepRefusal> {
     let url = &mirror.url;
     let mut actions = Vec::new();
-    let mut text =
-        format!("# written by mfsctl\n[{id}]\nname={name} (mirror)\nbaseurl={url}\nenabled=1\ngpgcheck=1\nskip_if_unavailable=0\n");
+    let mut text = format!(
+        "# written by mfsctl\n\
+         [{id}]\n\
+         name={name} (mirror)\n\
+         baseurl={url}\n\
+         enabled=1\n\
+         gpgcheck=1\n\
+         skip_if_unavailable=0\n"
+    );
     if let Some(key) = mirror_key_file(mirror, key_path) {
         actions = import_key_actions(
             view,
@@ -330,7 +482,10 @@ fn rpm_mirror_actions(
         );
         text += &format!("gpgkey=file://{key_path}\n");
     }
-    actions.extend(file::ensure_file(view, ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER))?);
+    actions.extend(file::ensure_file(
+        view,
+        ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER),
+    )?);
     Ok(actions)
 }
 
@@ -339,18 +494,32 @@ fn mirror_key_file(mirror: &PackageMirror, path: &str) -> Option<ManagedFile> {
     mirror.key.as_ref().map(|key| ManagedFile::new(path, format!("{}\n", key.trim_end())))
 }
 
-/// Returns the actions that download a signing key from `url` to `path` and import it into rpm, as far as that is still needed.
+/// Returns the actions that download a signing key from `url` to `path` and import it into rpm, as
+/// far as that is still needed.
 fn download_and_import_key(view: &StepView, path: &str, url: &str) -> Vec<HostAction> {
-    import_key_actions(view, download_key_if_missing(view, path, url), view.facts.files.content(path).unwrap_or_default(), path)
+    import_key_actions(
+        view,
+        download_key_if_missing(view, path, url),
+        view.facts.files.content(path).unwrap_or_default(),
+        path,
+    )
 }
 
-/// Returns `write_key`, the action that puts a signing key at `path`, followed by the key's import into rpm. The import is omitted if
-/// nothing is written and rpm already knows `key`.
-fn import_key_actions(view: &StepView, write_key: Option<HostAction>, key: &str, path: &str) -> Vec<HostAction> {
+/// Returns `write_key`, the action that puts a signing key at `path`, followed by the key's import
+/// into rpm. The import is omitted if nothing is written and rpm already knows `key`.
+fn import_key_actions(
+    view: &StepView,
+    write_key: Option<HostAction>,
+    key: &str,
+    path: &str,
+) -> Vec<HostAction> {
     let marker = key_import_marker(path);
-    let is_known =
-        !view.pending_markers.contains(&marker) && view.facts.packages.rpm_keys.iter().any(|name| pgp::matches_rpm_key_name(key, name));
-    let import = || HostAction::run(format!("import {path} into rpm"), ["rpm", "--import", path]).clears_marker(marker);
+    let is_known = !view.pending_markers.contains(&marker)
+        && view.facts.packages.rpm_keys.iter().any(|name| pgp::matches_rpm_key_name(key, name));
+    let import = || {
+        HostAction::run(format!("import {path} into rpm"), ["rpm", "--import", path])
+            .clears_marker(marker)
+    };
     let import = (write_key.is_some() || !is_known).then(import);
     write_key.into_iter().chain(import).collect()
 }
@@ -360,30 +529,52 @@ fn key_import_marker(path: &str) -> String {
     format!("rpm-import:{}", path.rsplit('/').next().unwrap_or(path))
 }
 
-/// Returns the action that downloads a signing key from `url` to `path`, or `None` if a usable key is already there.
+/// Returns the action that downloads a signing key from `url` to `path`, or `None` if a usable key
+/// is already there.
 fn download_key_if_missing(view: &StepView, path: &str, url: &str) -> Option<HostAction> {
-    let is_refused = |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == OLD_ELREPO_KEY_CREATED;
-    let has_usable_key = view.facts.files.content(path).and_then(pgp::key_creation_time).is_some_and(|created| !is_refused(created));
-    (!has_usable_key).then(|| download_action(format!("fetch the signing key from {url} to {path}"), url, path, &[KEY_PATTERN]))
+    let is_refused =
+        |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == OLD_ELREPO_KEY_CREATED;
+    let has_usable_key = view
+        .facts
+        .files
+        .content(path)
+        .and_then(pgp::key_creation_time)
+        .is_some_and(|created| !is_refused(created));
+    (!has_usable_key).then(|| {
+        download_action(
+            format!("fetch the signing key from {url} to {path}"),
+            url,
+            path,
+            &[KEY_PATTERN],
+        )
+    })
 }
 
-/// Returns the action that downloads `url` to `path`. `extra_args` holds a pattern that must occur in the file and, optionally, a line to
-/// append.
+/// Returns the action that downloads `url` to `path`. `extra_args` holds a pattern that must occur
+/// in the file and, optionally, a line to append.
 fn download_action(title: String, url: &str, path: &str, extra_args: &[&str]) -> HostAction {
     let argv = ["sh", "-s", "--", url, path].into_iter().chain(extra_args.iter().copied());
     HostAction::run(title, argv).with_stdin(DOWNLOAD_SCRIPT).with_timeout(DOWNLOAD_TIMEOUT)
 }
 
-/// Returns the action that removes the official `.repo` file if mfsctl downloaded it. While that repository is unreachable, yum installs
-/// nothing from the others either.
+/// Returns the action that removes the official `.repo` file if mfsctl downloaded it. While that
+/// repository is unreachable, yum installs nothing from the others either.
 fn remove_downloaded_repo_file(view: &StepView) -> Option<HostAction> {
-    let is_ours = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.lines().any(|line| line == DOWNLOADED_COMMENT));
+    let is_ours = view
+        .facts
+        .files
+        .content(YUM_OFFICIAL)
+        .is_some_and(|text| text.lines().any(|line| line == DOWNLOADED_COMMENT));
     is_ours.then(|| remove_file_if_present(view, YUM_OFFICIAL)).flatten()
 }
 
-/// Returns the action that removes a file left by an earlier choice of repository, or `None` if the file does not exist.
+/// Returns the action that removes a file left by an earlier choice of repository, or `None` if the
+/// file does not exist.
 fn remove_file_if_present(view: &StepView, path: &str) -> Option<HostAction> {
-    view.facts.files.content(path).map(|_| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", path]))
+    view.facts
+        .files
+        .content(path)
+        .map(|_| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", path]))
 }
 
 /// Returns `url` without the user name and password that it may contain.
@@ -424,18 +615,26 @@ mod tests {
         world
     }
 
-    /// Plans the step, applies its writes to the fixture, and returns the rendered plan with one line of the key abbreviated.
+    /// Plans the step, applies its writes to the fixture, and returns the rendered plan with one
+    /// line of the key abbreviated.
     fn apply_and_render(world: &mut StepFixture, node: &str) -> String {
-        render_outcome(&world.plan_and_apply(node, plan_repository)).replace(KEY.lines().nth(3).unwrap_or_default(), "…")
+        render_outcome(&world.plan_and_apply(node, plan_repository))
+            .replace(KEY.lines().nth(3).unwrap_or_default(), "…")
     }
 
     #[test]
     fn base_url_redirects_the_repositories_of_centos_7_only() {
         let mut seven = fixture_with_source(MooseFsSource::Mirror(example_mirror()), Some("7"));
-        assert!(!apply_and_render(&mut seven, "node3").contains("CentOS-Base"), "the system's own file is left alone");
+        assert!(
+            !apply_and_render(&mut seven, "node3").contains("CentOS-Base"),
+            "the system's own file is left alone"
+        );
         seven.cluster.repositories.base_url = Some("http://vault.centos.org/7.9.2009".into());
         let shown = apply_and_render(&mut seven, "node3");
-        assert!(shown.contains("baseurl=http://vault.centos.org/7.9.2009/updates/$basearch/\n"), "{shown}");
+        assert!(
+            shown.contains("baseurl=http://vault.centos.org/7.9.2009/updates/$basearch/\n"),
+            "{shown}"
+        );
         assert!(!apply_and_render(&mut seven, "node3").contains("CentOS-Base"));
         let mut nine = fixture_with_source(MooseFsSource::Mirror(example_mirror()), Some("9.3"));
         nine.cluster.repositories.base_url.clone_from(&seven.cluster.repositories.base_url);
@@ -443,7 +642,10 @@ mod tests {
     }
 
     fn download_command(file: &std::path::Path) -> Vec<String> {
-        script_command(DOWNLOAD_SCRIPT, &["https://example.invalid/key", file.to_str().unwrap(), "KEY"])
+        script_command(
+            DOWNLOAD_SCRIPT,
+            &["https://example.invalid/key", file.to_str().unwrap(), "KEY"],
+        )
     }
 
     /// As on CentOS 7.3: curl ends with 60 until the certificate authorities are updated.
@@ -453,13 +655,20 @@ mod tests {
         let fetched = |yum: &str| {
             let curl = r#"[ -e "$0.trusts" ] || exit 60; while [ "$1" != -o ]; do shift; done; echo KEY >"$2""#;
             let file = dir.path().join("etc/key");
-            let out = run_with_stubs(dir.path(), &[("curl", curl), ("yum", yum), ("chown", "exit 0")], &download_command(&file));
+            let out = run_with_stubs(
+                dir.path(),
+                &[("curl", curl), ("yum", yum), ("chown", "exit 0")],
+                &download_command(&file),
+            );
             assert_eq!(out.status.success(), file.exists());
             String::from_utf8(out.stderr).unwrap()
         };
         assert!(fetched("exit 1").contains("set repositories.base_url"));
         assert!(fetched("exit 0").contains("cannot fetch https://example.invalid/key"));
-        assert_eq!(fetched(r#"[ "$*" = "-y -q update ca-certificates" ] && : >"${0%yum}curl.trusts""#), "");
+        assert_eq!(
+            fetched(r#"[ "$*" = "-y -q update ca-certificates" ] && : >"${0%yum}curl.trusts""#),
+            ""
+        );
     }
 
     #[test]
@@ -471,14 +680,22 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
             let apt = format!("echo \"proxy='{proxy}'\"");
             let file = dir.path().join("key");
             assert!(
-                run_with_stubs(dir.path(), &[("curl", curl), ("apt-config", &apt), ("chown", "exit 0")], &download_command(&file))
-                    .status
-                    .success()
+                run_with_stubs(
+                    dir.path(),
+                    &[("curl", curl), ("apt-config", &apt), ("chown", "exit 0")],
+                    &download_command(&file)
+                )
+                .status
+                .success()
             );
             std::fs::read_to_string(file).unwrap()
         };
         assert_eq!(fetched("http://proxy:3128"), "KEY by http://proxy:3128\n");
-        assert_eq!(fetched("http://packages:3142"), "KEY by \n", "as apt-cacher-ng, it refuses HTTPS");
+        assert_eq!(
+            fetched("http://packages:3142"),
+            "KEY by \n",
+            "as apt-cacher-ng, it refuses HTTPS"
+        );
         assert_eq!(fetched("DIRECT"), "KEY by \n");
     }
 
@@ -486,19 +703,31 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     fn debian_with_a_mirror() {
         let mut world = fixture_with_source(MooseFsSource::Mirror(example_mirror()), None);
         let first = apply_and_render(&mut world, "node3");
-        let short: Vec<&str> = first.lines().filter(|l| !l.starts_with("    | ") || l.contains("deb ")).collect();
+        let short: Vec<&str> =
+            first.lines().filter(|l| !l.starts_with("    | ") || l.contains("deb ")).collect();
         insta::assert_snapshot!(short.join("\n"));
         assert!(matches!(world.plan("node3", plan_repository), StepOutcome::Unchanged(_)));
         world.pending_markers.insert(APT_UPDATE_MARKER.into());
         let again = render_outcome(&world.plan("node3", plan_repository));
-        assert!(again.starts_with("- read the package list of http://172.16.0.1/debian\n"), "{again}");
+        assert!(
+            again.starts_with("- read the package list of http://172.16.0.1/debian\n"),
+            "{again}"
+        );
     }
 
     #[test]
     fn a_flat_mirror_without_a_key() {
-        let flat = PackageMirror { suite: "./".into(), components: Vec::new(), key: None, ..example_mirror() };
+        let flat = PackageMirror {
+            suite: "./".into(),
+            components: Vec::new(),
+            key: None,
+            ..example_mirror()
+        };
         let mut world = fixture_with_source(MooseFsSource::Mirror(flat), None);
-        assert!(apply_and_render(&mut world, "node3").contains("    | deb http://172.16.0.1/debian ./\n"));
+        assert!(
+            apply_and_render(&mut world, "node3")
+                .contains("    | deb http://172.16.0.1/debian ./\n")
+        );
     }
 
     #[test]
@@ -508,17 +737,27 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         debian.set_file("node3", APT_KEY, KEY, 0o644);
         assert!(matches!(debian.plan("node3", plan_repository), StepOutcome::Unchanged(_)));
         let el = fixture_with_source(MooseFsSource::Official, Some("7"));
-        insta::assert_snapshot!("official_el7_master", render_outcome(&el.plan("node1", plan_repository)));
+        insta::assert_snapshot!(
+            "official_el7_master",
+            render_outcome(&el.plan("node1", plan_repository))
+        );
         let mut four = fixture_with_source(MooseFsSource::Official, Some("9.3"));
         four.cluster.moosefs.version = VersionLine::V4;
-        assert!(render_outcome(&four.plan("node3", plan_repository)).contains("https://repository.moosefs.com/MooseFS-4-el9.repo"));
+        assert!(
+            render_outcome(&four.plan("node3", plan_repository))
+                .contains("https://repository.moosefs.com/MooseFS-4-el9.repo")
+        );
     }
 
     #[test]
     fn enterprise_linux_10_gets_the_newer_elrepo_key() {
         // The beginning of the older key, up to its creation time.
-        let first = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\nmAUESb7/pA==\n-----END PGP PUBLIC KEY BLOCK-----\n";
-        for (system, key, stays) in [("9.8", "RPM-GPG-KEY-elrepo.org", true), ("10.2", "RPM-GPG-KEY-v2-elrepo.org", false)] {
+        let first = "-----BEGIN PGP PUBLIC KEY BLOCK-----\n\n\
+                     mAUESb7/pA==\n\
+                     -----END PGP PUBLIC KEY BLOCK-----\n";
+        for (system, key, stays) in
+            [("9.8", "RPM-GPG-KEY-elrepo.org", true), ("10.2", "RPM-GPG-KEY-v2-elrepo.org", false)]
+        {
             let mut world = fixture_with_source(MooseFsSource::Distribution, Some(system));
             let fetched = format!("- fetch the signing key from https://www.elrepo.org/{key} to ");
             let plan = render_outcome(&world.plan("node1", plan_repository));
@@ -561,23 +800,46 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         debian.cluster.repositories.moosefs = MooseFsSource::Distribution;
         assert_eq!(pending_apt_sources_list(&debian.view("node3")), None);
         let mut el = fixture_with_source(MooseFsSource::Official, Some("9.3"));
-        el.set_file("node3", YUM_OFFICIAL, "[MooseFS]\nbaseurl=http://repository.moosefs.com/moosefs-3/yum/el9\n", 0o644);
+        el.set_file(
+            "node3",
+            YUM_OFFICIAL,
+            "[MooseFS]\nbaseurl=http://repository.moosefs.com/moosefs-3/yum/el9\n",
+            0o644,
+        );
         assert!(!render_outcome(&el.plan("node3", plan_repository)).contains("-el9.repo"));
-        el.set_file("node3", YUM_OFFICIAL, "[MooseFS]\nbaseurl=http://repository.moosefs.com/moosefs-3/yum/el8\n", 0o644);
-        assert!(render_outcome(&el.plan("node3", plan_repository)).contains("/MooseFS-3-el9.repo"), "the system was upgraded");
+        el.set_file(
+            "node3",
+            YUM_OFFICIAL,
+            "[MooseFS]\nbaseurl=http://repository.moosefs.com/moosefs-3/yum/el8\n",
+            0o644,
+        );
+        assert!(
+            render_outcome(&el.plan("node3", plan_repository)).contains("/MooseFS-3-el9.repo"),
+            "the system was upgraded"
+        );
         el.cluster.moosefs.version = VersionLine::V4;
-        assert!(render_outcome(&el.plan("node3", plan_repository)).contains("https://repository.moosefs.com/MooseFS-4-el9.repo"));
+        assert!(
+            render_outcome(&el.plan("node3", plan_repository))
+                .contains("https://repository.moosefs.com/MooseFS-4-el9.repo")
+        );
     }
 
     #[test]
     fn official_repo_file_is_removed_only_if_mfsctl_downloaded_it() {
         for source in [MooseFsSource::Distribution, MooseFsSource::Mirror(example_mirror())] {
             let mut el = fixture_with_source(source, Some("7"));
-            let removed =
-                |el: &StepFixture| render_outcome(&el.plan("node3", plan_repository)).contains("rm -f -- /etc/yum.repos.d/MooseFS.repo");
+            let removed = |el: &StepFixture| {
+                render_outcome(&el.plan("node3", plan_repository))
+                    .contains("rm -f -- /etc/yum.repos.d/MooseFS.repo")
+            };
             el.set_file("node3", YUM_OFFICIAL, "[MooseFS]\nbaseurl=x\n", 0o644);
             assert!(!removed(&el), "somebody else's");
-            el.set_file("node3", YUM_OFFICIAL, &format!("[MooseFS]\nbaseurl=x\n\n{DOWNLOADED_COMMENT}\n"), 0o644);
+            el.set_file(
+                "node3",
+                YUM_OFFICIAL,
+                &format!("[MooseFS]\nbaseurl=x\n\n{DOWNLOADED_COMMENT}\n"),
+                0o644,
+            );
             assert!(removed(&el));
         }
     }
@@ -586,28 +848,45 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     fn systems_without_an_official_repository_are_refused() {
         let mut two = fixture_with_source(MooseFsSource::Official, None);
         two.cluster.moosefs.version = VersionLine::V2;
-        let expected = "refused: there is no official repository of MooseFS 2.0 for Debian GNU/Linux 12 (bookworm)\n\
-                    fix: choose another moosefs.version, or set repositories.moosefs to distribution or to a mirror\n";
+        let expected = "refused: there is no official repository of MooseFS 2.0 for Debian \
+                        GNU/Linux 12 (bookworm)\n\
+                        fix: choose another moosefs.version, or set repositories.moosefs to \
+                        distribution or to a mirror\n";
         assert_eq!(render_outcome(&two.plan("node3", plan_repository)), expected);
         let mut six = fixture_with_source(MooseFsSource::Official, Some("6.10"));
-        assert!(render_outcome(&six.plan("node3", plan_repository)).contains("http://ppa.moosefs.com/MooseFS-3-el6.repo"));
+        assert!(
+            render_outcome(&six.plan("node3", plan_repository))
+                .contains("http://ppa.moosefs.com/MooseFS-3-el6.repo")
+        );
         six.cluster.moosefs.version = VersionLine::V4;
         assert!(matches!(six.plan("node3", plan_repository), StepOutcome::Refused(_)));
-        six.facts_mut("node3").system.os =
-            crate::fact::system::OsRelease { id: "alpine".into(), pretty: "Alpine Linux".into(), ..Default::default() };
-        assert!(render_outcome(&six.plan("node3", plan_repository)).contains("node3 runs Alpine Linux, which mfsctl does not support"));
+        six.facts_mut("node3").system.os = crate::fact::system::OsRelease {
+            id: "alpine".into(),
+            pretty: "Alpine Linux".into(),
+            ..Default::default()
+        };
+        assert!(
+            render_outcome(&six.plan("node3", plan_repository))
+                .contains("node3 runs Alpine Linux, which mfsctl does not support")
+        );
     }
 
     #[test]
     fn a_client_without_an_official_repository_of_the_newer_line_stays_as_it_is() {
         let mut six = fixture_with_source(MooseFsSource::Official, Some("6.10"));
         six.cluster.moosefs.version = VersionLine::V4;
-        assert!(matches!(six.plan("node6", plan_repository), StepOutcome::Refused(_)), "it has no client yet");
+        assert!(
+            matches!(six.plan("node6", plan_repository), StepOutcome::Refused(_)),
+            "it has no client yet"
+        );
         for node in ["node3", "node6"] {
             six.install_package(node, "moosefs-client", "3.0.117-1");
         }
         assert!(matches!(six.plan("node6", plan_repository), StepOutcome::Unchanged(_)));
-        assert!(matches!(six.plan("node3", plan_repository), StepOutcome::Refused(_)), "a chunkserver");
+        assert!(
+            matches!(six.plan("node3", plan_repository), StepOutcome::Refused(_)),
+            "a chunkserver"
+        );
         six.cluster.moosefs.version = VersionLine::V3;
         assert!(matches!(six.plan("node6", plan_repository), StepOutcome::Actions(_)));
     }
@@ -615,26 +894,36 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     #[test]
     fn enterprise_linux_with_mirrors() {
         let mut world = fixture_with_source(MooseFsSource::Mirror(example_mirror()), Some("7"));
-        world.cluster.repositories.elrepo_mirror = Some(PackageMirror { url: "http://172.16.0.1/elrepo".into(), ..example_mirror() });
+        world.cluster.repositories.elrepo_mirror =
+            Some(PackageMirror { url: "http://172.16.0.1/elrepo".into(), ..example_mirror() });
         let first = apply_and_render(&mut world, "node1");
-        let short: Vec<&str> = first.lines().filter(|l| !l.starts_with("    | ") || l.contains('=')).filter(|l| l.len() < 120).collect();
+        let short: Vec<&str> = first
+            .lines()
+            .filter(|l| !l.starts_with("    | ") || l.contains('='))
+            .filter(|l| l.len() < 120)
+            .collect();
         insta::assert_snapshot!(short.join("\n"));
-        // The files are written but the keys are not imported: only the import remains, until rpm knows the key.
+        // The files are written but the keys are not imported: only the import remains, until rpm
+        // knows the key.
         assert!(render_outcome(&world.plan("node1", plan_repository)).contains("rpm --import"));
         world.facts_mut("node1").packages.rpm_keys.push(IMPORTED_KEY_NAME.into());
         assert!(matches!(world.plan("node1", plan_repository), StepOutcome::Unchanged(_)));
         world.pending_markers.insert(key_import_marker(YUM_KEY));
         assert!(
-            render_outcome(&world.plan("node1", plan_repository)).starts_with("- import /etc/pki/rpm-gpg/RPM-GPG-KEY-MooseFS into rpm")
+            render_outcome(&world.plan("node1", plan_repository))
+                .starts_with("- import /etc/pki/rpm-gpg/RPM-GPG-KEY-MooseFS into rpm")
         );
     }
 
-    /// The rpm of Enterprise Linux 7 names such a key differently from other releases. If that name were not recognised, `provision` would
-    /// never converge.
+    /// The rpm of Enterprise Linux 7 names such a key differently from other releases. If that name
+    /// were not recognised, `provision` would never converge.
     #[test]
     fn a_key_with_a_new_expiry_is_imported_once() {
         let key = include_str!("../../../tests/fixtures/package/renewed.asc");
-        let mut world = fixture_with_source(MooseFsSource::Mirror(PackageMirror { key: Some(key.into()), ..example_mirror() }), Some("7"));
+        let mut world = fixture_with_source(
+            MooseFsSource::Mirror(PackageMirror { key: Some(key.into()), ..example_mirror() }),
+            Some("7"),
+        );
         apply_and_render(&mut world, "node3");
         assert!(render_outcome(&world.plan("node3", plan_repository)).contains("rpm --import"));
         world.facts_mut("node3").packages.rpm_keys.push("79238bdc-65ec8780".into());
@@ -646,7 +935,10 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         let mut world = fixture_with_source(MooseFsSource::Distribution, None);
         assert!(matches!(world.plan("node3", plan_repository), StepOutcome::Unchanged(_)));
         world.set_file("node3", APT_LIST, "deb x y z\n", 0o644);
-        assert!(render_outcome(&world.plan("node3", plan_repository)).contains("rm -f -- /etc/apt/sources.list.d/mfsctl-moosefs.list"));
+        assert!(
+            render_outcome(&world.plan("node3", plan_repository))
+                .contains("rm -f -- /etc/apt/sources.list.d/mfsctl-moosefs.list")
+        );
     }
 
     #[test]
@@ -660,14 +952,27 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     fn a_source_that_the_host_has_is_not_written_again() {
         let writes = |source: MooseFsSource, words: &str| {
             let mut world = fixture_with_source(source, None);
-            world.facts_mut("node3").packages.sources.insert("moosefs.list".into(), words.split(' ').map(str::to_owned).collect());
+            world
+                .facts_mut("node3")
+                .packages
+                .sources
+                .insert("moosefs.list".into(), words.split(' ').map(str::to_owned).collect());
             matches!(world.plan("node3", plan_repository), StepOutcome::Actions(_))
         };
         let official = "repository.moosefs.com/moosefs-3/apt/debian/bookworm";
         for (words, is_written) in [
-            (format!("deb [arch=amd64 signed-by=/etc/apt/keyrings/moosefs.gpg] http://{official} bookworm main"), false),
+            (
+                format!(
+                    "deb [arch=amd64 signed-by=/etc/apt/keyrings/moosefs.gpg] http://{official} \
+                     bookworm main"
+                ),
+                false,
+            ),
             (format!("Suites: bookworm URIs: https://{official}/ Components: main"), false),
-            (format!("Enabled: no Suites: bookworm URIs: https://{official}/ Components: main"), true),
+            (
+                format!("Enabled: no Suites: bookworm URIs: https://{official}/ Components: main"),
+                true,
+            ),
             (format!("deb http://{} bookworm main", official.replace("-3", "-4")), true),
         ] {
             assert_eq!(writes(MooseFsSource::Official, &words), is_written, "{words}");
@@ -675,7 +980,10 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
         let of = |exclusive| MooseFsSource::Mirror(PackageMirror { exclusive, ..example_mirror() });
         assert!(!writes(of(false), "deb http://172.16.0.1/debian bookworm main contrib"));
         assert!(writes(of(false), "deb http://172.16.0.1/debian bookworm-updates main"));
-        assert!(writes(of(true), "deb http://172.16.0.1/debian bookworm main"), "nothing but mfsctl's list is read then");
+        assert!(
+            writes(of(true), "deb http://172.16.0.1/debian bookworm main"),
+            "nothing but mfsctl's list is read then"
+        );
     }
 
     /// Amazon Linux 2 and 2023, and Fedora.
@@ -683,7 +991,11 @@ while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     fn relatives_of_enterprise_linux_are_not_sent_to_elrepo() {
         for version in ["2", "2023", "42"] {
             let mut world = fixture_with_source(MooseFsSource::Distribution, Some(version));
-            assert!(render_outcome(&world.plan("node1", plan_repository)).starts_with("refused: ELRepo has no DRBD for"), "{version}");
+            assert!(
+                render_outcome(&world.plan("node1", plan_repository))
+                    .starts_with("refused: ELRepo has no DRBD for"),
+                "{version}"
+            );
             world.cluster.repositories.elrepo = false;
             assert!(matches!(world.plan("node1", plan_repository), StepOutcome::Unchanged(_)));
         }

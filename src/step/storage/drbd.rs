@@ -1,5 +1,5 @@
-//! Steps that set up DRBD for the metadata volume: kernel module, configuration, DRBD metadata, connection and initial sync. The entry
-//! point is [`STEPS`].
+//! Steps that set up DRBD for the metadata volume: kernel module, configuration, DRBD metadata,
+//! connection and initial sync. The entry point is [`STEPS`].
 
 mod convert;
 mod sync;
@@ -26,42 +26,70 @@ use crate::step::config::template;
 use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
 pub const STEPS: &[StepDefinition] = &[
-    StepDefinition { name: "drbd-module", description: "DRBD's kernel module is loaded, now and at boot", plan: plan_module },
+    StepDefinition {
+        name: "drbd-module",
+        description: "DRBD's kernel module is loaded, now and at boot",
+        plan: plan_module,
+    },
     StepDefinition {
         name: "drbd-config",
         description: "DRBD's configuration, the same on both masters",
         plan: |view| plan_config(view).into(),
     },
-    StepDefinition { name: "drbd-metadata", description: "DRBD's metadata on an empty volume", plan: volume::plan_create_metadata },
-    StepDefinition { name: "drbd-up", description: "The resource is up and connected to its peer", plan: volume::plan_up },
-    StepDefinition { name: "drbd-connected", description: "Both sides are up and connected", plan: volume::plan_wait_connected },
+    StepDefinition {
+        name: "drbd-metadata",
+        description: "DRBD's metadata on an empty volume",
+        plan: volume::plan_create_metadata,
+    },
+    StepDefinition {
+        name: "drbd-up",
+        description: "The resource is up and connected to its peer",
+        plan: volume::plan_up,
+    },
+    StepDefinition {
+        name: "drbd-connected",
+        description: "Both sides are up and connected",
+        plan: volume::plan_wait_connected,
+    },
     StepDefinition {
         name: "drbd-first-sync",
         description: "One side has the data, may write, and sends the data to the other",
         plan: sync::plan_initial_sync,
     },
-    StepDefinition { name: "drbd-primary", description: "The active node is primary until the HA agent decides", plan: sync::plan_primary },
+    StepDefinition {
+        name: "drbd-primary",
+        description: "The active node is primary until the HA agent decides",
+        plan: sync::plan_primary,
+    },
     StepDefinition {
         name: "drbd-release",
         description: "The standby's DRBD 8.4 copy and module are removed before DRBD 9 is set up",
         plan: convert::plan_discard_drbd8_copy,
     },
-    StepDefinition { name: "drbd-compared", description: "The new copy is identical to the peer's", plan: convert::plan_verify_new_copy },
+    StepDefinition {
+        name: "drbd-compared",
+        description: "The new copy is identical to the peer's",
+        plan: convert::plan_verify_new_copy,
+    },
 ];
 
 const LOAD_MODULE_SCRIPT: &str = include_str!("../../../playbooks/files/drbd-load.sh");
 const MAIN_CONFIG: &str = include_str!("../../../playbooks/files/drbd.conf");
 const COMMON_TEMPLATE: &str = include_str!("../../../playbooks/files/drbd-global_common.conf");
 const RESOURCE_TEMPLATE: &str = include_str!("../../../playbooks/files/drbd-mfs.res");
-/// Configuration that excludes DRBD's devices from multipathd. Before 0.8.5 (Ubuntu 20.04, Enterprise Linux 7) it opens them too, and keeps
-/// them open.
-const MULTIPATH_BLACKLIST: &str =
-    "# Written by mfsctl. What multipathd holds open cannot become secondary.\nblacklist {\n    devnode \"^drbd[0-9]\"\n}\n";
+/// Configuration that excludes DRBD's devices from multipathd. Before 0.8.5 (Ubuntu 20.04,
+/// Enterprise Linux 7) it opens them too, and keeps them open.
+const MULTIPATH_BLACKLIST: &str = "# Written by mfsctl. What multipathd holds open cannot become \
+                                   secondary.\n\
+                                   blacklist {\n    devnode \"^drbd[0-9]\"\n\
+                                   }\n";
 /// Reloads multipathd if it is running. Otherwise it reads the file when it starts.
-const RELOAD_MULTIPATH_SCRIPT: &str = "! systemctl -q is-active multipathd.service || systemctl reload multipathd.service";
+const RELOAD_MULTIPATH_SCRIPT: &str = "! systemctl -q is-active multipathd.service || systemctl \
+                                       reload multipathd.service";
 
-/// Defines the shell function `state MINOR RESOURCE`, which prints `cs:… ro:…/… ds:…/…` for both DRBD 8.4 and 9. DRBD 9 reports these
-/// values separately, and the peer's role only in its status while it is connected.
+/// Defines the shell function `state MINOR RESOURCE`, which prints `cs:… ro:…/… ds:…/…` for both
+/// DRBD 8.4 and 9. DRBD 9 reports these values separately, and the peer's role only in its status
+/// while it is connected.
 const STATE_FUNCTION: &str = r#"
 state() {
   line=$(sed -n "s/^ *$1: \(cs:.*\)/\1/p" /proc/drbd 2>/dev/null)
@@ -73,15 +101,23 @@ state() {
 }
 "#;
 
-/// Returns an `sh -c` command that runs `body` with the shell function `state` defined, which prints DRBD's state in the format of
-/// `/proc/drbd`. In `body`, `$1` is the minor and `$2` is the resource.
+/// Returns an `sh -c` command that runs `body` with the shell function `state` defined, which
+/// prints DRBD's state in the format of `/proc/drbd`. In `body`, `$1` is the minor and `$2` is the
+/// resource.
 pub(in crate::step) fn drbd_state_command(cluster: &Cluster, body: &str) -> Vec<String> {
     let drbd = &cluster.drbd;
-    vec!["sh".into(), "-c".into(), format!("{STATE_FUNCTION}{body}"), "mfsctl".into(), drbd.minor().to_string(), drbd.resource.clone()]
+    vec![
+        "sh".into(),
+        "-c".into(),
+        format!("{STATE_FUNCTION}{body}"),
+        "mfsctl".into(),
+        drbd.minor().to_string(),
+        drbd.resource.clone(),
+    ]
 }
 
-/// Returns the action that takes the resource down with `program` (`drbdadm` or `drbdsetup`). Its guard stops the run on this host if the
-/// node is Primary.
+/// Returns the action that takes the resource down with `program` (`drbdadm` or `drbdsetup`). Its
+/// guard stops the run on this host if the node is Primary.
 fn take_down_action(cluster: &Cluster, program: &str) -> HostAction {
     let name = &cluster.drbd.resource;
     let not_primary = r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#;
@@ -89,83 +125,118 @@ fn take_down_action(cluster: &Cluster, program: &str) -> HostAction {
         .require("not primary", drbd_state_command(cluster, not_primary))
 }
 
-/// Returns whether this node uses DRBD 9. If no module was found, the distribution's default decides: the kernel's 8.4 on Debian and
-/// Ubuntu, kmod-drbd84 on EL7, and DRBD 9 from EL8 on.
+/// Returns whether this node uses DRBD 9. If no module was found, the distribution's default
+/// decides: the kernel's 8.4 on Debian and Ubuntu, kmod-drbd84 on EL7, and DRBD 9 from EL8 on.
 fn uses_drbd9(view: &StepView) -> bool {
     view.facts.drbd.is_drbd9().unwrap_or(view.facts.system.os.family() == Some(PackageFamily::Dnf))
 }
 
-/// Plans the step `drbd-module`, which loads DRBD's kernel module now and at boot. Refuses a module that cannot read the volume or
-/// replicate with the peer.
+/// Plans the step `drbd-module`, which loads DRBD's kernel module now and at boot. Refuses a module
+/// that cannot read the volume or replicate with the peer.
 fn plan_module(view: &StepView) -> StepOutcome {
-    // XFS and DRBD 9's transport are loaded at boot too. Where modules cannot be loaded later, a standby could otherwise not mount the
-    // volume, and DRBD 9 could not reach its peer.
+    // XFS and DRBD 9's transport are loaded at boot too. Where modules cannot be loaded later, a
+    // standby could otherwise not mount the volume, and DRBD 9 could not reach its peer.
     let modules = if uses_drbd9(view) { "drbd\ndrbd_transport_tcp\nxfs\n" } else { "drbd\nxfs\n" };
     let file = ManagedFile::new(ha_layout::DRBD_MODULES_LOAD, modules);
-    if let Some(refusal) =
-        module_downgrade_refusal(view).or_else(|| leftover_el8_packages_refusal(view)).or_else(|| incompatible_modules_refusal(view))
+    if let Some(refusal) = module_downgrade_refusal(view)
+        .or_else(|| leftover_el8_packages_refusal(view))
+        .or_else(|| incompatible_modules_refusal(view))
     {
         return StepOutcome::Refused(refusal);
     }
     let version = view.facts.drbd.status.version.as_deref();
     let mut load = Vec::new();
     if version.is_none() {
-        load.push(HostAction::run("load the kernel module drbd", ["sh", "-s"]).with_stdin(LOAD_MODULE_SCRIPT));
-        load.push(HostAction::run("check that a package provides the module for this kernel", ["test", "-r", "/proc/drbd"]));
+        load.push(
+            HostAction::run("load the kernel module drbd", ["sh", "-s"])
+                .with_stdin(LOAD_MODULE_SCRIPT),
+        );
+        load.push(HostAction::run(
+            "check that a package provides the module for this kernel",
+            ["test", "-r", "/proc/drbd"],
+        ));
     }
     let actions = file::ensure_file(view, file).map(|write| write.into_iter().chain(load));
-    StepOutcome::from_result(actions, format!("module {} is loaded, now and at boot", version.unwrap_or_default()))
+    StepOutcome::from_result(
+        actions,
+        format!("module {} is loaded, now and at boot", version.unwrap_or_default()),
+    )
 }
 
-/// Returns a refusal if the resource file was written for DRBD 9 but the running kernel has only 8.4.
+/// Returns a refusal if the resource file was written for DRBD 9 but the running kernel has only
+/// 8.4.
 ///
-/// Debian's kernels include DRBD 8.4, which is loaded if DRBD 9 was not built for a new kernel. It finds no metadata on the volume, and the
-/// operator must not be led to create new ones.
+/// Debian's kernels include DRBD 8.4, which is loaded if DRBD 9 was not built for a new kernel. It
+/// finds no metadata on the volume, and the operator must not be led to create new ones.
 fn module_downgrade_refusal(view: &StepView) -> Option<StepRefusal> {
-    let text = view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster)).filter(|text| text.contains(SIGNATURE))?;
-    (view.facts.drbd.is_drbd9() == Some(false) && !parse_node_ids(text, &view.cluster.drbd.resource).is_empty()).then(|| StepRefusal {
-        found: format!("{} had DRBD 9, and its running kernel has only 8.4, which cannot read the volume", view.node.name),
-        fix: "run `apt-get install linux-headers-$(uname -r) && dkms autoinstall` there and reboot it; or boot the earlier kernel"
-            .to_owned(),
+    let text = view
+        .facts
+        .files
+        .content(&ha_layout::drbd_resource_file(view.cluster))
+        .filter(|text| text.contains(SIGNATURE))?;
+    (view.facts.drbd.is_drbd9() == Some(false)
+        && !parse_node_ids(text, &view.cluster.drbd.resource).is_empty())
+    .then(|| StepRefusal {
+        found: format!(
+            "{} had DRBD 9, and its running kernel has only 8.4, which cannot read the volume",
+            view.node.name
+        ),
+        fix:
+            "run `apt-get install linux-headers-$(uname -r) && dkms autoinstall` there and reboot \
+             it; or boot the earlier kernel"
+                .to_owned(),
     })
 }
 
-/// Returns a refusal if DRBD's packages for Enterprise Linux 8 remain after an upgrade of the system and no module is loaded. They have no
-/// module for the new kernel, and ELRepo's newer packages have other names but share files with them.
+/// Returns a refusal if DRBD's packages for Enterprise Linux 8 remain after an upgrade of the
+/// system and no module is loaded. They have no module for the new kernel, and ELRepo's newer
+/// packages have other names but share files with them.
 pub fn leftover_el8_packages_refusal(view: &StepView) -> Option<StepRefusal> {
     let name = &view.node.name;
     let facts = view.facts;
-    let is_for_el8 = |package: &&str| facts.packages.version(package).is_some_and(|version| version.contains(".el8"));
+    let is_for_el8 = |package: &&str| {
+        facts.packages.version(package).is_some_and(|version| version.contains(".el8"))
+    };
     let old: Vec<&str> = ["drbd90-utils", "kmod-drbd90"].into_iter().filter(is_for_el8).collect();
-    let is_left_over = !old.is_empty() && facts.system.os.major() > 8 && facts.drbd.status.version.is_none();
+    let is_left_over =
+        !old.is_empty() && facts.system.os.major() > 8 && facts.drbd.status.version.is_none();
     is_left_over.then(|| StepRefusal {
-        found: format!("{} on {name} are for Enterprise Linux 8: DRBD does not run with them", old.join(" and ")),
+        found: format!(
+            "{} on {name} are for Enterprise Linux 8: DRBD does not run with them",
+            old.join(" and ")
+        ),
         fix: format!(
-            "run `dnf remove {}` there, then `mfsctl provision --limit {name}`, which installs the current packages; the volume stays as \
-             it is",
+            "run `dnf remove {}` there, then `mfsctl provision --limit {name}`, which installs the \
+             current packages; the volume stays as it is",
             old.join(" ")
         ),
     })
 }
 
-/// Returns a refusal if the DRBD modules of the two masters cannot replicate with each other. Their attempt to connect would look like a
-/// split brain.
+/// Returns a refusal if the DRBD modules of the two masters cannot replicate with each other. Their
+/// attempt to connect would look like a split brain.
 pub fn incompatible_modules_refusal(view: &StepView) -> Option<StepRefusal> {
-    let module = |master: &Node| facts_of(view.state, &master.name).and_then(|facts| facts.drbd.module_version());
-    let found =
-        drbd_versions::describe_incompatibility(view.cluster.masters().map(|master| (master.name.as_str(), [module(master), None])))?;
+    let module = |master: &Node| {
+        facts_of(view.state, &master.name).and_then(|facts| facts.drbd.module_version())
+    };
+    let found = drbd_versions::describe_incompatibility(
+        view.cluster.masters().map(|master| (master.name.as_str(), [module(master), None])),
+    )?;
     Some(StepRefusal { found, fix: INCOMPATIBILITY_REMEDY.to_owned() })
 }
 
-/// Plans the step `drbd-config`, which writes DRBD's configuration files. Refuses a wrong host name, a port in use, a changed backing
-/// volume and conflicts with other DRBD resources.
+/// Plans the step `drbd-config`, which writes DRBD's configuration files. Refuses a wrong host
+/// name, a port in use, a changed backing volume and conflicts with other DRBD resources.
 fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     let name = &view.node.name;
     let hostname = &view.facts.system.hostname;
     let port = view.cluster.drbd.port;
     if hostname != name {
         return Err(StepRefusal {
-            found: format!("`uname -n` says {hostname}, the inventory says {name}: DRBD needs the same name in both"),
+            found: format!(
+                "`uname -n` says {hostname}, the inventory says {name}: DRBD needs the same name \
+                 in both"
+            ),
             fix: "`mfsctl provision --only names` says which of the two to change".to_owned(),
         });
     }
@@ -184,27 +255,38 @@ fn plan_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
         .map_or(Ok(()), Err)?;
     let mut actions = file::ensure_files(view, render_config_files(view)?)?;
     if !actions.is_empty() {
-        let packaged =
-            [ha_layout::DRBD_CONF, ha_layout::DRBD_COMMON].into_iter().filter_map(|path| file::move_packaged_file_aside(view, path));
+        let packaged = [ha_layout::DRBD_CONF, ha_layout::DRBD_COMMON]
+            .into_iter()
+            .filter_map(|path| file::move_packaged_file_aside(view, path));
         actions.splice(0..0, packaged);
         let resource = &view.cluster.drbd.resource;
-        let check = HostAction::run(format!("check that resource {resource} is defined for this host"), ["drbdadm", "sh-dev", resource]);
+        let check = HostAction::run(
+            format!("check that resource {resource} is defined for this host"),
+            ["drbdadm", "sh-dev", resource],
+        );
         actions.push(check);
     }
     actions.extend(multipath_blacklist_actions(view)?);
     Ok(StepOutcome::from_actions(actions, "up to date, the same on both masters"))
 }
 
-/// Returns the actions that make multipathd, if it is installed, ignore DRBD's devices. A device that it holds open cannot be demoted, and
-/// a master that cannot demote fences itself.
+/// Returns the actions that make multipathd, if it is installed, ignore DRBD's devices. A device
+/// that it holds open cannot be demoted, and a master that cannot demote fences itself.
 fn multipath_blacklist_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
-    if !["multipath-tools", "device-mapper-multipath"].iter().any(|name| view.facts.packages.is_installed(name)) {
+    if !["multipath-tools", "device-mapper-multipath"]
+        .iter()
+        .any(|name| view.facts.packages.is_installed(name))
+    {
         return Ok(Vec::new());
     }
-    let file = ManagedFile::new(ha_layout::MULTIPATH_CONF, MULTIPATH_BLACKLIST).with_marker(ha_layout::MULTIPATH_RELOAD_MARKER);
+    let file = ManagedFile::new(ha_layout::MULTIPATH_CONF, MULTIPATH_BLACKLIST)
+        .with_marker(ha_layout::MULTIPATH_RELOAD_MARKER);
     let mut actions: Vec<HostAction> = file::ensure_file(view, file)?.into_iter().collect();
     if !actions.is_empty() || view.pending_markers.contains(ha_layout::MULTIPATH_RELOAD_MARKER) {
-        let reload = HostAction::run("make multipathd close DRBD's devices", ["sh", "-c", RELOAD_MULTIPATH_SCRIPT]);
+        let reload = HostAction::run(
+            "make multipathd close DRBD's devices",
+            ["sh", "-c", RELOAD_MULTIPATH_SCRIPT],
+        );
         actions.push(reload.clears_marker(ha_layout::MULTIPATH_RELOAD_MARKER));
     }
     Ok(actions)
@@ -214,16 +296,22 @@ fn multipath_blacklist_actions(view: &StepView) -> Result<Vec<HostAction>, StepR
 fn foreign_resource_refusal(view: &StepView) -> Option<StepRefusal> {
     [ha_layout::DRBD_CONF, ha_layout::DRBD_COMMON].into_iter().find_map(|path| {
         let defined = ha_config::parse_drbd_resources(view.facts.files.content(path)?);
-        let other = defined.into_iter().map(|r| r.name).find(|name| *name != view.cluster.drbd.resource)?;
+        let other =
+            defined.into_iter().map(|r| r.name).find(|name| *name != view.cluster.drbd.resource)?;
         Some(StepRefusal {
-            found: format!("{path} defines the DRBD resource {other}, and mfsctl must replace that file"),
-            fix: format!("move that resource to a file of its own, /etc/drbd.d/{other}.res, on every host that has it"),
+            found: format!(
+                "{path} defines the DRBD resource {other}, and mfsctl must replace that file"
+            ),
+            fix: format!(
+                "move that resource to a file of its own, /etc/drbd.d/{other}.res, on every host \
+                 that has it"
+            ),
         })
     })
 }
 
-/// Returns a refusal if other DRBD resources rely on common settings in the file that mfsctl must replace. They would lose these settings
-/// when they are next brought up.
+/// Returns a refusal if other DRBD resources rely on common settings in the file that mfsctl must
+/// replace. They would lose these settings when they are next brought up.
 fn common_settings_refusal(view: &StepView) -> Option<StepRefusal> {
     let others = &view.facts.drbd.other_resource_files;
     let name = &view.node.name;
@@ -231,20 +319,27 @@ fn common_settings_refusal(view: &StepView) -> Option<StepRefusal> {
     if view.options.adopting || others.is_empty() {
         return None;
     }
-    let lost = ha_config::unsupported_drbd_settings(view.facts.files.content(path).filter(|text| !text.contains("Written by mfsctl"))?);
+    let lost = ha_config::unsupported_drbd_settings(
+        view.facts.files.content(path).filter(|text| !text.contains("Written by mfsctl"))?,
+    );
     (!lost.is_empty()).then(|| StepRefusal {
-        found: format!("{path} on {name} has settings for all DRBD resources, and mfsctl must replace it: {}", lost.join("; ")),
+        found: format!(
+            "{path} on {name} has settings for all DRBD resources, and mfsctl must replace it: {}",
+            lost.join("; ")
+        ),
         fix: format!(
-            "move the settings that other resources need into {}, on every host with those resources, and delete the settings from {path}",
+            "move the settings that other resources need into {}, on every host with those \
+             resources, and delete the settings from {path}",
             others.join(", ")
         ),
     })
 }
 
-/// Returns a refusal if another DRBD resource has this cluster's device, or its address and port, or if the inventory renames the cluster's
-/// resource. It is skipped during an adoption.
+/// Returns a refusal if another DRBD resource has this cluster's device, or its address and port,
+/// or if the inventory renames the cluster's resource. It is skipped during an adoption.
 ///
-/// With both resources defined, drbdadm refuses every command, and the other resource would not come up at the next boot.
+/// With both resources defined, drbdadm refuses every command, and the other resource would not
+/// come up at the next boot.
 fn resource_conflict_refusal(view: &StepView) -> Option<StepRefusal> {
     let drbd = &view.cluster.drbd;
     let node = view.node;
@@ -253,124 +348,204 @@ fn resource_conflict_refusal(view: &StepView) -> Option<StepRefusal> {
     }
     if let Some(old_name) = old_resource_name(view) {
         return Some(StepRefusal {
-            found: format!("the DRBD resource of this cluster is {old_name} on {}, the inventory says {}", node.name, drbd.resource),
-            fix: format!("set drbd.resource to {old_name} in the inventory: a resource in use keeps its name"),
+            found: format!(
+                "the DRBD resource of this cluster is {old_name} on {}, the inventory says {}",
+                node.name, drbd.resource
+            ),
+            fix: format!(
+                "set drbd.resource to {old_name} in the inventory: a resource in use keeps its name"
+            ),
         });
     }
     let address = format!("{}:{}", node.address, drbd.port);
-    let (other, conflict) =
-        ha_config::find_conflicting_resource(&view.facts.drbd.other_resource_config, &node.name, drbd.minor(), &address)?;
-    let keys = if other == drbd.resource { "drbd.resource, drbd.device and drbd.port" } else { "drbd.device and drbd.port" };
+    let (other, conflict) = ha_config::find_conflicting_resource(
+        &view.facts.drbd.other_resource_config,
+        &node.name,
+        drbd.minor(),
+        &address,
+    )?;
+    let keys = if other == drbd.resource {
+        "drbd.resource, drbd.device and drbd.port"
+    } else {
+        "drbd.device and drbd.port"
+    };
     Some(StepRefusal {
         found: format!("the DRBD resource {other} on {} uses {conflict} already", node.name),
         fix: format!(
-            "if it belongs to a MooseFS cluster built by hand, use `mfsctl adopt`; otherwise change {keys} in the inventory (/dev/drbd1 \
-             and 7789, for example)"
+            "if it belongs to a MooseFS cluster built by hand, use `mfsctl adopt`; otherwise \
+             change {keys} in the inventory (/dev/drbd1 and 7789, for example)"
         ),
     })
 }
 
-/// Returns the resource name in the HA agent's settings if the inventory has a different one and the old resource is still defined.
+/// Returns the resource name in the HA agent's settings if the inventory has a different one and
+/// the old resource is still defined.
 fn old_resource_name<'a>(view: &StepView<'a>) -> Option<&'a str> {
-    let old_name = file::assigned_value(view.facts.files.content(ha_layout::HA_CONF)?, "RESOURCE=")?;
-    let is_still_defined =
-        || ha_config::parse_drbd_resources(&view.facts.drbd.other_resource_config).iter().any(|resource| resource.name == old_name);
+    let old_name =
+        file::assigned_value(view.facts.files.content(ha_layout::HA_CONF)?, "RESOURCE=")?;
+    let is_still_defined = || {
+        ha_config::parse_drbd_resources(&view.facts.drbd.other_resource_config)
+            .iter()
+            .any(|resource| resource.name == old_name)
+    };
     (old_name != view.cluster.drbd.resource && is_still_defined()).then_some(old_name)
 }
 
-/// Returns a refusal if the inventory names a logical volume other than the one that DRBD has attached and that holds the data.
+/// Returns a refusal if the inventory names a logical volume other than the one that DRBD has
+/// attached and that holds the data.
 ///
-/// `drbdadm create-md` refuses the new volume meanwhile, and with its name in the resource file both masters would come back from a power
-/// cut without data.
+/// `drbdadm create-md` refuses the new volume meanwhile, and with its name in the resource file
+/// both masters would come back from a power cut without data.
 fn changed_volume_refusal(view: &StepView) -> Option<StepRefusal> {
     let node = view.node;
     let storage = view.node.storage.as_ref()?;
-    let defined = ha_config::parse_drbd_resources(view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster))?);
-    let own_section = defined.iter().flat_map(|resource| &resource.hosts).find(|host| host.name == node.name)?;
-    let (vg, lv) = ha_config::parse_lv_path(own_section.disk.as_deref()?).filter(|(vg, lv)| *vg != storage.vg || *lv != storage.lv)?;
-    let old_volume_exists = view.facts.blocks.lvs.iter().any(|volume_fact| volume_fact.vg == vg && volume_fact.name == lv);
+    let defined = ha_config::parse_drbd_resources(
+        view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster))?,
+    );
+    let own_section =
+        defined.iter().flat_map(|resource| &resource.hosts).find(|host| host.name == node.name)?;
+    let (vg, lv) = ha_config::parse_lv_path(own_section.disk.as_deref()?)
+        .filter(|(vg, lv)| *vg != storage.vg || *lv != storage.lv)?;
+    let old_volume_exists = view
+        .facts
+        .blocks
+        .lvs
+        .iter()
+        .any(|volume_fact| volume_fact.vg == vg && volume_fact.name == lv);
     (old_volume_exists && volume::is_disk_attached(view.cluster, view.facts)).then(|| StepRefusal {
-        found: format!("the metadata on {} is on /dev/{vg}/{lv}, the inventory says {}", node.name, storage.lv_path()),
-        fix: "restore the previous vg and lv in the inventory; to use another disk: `mfsctl docs replace master disk`".to_owned(),
+        found: format!(
+            "the metadata on {} is on /dev/{vg}/{lv}, the inventory says {}",
+            node.name,
+            storage.lv_path()
+        ),
+        fix: "restore the previous vg and lv in the inventory; to use another disk: `mfsctl docs \
+              replace master disk`"
+            .to_owned(),
     })
 }
 
-/// Returns the settings that other DRBD resources inherit from the common section, or the defaults if there are no such resources. The
-/// shared secret among them must be preserved: resources without their own would lose their peers.
+/// Returns the settings that other DRBD resources inherit from the common section, or the defaults
+/// if there are no such resources. The shared secret among them must be preserved: resources
+/// without their own would lose their peers.
 fn inherited_resource_settings(view: &StepView) -> DrbdResourceConfig {
     if view.facts.drbd.other_resource_files.is_empty() {
         return DrbdResourceConfig::default();
     }
     let text = |path: &str| view.facts.files.content(path).unwrap_or_default();
-    let with_empty_resource = format!("{}\n{}\nresource others {{\n}}\n", text(ha_layout::DRBD_CONF), text(ha_layout::DRBD_COMMON));
+    let with_empty_resource = format!(
+        "{}\n{}\nresource others {{\n}}\n",
+        text(ha_layout::DRBD_CONF),
+        text(ha_layout::DRBD_COMMON)
+    );
     ha_config::parse_drbd_resources(&with_empty_resource).pop().unwrap_or_default()
 }
 
-/// Returns the path of `master`'s backing volume for the resource file, keeping the spelling that DRBD's configuration already has. Returns
-/// `None` if the node has no storage in the inventory.
+/// Returns the path of `master`'s backing volume for the resource file, keeping the spelling that
+/// DRBD's configuration already has. Returns `None` if the node has no storage in the inventory.
 ///
-/// Given another path to the same volume, `drbdadm adjust` detaches and reattaches it (`disk_equal` in drbdadm_adjust.c). On the active
-/// master that would cause a full resync.
+/// Given another path to the same volume, `drbdadm adjust` detaches and reattaches it (`disk_equal`
+/// in drbdadm_adjust.c). On the active master that would cause a full resync.
 fn backing_device_path(view: &StepView, master: &Node) -> Option<String> {
     let storage = master.storage.as_ref()?;
     // The master's own files come first, because these are the ones that it has read.
-    let master_facts = [master, view.cluster.peer(master)].into_iter().filter_map(|node| facts_of(view.state, &node.name));
+    let master_facts = [master, view.cluster.peer(master)]
+        .into_iter()
+        .filter_map(|node| facts_of(view.state, &node.name));
     let texts = master_facts.flat_map(|facts| resource_definition_texts(view.cluster, facts));
-    let is_same_volume = |disk: &String| ha_config::parse_lv_path(disk).is_some_and(|(vg, lv)| vg == storage.vg && lv == storage.lv);
+    let is_same_volume = |disk: &String| {
+        ha_config::parse_lv_path(disk).is_some_and(|(vg, lv)| vg == storage.vg && lv == storage.lv)
+    };
     let hosts = texts.flat_map(ha_config::parse_drbd_resources).flat_map(|resource| resource.hosts);
     // A renamed master is listed under its old name.
-    let candidates = hosts.filter_map(|host| Some((host.name != master.name, host.disk.filter(is_same_volume)?)));
-    let configured_path = candidates.min_by_key(|(is_other_host, _)| *is_other_host).map(|(_, disk)| disk);
+    let candidates = hosts
+        .filter_map(|host| Some((host.name != master.name, host.disk.filter(is_same_volume)?)));
+    let configured_path =
+        candidates.min_by_key(|(is_other_host, _)| *is_other_host).map(|(_, disk)| disk);
     Some(configured_path.unwrap_or_else(|| storage.lv_path()))
 }
 
-/// Returns the configuration texts on a master that may define the resource: mfsctl's resource file, the other surveyed definitions, and
-/// `drbd.conf`.
+/// Returns the configuration texts on a master that may define the resource: mfsctl's resource
+/// file, the other surveyed definitions, and `drbd.conf`.
 fn resource_definition_texts<'a>(cluster: &Cluster, facts: &'a HostFacts) -> [&'a str; 3] {
     let text = |path: &str| facts.files.content(path).unwrap_or_default();
-    [text(&ha_layout::drbd_resource_file(cluster)), facts.drbd.other_resource_config.as_str(), text(ha_layout::DRBD_CONF)]
+    [
+        text(&ha_layout::drbd_resource_file(cluster)),
+        facts.drbd.other_resource_config.as_str(),
+        text(ha_layout::DRBD_CONF),
+    ]
 }
 
-/// Renders `drbd.conf`, the common section and the resource file, which is the same on both masters. Existing node ids of DRBD 9 are
-/// preserved.
+/// Renders `drbd.conf`, the common section and the resource file, which is the same on both
+/// masters. Existing node ids of DRBD 9 are preserved.
 fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
     let drbd = &view.cluster.drbd;
-    let host = |master: &&Node| Some(json!({ "name": master.name, "address": master.address, "disk": backing_device_path(view, master)? }));
+    let host = |master: &&Node| {
+        Some(json!({
+            "name": master.name,
+            "address": master.address,
+            "disk": backing_device_path(view, master)?,
+        }))
+    };
     let mut hosts: Vec<Value> = view.cluster.masters().iter().filter_map(host).collect();
-    // The order must be the same on both nodes regardless of their priorities, because new node ids of DRBD 9 follow it.
+    // The order must be the same on both nodes regardless of their priorities, because new node ids
+    // of DRBD 9 follow it.
     hosts.sort_by_key(|h| h["name"].to_string());
     let configured_ids = |master: &&Node| {
         let texts = resource_definition_texts(view.cluster, facts_of(view.state, &master.name)?);
-        texts.into_iter().map(|text| parse_node_ids(text, &drbd.resource)).find(|ids| !ids.is_empty())
+        texts
+            .into_iter()
+            .map(|text| parse_node_ids(text, &drbd.resource))
+            .find(|ids| !ids.is_empty())
     };
     let ids = view.cluster.masters().iter().find_map(configured_ids).unwrap_or_default();
-    // If all addresses have changed, the HA agent's settings still have the address that the resource file names.
-    let id_by_old_address = |host: &Value| ids.get(&configured_address(facts_of(view.state, host["name"].as_str()?)?)?.to_string());
-    let existing_id = |host: &Value| id_by_old_address(host).or_else(|| ids.get(host["address"].as_str()?)).copied();
+    // If all addresses have changed, the HA agent's settings still have the address that the
+    // resource file names.
+    let id_by_old_address = |host: &Value| {
+        ids.get(&configured_address(facts_of(view.state, host["name"].as_str()?)?)?.to_string())
+    };
+    let existing_id = |host: &Value| {
+        id_by_old_address(host).or_else(|| ids.get(host["address"].as_str()?)).copied()
+    };
     let mut used_ids: Vec<u8> = hosts.iter().filter_map(existing_id).collect();
-    // A volume's DRBD metadata have room for one peer, so a new machine gets the id of the machine that it replaces.
+    // A volume's DRBD metadata have room for one peer, so a new machine gets the id of the machine
+    // that it replaces.
     let mut free_ids: Vec<u8> = ids.values().copied().collect();
     free_ids.sort_unstable();
     free_ids.extend(0..32);
     for host in &mut hosts {
-        let id = existing_id(host).or_else(|| free_ids.iter().copied().find(|id| !used_ids.contains(id))).unwrap_or_default();
+        let id = existing_id(host)
+            .or_else(|| free_ids.iter().copied().find(|id| !used_ids.contains(id)))
+            .unwrap_or_default();
         used_ids.push(id);
         host["node_id"] = json!(id);
     }
     let inherited = inherited_resource_settings(view);
     let common = json!({
-        "startup_timeout": drbd.startup_timeout, "resync_rate": drbd.resync_rate, "protocol": drbd.protocol,
-        "others": { "algorithm": inherited.algorithm, "secret": inherited.secret.as_ref().map(Secret::expose) },
+        "startup_timeout": drbd.startup_timeout,
+        "resync_rate": drbd.resync_rate,
+        "protocol": drbd.protocol,
+        "others": {
+            "algorithm": inherited.algorithm,
+            "secret": inherited.secret.as_ref().map(Secret::expose),
+        },
     });
-    let mut common =
-        ManagedFile::new(ha_layout::DRBD_COMMON, template::render_template("drbd-global_common.conf", COMMON_TEMPLATE, common)?)
-            .with_marker(ha_layout::DRBD_ADJUST_MARKER);
+    let mut common = ManagedFile::new(
+        ha_layout::DRBD_COMMON,
+        template::render_template("drbd-global_common.conf", COMMON_TEMPLATE, common)?,
+    )
+    .with_marker(ha_layout::DRBD_ADJUST_MARKER);
     if let Some(secret) = &inherited.secret {
         common = common.with_mode(0o600).with_secret(secret);
     }
     let resource = json!({
-        "resource": drbd.resource, "device": drbd.device, "minor": drbd.minor(), "nine": uses_drbd9(view), "port": drbd.port,
-        "cram_hmac_alg": drbd.cram_hmac_alg, "secret": drbd.secret.expose(), "hosts": hosts,
+        "resource": drbd.resource,
+        "device": drbd.device,
+        "minor": drbd.minor(),
+        "nine": uses_drbd9(view),
+        "port": drbd.port,
+        "cram_hmac_alg": drbd.cram_hmac_alg,
+        "secret": drbd.secret.expose(),
+        "hosts": hosts,
     });
     Ok(vec![
         ManagedFile::new(ha_layout::DRBD_CONF, MAIN_CONFIG),
@@ -385,14 +560,16 @@ fn render_config_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal>
     ])
 }
 
-/// Returns whether two masters with these DRBD resource files could not connect, because the shared secret, its algorithm or the ports
-/// differ. Each file has the ports of both masters.
+/// Returns whether two masters with these DRBD resource files could not connect, because the shared
+/// secret, its algorithm or the ports differ. Each file has the ports of both masters.
 pub fn are_resource_files_incompatible(first: &str, second: &str) -> bool {
     let connection_settings = |text: &str| -> BTreeSet<String> {
-        let lines = text.lines().map(str::trim).filter_map(|line| match line.split_whitespace().next()? {
-            "shared-secret" | "cram-hmac-alg" => Some(line),
-            "address" => line.rsplit_once(':').map(|(_, port)| port),
-            _ => None,
+        let lines = text.lines().map(str::trim).filter_map(|line| {
+            match line.split_whitespace().next()? {
+                "shared-secret" | "cram-hmac-alg" => Some(line),
+                "address" => line.rsplit_once(':').map(|(_, port)| port),
+                _ => None,
+            }
         });
         lines.map(str::to_owned).collect()
     };
@@ -401,32 +578,43 @@ pub fn are_resource_files_incompatible(first: &str, second: &str) -> bool {
 
 /// Returns the node id of each host of `resource` in the DRBD configuration `text`, by address.
 ///
-/// The ids are stored in the volumes' metadata, and DRBD 9 does not attach a volume that has a different id (drbd_nl.c, "ambiguous node
-/// id"). So a renamed master must keep its id.
+/// The ids are stored in the volumes' metadata, and DRBD 9 does not attach a volume that has a
+/// different id (drbd_nl.c, "ambiguous node id"). So a renamed master must keep its id.
 fn parse_node_ids(text: &str, resource: &str) -> BTreeMap<String, u8> {
-    let hosts =
-        ha_config::parse_drbd_resources(text).into_iter().filter(|defined| defined.name == resource).flat_map(|defined| defined.hosts);
+    let hosts = ha_config::parse_drbd_resources(text)
+        .into_iter()
+        .filter(|defined| defined.name == resource)
+        .flat_map(|defined| defined.hosts);
     hosts.filter_map(|host| Some((host.address?.0.to_string(), host.node_id?))).collect()
 }
 
-/// The remedy for volumes of different sizes. Shrinking a volume would cut off its end, where DRBD keeps its metadata.
-const UNEQUAL_SIZES_REMEDY: &str = "extend the smaller volume, never shrink the other: `mfsctl grow` does it while both masters are \
-    connected; if they refuse to connect, `mfsctl docs volumes differ` has the steps";
+/// The remedy for volumes of different sizes. Shrinking a volume would cut off its end, where DRBD
+/// keeps its metadata.
+const UNEQUAL_SIZES_REMEDY: &str = "extend the smaller volume, never shrink the other: `mfsctl \
+                                    grow` does it while both masters are connected; if they refuse \
+                                    to connect, `mfsctl docs volumes differ` has the steps";
 
 /// Returns a refusal if the sizes of both masters' metadata volumes are known and differ.
 fn unequal_sizes_refusal(view: &StepView) -> Option<StepRefusal> {
-    let sizes: Vec<(&str, u64)> =
-        view.cluster.masters().iter().filter_map(|m| Some((m.name.as_str(), facts_of(view.state, &m.name)?.drbd.bytes?))).collect();
+    let sizes: Vec<(&str, u64)> = view
+        .cluster
+        .masters()
+        .iter()
+        .filter_map(|m| Some((m.name.as_str(), facts_of(view.state, &m.name)?.drbd.bytes?)))
+        .collect();
     let [(first, a), (second, b)] = sizes[..] else { return None };
     (a != b).then(|| StepRefusal {
-        found: format!("the metadata volumes differ in size: {a} bytes on {first}, {b} bytes on {second}"),
+        found: format!(
+            "the metadata volumes differ in size: {a} bytes on {first}, {b} bytes on {second}"
+        ),
         fix: UNEQUAL_SIZES_REMEDY.to_owned(),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    //! Tests the plans and guards of the DRBD steps, using facts that are assembled from captured DRBD states.
+    //! Tests the plans and guards of the DRBD steps, using facts that are assembled from captured
+    //! DRBD states.
 
     use super::*;
     use crate::fact::drbd::{BackingContent, DrbdFacts};
@@ -434,16 +622,21 @@ mod tests {
     use crate::fact::network::ListeningSocket;
     use crate::step::moosefs::daemon::script_command;
     use crate::step::testing::{
-        StepFixture, expect_refusal, planned_actions, reference_cluster, render_outcome, render_outcome_briefly, run_locally,
+        StepFixture, expect_refusal, planned_actions, reference_cluster, render_outcome,
+        render_outcome_briefly, run_locally,
     };
 
-    const FRESH_GENERATION: &str = "0000000000000004:0000000000000000:0000000000000000:0000000000000000:0:0:0:1:0:1:0";
-    const USED_GENERATION: &str = "BC672B50FFEC2C0F:0000000000000000:27DEE765EB6917AA:27DDE765EB6917AA:1:1:1:1:0:0:0";
+    const FRESH_GENERATION: &str =
+        "0000000000000004:0000000000000000:0000000000000000:0000000000000000:0:0:0:1:0:1:0";
+    const USED_GENERATION: &str =
+        "BC672B50FFEC2C0F:0000000000000000:27DEE765EB6917AA:27DDE765EB6917AA:1:1:1:1:0:0:0";
 
     /// Returns the content of `/proc/drbd` with one state line, as the kernel prints it.
     fn proc_drbd_text(state: &str) -> String {
         format!(
-            "version: 8.4.11 (api:1/proto:86-101)\nsrcversion: 059B1B47\n 0: {state}\n    ns:0 nr:0 dw:0 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 ap:0 ep:1 wo:f oos:0\n"
+            "version: 8.4.11 (api:1/proto:86-101)\n\
+             srcversion: 059B1B47\n 0: {state}\n    ns:0 nr:0 dw:0 dr:0 al:8 bm:0 lo:0 pe:0 ua:0 \
+             ap:0 ep:1 wo:f oos:0\n"
         )
     }
 
@@ -451,11 +644,20 @@ mod tests {
     fn set_drbd_state(world: &mut StepFixture, node: &str, state: &str, generation: Option<&str>) {
         let status = drbd_status::parse_drbd_status(&proc_drbd_text(state), "").unwrap();
         let generation = generation.map(str::to_owned);
-        world.facts_mut(node).drbd =
-            DrbdFacts { status, backing: BackingContent::Drbd, bytes: Some(1 << 30), generation, ..DrbdFacts::default() };
+        world.facts_mut(node).drbd = DrbdFacts {
+            status,
+            backing: BackingContent::Drbd,
+            bytes: Some(1 << 30),
+            generation,
+            ..DrbdFacts::default()
+        };
     }
 
-    fn pair_in_states(node1_state: &str, node2_state: &str, generations: [Option<&str>; 2]) -> StepFixture {
+    fn pair_in_states(
+        node1_state: &str,
+        node2_state: &str,
+        generations: [Option<&str>; 2],
+    ) -> StepFixture {
         let mut world = StepFixture::new();
         set_drbd_state(&mut world, "node1", node1_state, generations[0]);
         set_drbd_state(&mut world, "node2", node2_state, generations[1]);
@@ -470,12 +672,17 @@ mod tests {
         world.facts_mut(name).system.hostname = name.to_owned();
     }
 
-    const STANDALONE_PRIMARY: &str = "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----";
+    const STANDALONE_PRIMARY: &str =
+        "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----";
     const DISKLESS: &str = "cs:StandAlone ro:Secondary/Unknown ds:Diskless/DUnknown   r-----";
-    const BOTH_INCONSISTENT: &str = "cs:Connected ro:Secondary/Secondary ds:Inconsistent/Inconsistent C r-----";
-    const BOTH_SECONDARY: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
-    const SYNC_SOURCE: &str = "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----";
-    const SYNC_TARGET: &str = "cs:SyncTarget ro:Secondary/Secondary ds:Inconsistent/UpToDate C r-----";
+    const BOTH_INCONSISTENT: &str =
+        "cs:Connected ro:Secondary/Secondary ds:Inconsistent/Inconsistent C r-----";
+    const BOTH_SECONDARY: &str =
+        "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
+    const SYNC_SOURCE: &str =
+        "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----";
+    const SYNC_TARGET: &str =
+        "cs:SyncTarget ro:Secondary/Secondary ds:Inconsistent/UpToDate C r-----";
     const SYNCED: [&str; 2] = [
         "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----",
         "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----",
@@ -501,7 +708,12 @@ mod tests {
             world.plan_and_apply(node, plan_module);
             for step in STEPS {
                 let outcome = world.plan(node, step.plan);
-                assert!(matches!(outcome, StepOutcome::Unchanged(_)), "{node} {}: {}", step.name, render_outcome(&outcome));
+                assert!(
+                    matches!(outcome, StepOutcome::Unchanged(_)),
+                    "{node} {}: {}",
+                    step.name,
+                    render_outcome(&outcome)
+                );
             }
         }
     }
@@ -511,12 +723,21 @@ mod tests {
         let mut world = pair_in_states(SYNCED[0], SYNCED[1], [None, None]);
         world.plan_and_apply("node1", plan_config);
         world.node_mut("node1").storage.as_mut().unwrap().vg = "vgother".into();
-        assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)), "its disk is gone");
+        assert!(
+            matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
+            "its disk is gone"
+        );
         world.add_metadata_volume("node1", 1 << 30, "-wi-ao----");
         let outcome = world.plan("node1", plan_config);
-        assert_eq!(expect_refusal(&outcome).found, "the metadata on node1 is on /dev/vgdrbr/mfs, the inventory says /dev/vgother/mfs");
+        assert_eq!(
+            expect_refusal(&outcome).found,
+            "the metadata on node1 is on /dev/vgdrbr/mfs, the inventory says /dev/vgother/mfs"
+        );
         world.facts_mut("node1").drbd = DrbdFacts::default();
-        assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)), "it was never used");
+        assert!(
+            matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
+            "it was never used"
+        );
     }
 
     /// Given another path to its volume, DRBD would detach the disk of the active master.
@@ -524,7 +745,11 @@ mod tests {
     fn backing_volume_keeps_its_configured_path() {
         let mut world = pair_in_states(SYNCED[0], SYNCED[1], [None, None]);
         let mapped = "/dev/mapper/vgdrbr-mfs";
-        let by_hand = format!("resource mfs {{\n device /dev/drbd0;\n disk {mapped};\n on node1 {{ }}\n on node2 {{ }}\n}}\n");
+        let by_hand = format!(
+            "resource mfs {{\n device /dev/drbd0;\n disk {mapped};\n on node1 {{ }}\n on node2 {{ \
+             }}\n\
+             }}\n"
+        );
         world.options.adopting = true;
         for node in ["node1", "node2"] {
             world.facts_mut(node).drbd.other_resource_config.clone_from(&by_hand);
@@ -535,13 +760,23 @@ mod tests {
             world.facts_mut(node).drbd.other_resource_config.clear();
         }
         world.add_metadata_volume("node1", 1 << 30, "-wi-ao----");
-        assert!(matches!(world.plan("node1", plan_config), StepOutcome::Unchanged(_)), "it is the inventory's");
+        assert!(
+            matches!(world.plan("node1", plan_config), StepOutcome::Unchanged(_)),
+            "it is the inventory's"
+        );
         world.node_mut("node1").storage.as_mut().unwrap().lv = "other".into();
-        assert!(expect_refusal(&world.plan("node1", plan_config)).found.contains("is on /dev/vgdrbr/mfs"));
+        assert!(
+            expect_refusal(&world.plan("node1", plan_config))
+                .found
+                .contains("is on /dev/vgdrbr/mfs")
+        );
         world.node_mut("node1").storage.as_mut().unwrap().lv = "mfs".into();
         rename_master(&mut world, "node1", "zeta");
         let text = render_outcome(&world.plan("zeta", plan_config));
-        assert!(text.contains("on zeta {") && text.matches(mapped).count() == 2, "it was renamed: {text}");
+        assert!(
+            text.contains("on zeta {") && text.matches(mapped).count() == 2,
+            "it was renamed: {text}"
+        );
     }
 
     #[test]
@@ -557,10 +792,23 @@ mod tests {
         let mut world = StepFixture::new();
         world.install_package("node1", "multipath-tools", "0.8.3-1ubuntu2");
         let first = world.apply_and_assert_converged("node1", plan_config);
-        assert!(render_outcome(&first).contains("    | blacklist {\n    |     devnode \"^drbd[0-9]\"\n"), "{}", render_outcome(&first));
-        assert!(render_outcome(&first).ends_with("clears [\"multipathd:reload\"]\n"), "{}", render_outcome(&first));
+        assert!(
+            render_outcome(&first)
+                .contains("    | blacklist {\n    |     devnode \"^drbd[0-9]\"\n"),
+            "{}",
+            render_outcome(&first)
+        );
+        assert!(
+            render_outcome(&first).ends_with("clears [\"multipathd:reload\"]\n"),
+            "{}",
+            render_outcome(&first)
+        );
         world.pending_markers.insert(ha_layout::MULTIPATH_RELOAD_MARKER.to_owned());
-        assert_eq!(planned_actions(&world.plan("node1", plan_config)).len(), 1, "a run that was cut off before the reload");
+        assert_eq!(
+            planned_actions(&world.plan("node1", plan_config)).len(),
+            1,
+            "a run that was cut off before the reload"
+        );
     }
 
     #[test]
@@ -582,37 +830,59 @@ mod tests {
     #[test]
     fn incompatible_module_versions_are_refused() {
         let mut world = StepFixture::new();
-        for (one, other, is_compatible) in [("9.1.7", "8.4.11", false), ("9.2.16", "8.4.11", true)] {
+        for (one, other, is_compatible) in [("9.1.7", "8.4.11", false), ("9.2.16", "8.4.11", true)]
+        {
             world.facts_mut("node1").drbd.status.version = Some(one.to_owned());
             world.facts_mut("node2").drbd.module_on_disk = Some(other.to_owned());
             let rendered = render_outcome(&world.plan("node1", plan_module));
-            assert_eq!(!rendered.contains("do not replicate with each other"), is_compatible, "{rendered}");
+            assert_eq!(
+                !rendered.contains("do not replicate with each other"),
+                is_compatible,
+                "{rendered}"
+            );
         }
     }
 
-    /// The state of DRBD 9 must read like the line of 8.4, in which a disconnected peer has no role.
+    /// The state of DRBD 9 must read like the line of 8.4, in which a disconnected peer has no
+    /// role.
     #[test]
     fn disconnected_drbd9_peer_has_an_unknown_role() {
         let state = |peer: &str| {
             let fakes = format!(
-                "drbdadm() {{ case $1 in cstate) echo Connecting ;; role) echo Secondary ;; dstate) echo UpToDate/DUnknown ;; esac; }}\n\
-                 drbdsetup() {{ printf 'mfs role:Secondary\\n  disk:UpToDate\\n  node2 {peer}\\n    peer-disk:UpToDate\\n'; }}\n"
+                "drbdadm() {{ case $1 in cstate) echo Connecting ;; role) echo Secondary ;; \
+                 dstate) echo UpToDate/DUnknown ;; esac; }}\n\
+                 drbdsetup() {{ printf 'mfs role:Secondary\\n  disk:UpToDate\\n  node2 \
+                 {peer}\\n    peer-disk:UpToDate\\n'; }}\n"
             );
-            let state_script = drbd_state_command(&reference_cluster(), "state \"$1\" \"$2\"")[2].replace("/proc/drbd", "/nowhere");
-            String::from_utf8(run_locally(&script_command(&format!("{fakes}{state_script}"), &["0", "mfs"])).stdout).unwrap()
+            let state_script = drbd_state_command(&reference_cluster(), "state \"$1\" \"$2\"")[2]
+                .replace("/proc/drbd", "/nowhere");
+            String::from_utf8(
+                run_locally(&script_command(&format!("{fakes}{state_script}"), &["0", "mfs"]))
+                    .stdout,
+            )
+            .unwrap()
         };
-        assert_eq!(state("connection:Connecting"), "cs:Connecting ro:Secondary/Unknown ds:UpToDate/DUnknown \n");
+        assert_eq!(
+            state("connection:Connecting"),
+            "cs:Connecting ro:Secondary/Unknown ds:UpToDate/DUnknown \n"
+        );
         assert!(state("role:Primary").contains(" ro:Secondary/Primary "));
         assert!(state("role:Secondary").contains(" ro:Secondary/Secondary "));
     }
 
-    /// Hardened systems set kernel.modules_disabled at the end of the boot, and DRBD 9 loads its transport only when it connects.
+    /// Hardened systems set kernel.modules_disabled at the end of the boot, and DRBD 9 loads its
+    /// transport only when it connects.
     #[test]
     fn drbd9_transport_module_is_loaded_at_boot() {
         let mut world = StepFixture::new();
         for (version, needs) in [("8.4.11", false), ("9.3.3", true)] {
             world.facts_mut("node1").drbd.status.version = Some(version.to_owned());
-            assert_eq!(render_outcome(&world.plan("node1", plan_module)).contains("| drbd_transport_tcp\n"), needs, "{version}");
+            assert_eq!(
+                render_outcome(&world.plan("node1", plan_module))
+                    .contains("| drbd_transport_tcp\n"),
+                needs,
+                "{version}"
+            );
         }
     }
 
@@ -633,7 +903,9 @@ mod tests {
     #[test]
     fn common_secret_is_preserved_for_other_resources() {
         let mut world = StepFixture::new();
-        let common = "common {\n net {\n protocol C;\n cram-hmac-alg sha256;\n shared-secret \"of-all\";\n }\n}\n";
+        let common = "common {\n net {\n protocol C;\n cram-hmac-alg sha256;\n shared-secret \
+                      \"of-all\";\n }\n\
+                      }\n";
         world.set_file("node1", ha_layout::DRBD_COMMON, common, 0o644);
         let written = |world: &mut StepFixture| {
             world.plan_and_apply("node1", plan_config);
@@ -642,7 +914,10 @@ mod tests {
         world.facts_mut("node1").drbd.other_resource_files = vec!["/etc/drbd.d/web.res".to_owned()];
         for _ in ["theirs", "ours"] {
             let text = written(&mut world);
-            assert!(text.contains("cram-hmac-alg sha256;\n        shared-secret \"of-all\";\n"), "{text}");
+            assert!(
+                text.contains("cram-hmac-alg sha256;\n        shared-secret \"of-all\";\n"),
+                "{text}"
+            );
         }
         assert!(matches!(world.plan("node1", plan_config), StepOutcome::Unchanged(_)));
         world.facts_mut("node1").drbd.other_resource_files.clear();
@@ -652,14 +927,31 @@ mod tests {
     #[test]
     fn replacing_common_settings_of_other_resources_is_refused() {
         let mut world = StepFixture::new();
-        let common = "global {\n usage-count yes;\n}\ncommon {\n net {\n allow-two-primaries yes;\n protocol C;\n }\n}\n";
+        let common = "global {\n usage-count yes;\n\
+                      }\n\
+                      common {\n net {\n allow-two-primaries yes;\n protocol C;\n }\n\
+                      }\n";
         world.set_file("node1", ha_layout::DRBD_COMMON, common, 0o644);
-        assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)), "there are none");
+        assert!(
+            matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
+            "there are none"
+        );
         world.facts_mut("node1").drbd.other_resource_files = vec!["/etc/drbd.d/web.res".to_owned()];
         let outcome = world.plan("node1", plan_config);
-        assert!(expect_refusal(&outcome).found.ends_with("must replace it: net allow-two-primaries yes"), "{}", render_outcome(&outcome));
+        assert!(
+            expect_refusal(&outcome)
+                .found
+                .ends_with("must replace it: net allow-two-primaries yes"),
+            "{}",
+            render_outcome(&outcome)
+        );
         assert!(expect_refusal(&outcome).fix.contains("into /etc/drbd.d/web.res"));
-        world.set_file("node1", ha_layout::DRBD_COMMON, &common.replace("allow-two-primaries yes;", ""), 0o644);
+        world.set_file(
+            "node1",
+            ha_layout::DRBD_COMMON,
+            &common.replace("allow-two-primaries yes;", ""),
+            0o644,
+        );
         world.apply_and_assert_converged("node1", plan_config);
     }
 
@@ -669,19 +961,37 @@ mod tests {
         let own = "resource mfs {\n on node1 { disk /dev/vgdrbr/mfs; }\n}\n";
         world.set_file("node1", ha_layout::DRBD_CONF, own, 0o644);
         assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)));
-        world.set_file("node1", ha_layout::DRBD_CONF, &format!("{own}resource \"web\" {{\n device /dev/drbd1;\n}}\n"), 0o644);
-        assert!(expect_refusal(&world.plan("node1", plan_config)).found.starts_with("/etc/drbd.conf defines the DRBD resource web"));
+        world.set_file(
+            "node1",
+            ha_layout::DRBD_CONF,
+            &format!("{own}resource \"web\" {{\n device /dev/drbd1;\n}}\n"),
+            0o644,
+        );
+        assert!(
+            expect_refusal(&world.plan("node1", plan_config))
+                .found
+                .starts_with("/etc/drbd.conf defines the DRBD resource web")
+        );
     }
 
-    /// drbdadm (`check_uniq`) fails every command if two resources share a device, or an address and port.
+    /// drbdadm (`check_uniq`) fails every command if two resources share a device, or an address
+    /// and port.
     #[test]
     fn a_device_or_port_of_another_resource_is_not_taken() {
         let resource = |name: &str, device: &str, address: &str| {
-            let hosts = format!("on node1 {{ disk /dev/sdc; address {address}; }}\n on web2 {{ address 10.0.0.2:7788; }}");
+            let hosts = format!(
+                "on node1 {{ disk /dev/sdc; address {address}; }}\n on web2 {{ address \
+                 10.0.0.2:7788; }}"
+            );
             format!("resource {name} {{\n device {device};\n {hosts}\n}}\n")
         };
         for (name, device, address, expected) in [
-            ("web", "/dev/drbd0", "10.0.0.1:7788", Some("the DRBD resource web on node1 uses /dev/drbd0 already")),
+            (
+                "web",
+                "/dev/drbd0",
+                "10.0.0.1:7788",
+                Some("the DRBD resource web on node1 uses /dev/drbd0 already"),
+            ),
             ("web", "minor 0", "10.0.0.1:7788", Some("uses /dev/drbd0 already")),
             ("web", "/dev/drbd1", "ipv4 172.16.0.41:7788", Some("uses 172.16.0.41:7788 already")),
             ("mfs", "/dev/drbd0", "172.16.0.41:7788", Some("the DRBD resource mfs")),
@@ -692,31 +1002,51 @@ mod tests {
             world.facts_mut("node1").drbd.other_resource_config = resource(name, device, address);
             let outcome = world.plan("node1", plan_config);
             match expected {
-                Some(expected) => assert!(expect_refusal(&outcome).found.contains(expected), "{}", render_outcome(&outcome)),
-                None => assert!(matches!(outcome, StepOutcome::Actions(_)), "{}", render_outcome(&outcome)),
+                Some(expected) => assert!(
+                    expect_refusal(&outcome).found.contains(expected),
+                    "{}",
+                    render_outcome(&outcome)
+                ),
+                None => assert!(
+                    matches!(outcome, StepOutcome::Actions(_)),
+                    "{}",
+                    render_outcome(&outcome)
+                ),
             }
             world.options.adopting = true;
-            assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)), "an adoption renames the other file");
+            assert!(
+                matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
+                "an adoption renames the other file"
+            );
             world.facts_mut("node2").drbd.other_resource_config = resource(name, device, address);
             assert!(matches!(world.plan("node2", plan_config), StepOutcome::Actions(_)));
         }
         let mut world = StepFixture::new();
-        world.facts_mut("node2").drbd.other_resource_config = resource("web", "/dev/drbd0", "10.0.0.1:7788");
-        assert!(matches!(world.plan("node2", plan_config), StepOutcome::Actions(_)), "it is one of other machines");
+        world.facts_mut("node2").drbd.other_resource_config =
+            resource("web", "/dev/drbd0", "10.0.0.1:7788");
+        assert!(
+            matches!(world.plan("node2", plan_config), StepOutcome::Actions(_)),
+            "it is one of other machines"
+        );
     }
 
-    /// A different device and port would not help: with the same volume in two resources drbdadm refuses every command, including those of the
-    /// HA agent.
+    /// A different device and port would not help: with the same volume in two resources drbdadm
+    /// refuses every command, including those of the HA agent.
     #[test]
     fn the_clusters_own_resource_keeps_its_name() {
         let mut world = StepFixture::new();
         world.set_file("node1", ha_layout::HA_CONF, "NODE=node1\nRESOURCE=mfs\n", 0o600);
-        world.facts_mut("node1").drbd.other_resource_config = "resource mfs {\n device /dev/drbd0;\n}\n".to_owned();
+        world.facts_mut("node1").drbd.other_resource_config =
+            "resource mfs {\n device /dev/drbd0;\n}\n".to_owned();
         world.cluster.drbd.resource = "meta".to_owned();
         for device in ["/dev/drbd0", "/dev/drbd1"] {
             world.cluster.drbd.device = device.to_owned();
             let outcome = world.plan("node1", plan_config);
-            assert!(expect_refusal(&outcome).fix.starts_with("set drbd.resource to mfs"), "{}", render_outcome(&outcome));
+            assert!(
+                expect_refusal(&outcome).fix.starts_with("set drbd.resource to mfs"),
+                "{}",
+                render_outcome(&outcome)
+            );
         }
     }
 
@@ -727,7 +1057,10 @@ mod tests {
         let ids = |world: &StepFixture, node: &str| -> Vec<String> {
             let text = render_outcome(&world.plan(node, plan_config));
             let lines = text.lines().map(|line| line.trim_start_matches([' ', '|']));
-            lines.filter(|line| line.starts_with("on ") || line.starts_with("node-id")).map(str::to_owned).collect()
+            lines
+                .filter(|line| line.starts_with("on ") || line.starts_with("node-id"))
+                .map(str::to_owned)
+                .collect()
         };
         assert_eq!(ids(&world, "node1"), ["on node1 {", "node-id 0;", "on node2 {", "node-id 1;"]);
         world.plan_and_apply("node1", plan_config);
@@ -739,28 +1072,41 @@ mod tests {
         // Both have other names and addresses, as after a move to another site.
         for (node, name, was) in [("zeta", "b", 41), ("node2", "a", 42)] {
             rename_master(&mut world, node, name);
-            world.set_file(name, ha_layout::HA_CONF, &format!("NODE={node}\nADDRESS=172.16.0.{was}\n"), 0o600);
+            world.set_file(
+                name,
+                ha_layout::HA_CONF,
+                &format!("NODE={node}\nADDRESS=172.16.0.{was}\n"),
+                0o600,
+            );
             world.node_mut(name).address = std::net::Ipv4Addr::new(10, 1, 0, was);
         }
         assert_eq!(ids(&world, "b"), ["on a {", "node-id 1;", "on b {", "node-id 0;"]);
     }
 
-    /// DRBD 9 does not attach a volume with a different id, and the peer's metadata have room for only one peer (drbd_nl.c, "Not enough free
-    /// bitmap slots").
+    /// DRBD 9 does not attach a volume with a different id, and the peer's metadata have room for
+    /// only one peer (drbd_nl.c, "Not enough free bitmap slots").
     #[test]
     fn custom_node_ids_survive_the_replacement_of_a_master() {
         let mut world = StepFixture::new();
         world.facts_mut("node1").drbd.status.version = Some("9.2.8".to_owned());
         let host = |name: &str, id: u8, last: u8| {
-            format!(" on {name} {{\n  node-id {id};\n  volume 0 {{ disk /dev/sdb; }}\n  address ipv4 172.16.0.{last}:7788;\n }}\n")
+            format!(
+                " on {name} {{\n  node-id {id};\n  volume 0 {{ disk /dev/sdb; }}\n  address ipv4 \
+                 172.16.0.{last}:7788;\n }}\n"
+            )
         };
-        let other = format!("resource web {{\n{}{}}}\n", host("node1", 0, 41), host("node2", 1, 42));
+        let other =
+            format!("resource web {{\n{}{}}}\n", host("node1", 0, 41), host("node2", 1, 42));
         world.facts_mut("node1").drbd.other_resource_config =
             format!("{other}resource mfs {{\n{}{}}}\n", host("node1", 2, 41), host("node2", 1, 42));
         world.options.adopting = true;
         let has = |world: &StepFixture, name: &str, id: u8| {
-            let text = render_outcome(&world.plan("node1", plan_config)).replace("\n    |     ", "\n");
-            assert!(text.contains(&format!("\non {name} {{\n    node-id {id};\n")), "{name} {id}: {text}");
+            let text =
+                render_outcome(&world.plan("node1", plan_config)).replace("\n    |     ", "\n");
+            assert!(
+                text.contains(&format!("\non {name} {{\n    node-id {id};\n")),
+                "{name} {id}: {text}"
+            );
         };
         has(&world, "node1", 2);
         has(&world, "node2", 1);
@@ -774,7 +1120,10 @@ mod tests {
         let mut world = StepFixture::new();
         world.facts_mut("node1").system.hostname = "server9".to_owned();
         let outcome = world.plan("node1", plan_config);
-        assert_eq!(expect_refusal(&outcome).found, "`uname -n` says server9, the inventory says node1: DRBD needs the same name in both");
+        assert_eq!(
+            expect_refusal(&outcome).found,
+            "`uname -n` says server9, the inventory says node1: DRBD needs the same name in both"
+        );
         assert!(
             expect_refusal(&outcome).fix.contains("provision --only names"),
             "copies of one machine, and exchanged names, need another cure"
@@ -785,11 +1134,22 @@ mod tests {
     fn refusal_names_the_process_that_uses_the_port() {
         let mut world = StepFixture::new();
         let any = "0.0.0.0".parse().unwrap();
+        world.facts_mut("node1").network.listeners = vec![ListeningSocket {
+            address: any,
+            port: 7788,
+            process: Some("nc".into()),
+            pid: Some(4711),
+        }];
+        assert_eq!(
+            expect_refusal(&world.plan("node1", plan_config)).found,
+            "port 7788 of node1 is used by nc (pid 4711)"
+        );
         world.facts_mut("node1").network.listeners =
-            vec![ListeningSocket { address: any, port: 7788, process: Some("nc".into()), pid: Some(4711) }];
-        assert_eq!(expect_refusal(&world.plan("node1", plan_config)).found, "port 7788 of node1 is used by nc (pid 4711)");
-        world.facts_mut("node1").network.listeners = vec![ListeningSocket { address: any, port: 7788, process: None, pid: None }];
-        assert!(matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)), "DRBD's own socket has no process");
+            vec![ListeningSocket { address: any, port: 7788, process: None, pid: None }];
+        assert!(
+            matches!(world.plan("node1", plan_config), StepOutcome::Actions(_)),
+            "DRBD's own socket has no process"
+        );
     }
 
     #[test]
@@ -797,10 +1157,16 @@ mod tests {
         let mut world = StepFixture::new();
         world.facts_mut("node1").drbd.backing = BackingContent::Other("xfs".to_owned());
         let outcome = world.plan("node1", volume::plan_create_metadata);
-        assert_eq!(expect_refusal(&outcome).found, "/dev/vgdrbr/mfs has xfs, which does not belong to DRBD");
+        assert_eq!(
+            expect_refusal(&outcome).found,
+            "/dev/vgdrbr/mfs has xfs, which does not belong to DRBD"
+        );
         assert!(expect_refusal(&outcome).fix.contains("`mfsctl docs grow`"));
         world.facts_mut("node1").drbd.backing = BackingContent::Drbd;
-        assert!(matches!(world.plan("node1", volume::plan_create_metadata), StepOutcome::Unchanged(_)));
+        assert!(matches!(
+            world.plan("node1", volume::plan_create_metadata),
+            StepOutcome::Unchanged(_)
+        ));
         for backing in [BackingContent::Absent, BackingContent::Blank] {
             world.facts_mut("node1").drbd.backing = backing;
             let outcome = world.plan("node1", volume::plan_create_metadata);
@@ -810,13 +1176,19 @@ mod tests {
         }
     }
 
-    /// The master served alone until its disk failed. The peer's older data would be copied to a new disk, and then served.
+    /// The master served alone until its disk failed. The peer's older data would be copied to a
+    /// new disk, and then served.
     #[test]
     fn a_new_disk_does_not_replace_the_one_with_the_newest_data() {
         type NamedChange = (&'static str, fn(&mut StepFixture));
         let planned = |change: fn(&mut StepFixture)| {
             let mut world = StepFixture::new();
-            set_drbd_state(&mut world, "node2", "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----", Some(USED_GENERATION));
+            set_drbd_state(
+                &mut world,
+                "node2",
+                "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----",
+                Some(USED_GENERATION),
+            );
             world.facts_mut("node1").ha_agent.holds_votes = true;
             change(&mut world);
             world.plan("node1", volume::plan_create_metadata)
@@ -828,7 +1200,9 @@ mod tests {
                 w.facts_mut("node1").ha_agent.holds_votes = false;
                 w.facts_mut("node1").ha_agent.has_newest_data = true;
             }),
-            ("the other master is away", |w| drop(w.state.insert("node2".to_owned(), Err("no route".to_owned())))),
+            ("the other master is away", |w| {
+                drop(w.state.insert("node2".to_owned(), Err("no route".to_owned())))
+            }),
             ("the other one's volume is not active yet", |w| {
                 w.facts_mut("node2").drbd = DrbdFacts::default();
                 w.add_metadata_volume("node2", 1 << 30, "-wi-------");
@@ -837,13 +1211,18 @@ mod tests {
         for (what, change) in lost {
             let outcome = planned(change);
             assert!(
-                expect_refusal(&outcome).found.starts_with("node1 served alone") && expect_refusal(&outcome).fix == MISSING_DISK_REMEDY,
+                expect_refusal(&outcome).found.starts_with("node1 served alone")
+                    && expect_refusal(&outcome).fix == MISSING_DISK_REMEDY,
                 "{what}"
             );
         }
         let replaced: [NamedChange; 5] = [
-            ("the other master had the votes, or this machine is new", |w| w.facts_mut("node1").ha_agent.holds_votes = false),
-            ("metadata were restored on the other one, or it was forced", |w| w.facts_mut("node2").ha_agent.holds_votes = true),
+            ("the other master had the votes, or this machine is new", |w| {
+                w.facts_mut("node1").ha_agent.holds_votes = false
+            }),
+            ("metadata were restored on the other one, or it was forced", |w| {
+                w.facts_mut("node2").ha_agent.holds_votes = true
+            }),
             ("the other one serves", |w| {
                 set_drbd_state(w, "node2", SYNCED[0], Some(USED_GENERATION));
                 w.add_process("node2", "mfsmaster");
@@ -863,24 +1242,47 @@ mod tests {
         world.facts_mut("node2").drbd.bytes = Some(536_870_912);
         for step in [volume::plan_create_metadata, volume::plan_up, sync::plan_initial_sync] {
             let outcome = world.plan("node1", step);
-            assert!(expect_refusal(&outcome).found.contains("1073741824 bytes on node1, 536870912 bytes on node2"));
-            assert!(expect_refusal(&outcome).fix.contains("never shrink"), "{}", expect_refusal(&outcome).fix);
+            assert!(
+                expect_refusal(&outcome)
+                    .found
+                    .contains("1073741824 bytes on node1, 536870912 bytes on node2")
+            );
+            assert!(
+                expect_refusal(&outcome).fix.contains("never shrink"),
+                "{}",
+                expect_refusal(&outcome).fix
+            );
         }
     }
 
     #[test]
     fn standalone_state_is_explained_from_the_kernel_log() {
         for (log, expected) in [
-            ("[ 403.7] block drbd0: The peer's disk size is too small! (819096 < 1048472 sectors)", "volume is smaller"),
-            ("[ 900.1] block drbd0: Split-Brain detected but unresolved, dropping connection!", "SPLIT BRAIN"),
+            (
+                "[ 403.7] block drbd0: The peer's disk size is too small! (819096 < 1048472 \
+                 sectors)",
+                "volume is smaller",
+            ),
+            (
+                "[ 900.1] block drbd0: Split-Brain detected but unresolved, dropping connection!",
+                "SPLIT BRAIN",
+            ),
             ("[ 900.1] block drbd0: Unrelated data, aborting!", "unrelated data"),
         ] {
-            let mut world = pair_in_states(STANDALONE_PRIMARY, SYNCED[1], [Some(USED_GENERATION), None]);
+            let mut world =
+                pair_in_states(STANDALONE_PRIMARY, SYNCED[1], [Some(USED_GENERATION), None]);
             world.facts_mut("node1").drbd.kernel_log = vec![log.to_owned()];
             let outcome = world.plan("node1", volume::plan_up);
-            assert!(expect_refusal(&outcome).found.contains(expected), "{}", render_outcome(&outcome));
+            assert!(
+                expect_refusal(&outcome).found.contains(expected),
+                "{}",
+                render_outcome(&outcome)
+            );
             world.pending_markers.insert(ha_layout::DRBD_ADJUST_MARKER.to_owned());
-            assert!(matches!(world.plan("node1", volume::plan_up), StepOutcome::Actions(_)), "a new configuration may cure it");
+            assert!(
+                matches!(world.plan("node1", volume::plan_up), StepOutcome::Actions(_)),
+                "a new configuration may cure it"
+            );
         }
     }
 
@@ -889,13 +1291,18 @@ mod tests {
         let waiting = "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----";
         let mut world = pair_in_states(waiting, SYNCED[1], [Some(USED_GENERATION), None]);
         assert!(!matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)));
-        world.facts_mut("node1").drbd.kernel_log =
-            vec!["block drbd0: Split-Brain detected but unresolved, dropping connection!".to_owned()];
-        assert!(expect_refusal(&world.plan("node1", volume::plan_up)).found.starts_with("replication is WFConnection: SPLIT BRAIN"));
+        world.facts_mut("node1").drbd.kernel_log = vec![
+            "block drbd0: Split-Brain detected but unresolved, dropping connection!".to_owned(),
+        ];
+        assert!(
+            expect_refusal(&world.plan("node1", volume::plan_up))
+                .found
+                .starts_with("replication is WFConnection: SPLIT BRAIN")
+        );
     }
 
-    /// After a split brain a machine or disk may have been replaced, or a repair that recreates one side was interrupted. `provision` must be
-    /// able to continue from there.
+    /// After a split brain a machine or disk may have been replaced, or a repair that recreates one
+    /// side was interrupted. `provision` must be able to continue from there.
     #[test]
     fn logged_rejection_is_ignored_once_a_side_is_fresh() {
         for log in [
@@ -903,28 +1310,50 @@ mod tests {
             "[ 9.1] block drbd0: Unrelated data, aborting!",
         ] {
             let new = "cs:WFConnection ro:Secondary/Unknown ds:Inconsistent/DUnknown C r-----";
-            let mut world = pair_in_states(STANDALONE_PRIMARY, new, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
+            let mut world = pair_in_states(
+                STANDALONE_PRIMARY,
+                new,
+                [Some(USED_GENERATION), Some(FRESH_GENERATION)],
+            );
             world.facts_mut("node1").drbd.kernel_log = vec![log.to_owned()];
-            assert_eq!(planned_actions(&world.plan("node1", volume::plan_up))[0].title, "bring up resource mfs");
+            assert_eq!(
+                planned_actions(&world.plan("node1", volume::plan_up))[0].title,
+                "bring up resource mfs"
+            );
             world.facts_mut("node2").drbd = DrbdFacts::default();
-            assert_eq!(planned_actions(&world.plan("node1", volume::plan_up))[0].title, "bring up resource mfs", "a bare machine");
+            assert_eq!(
+                planned_actions(&world.plan("node1", volume::plan_up))[0].title,
+                "bring up resource mfs",
+                "a bare machine"
+            );
             set_drbd_state(&mut world, "node2", STANDALONE_PRIMARY, Some(USED_GENERATION));
             assert!(matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)));
             // Its own disk was replaced while it was running.
             set_drbd_state(&mut world, "node1", DISKLESS, None);
             world.facts_mut("node1").drbd.kernel_log = vec![log.to_owned()];
-            assert!(matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)), "its metadata could not be read");
+            assert!(
+                matches!(world.plan("node1", volume::plan_up), StepOutcome::Refused(_)),
+                "its metadata could not be read"
+            );
             world.facts_mut("node1").drbd.backing = BackingContent::Blank;
-            assert_eq!(planned_actions(&world.plan("node1", volume::plan_up))[0].title, "take resource mfs down");
+            assert_eq!(
+                planned_actions(&world.plan("node1", volume::plan_up))[0].title,
+                "take resource mfs down"
+            );
         }
     }
 
     /// This very run corrects differing secrets, so it must not be refused because of them.
     #[test]
     fn masters_that_refused_each_others_secret_are_connected_again() {
-        let mut world = pair_in_states(STANDALONE_PRIMARY, SYNCED[1], [Some(USED_GENERATION), None]);
-        world.facts_mut("node1").drbd.kernel_log = vec!["[ 449.6] drbd mfs: Authentication of peer failed".to_owned()];
-        assert_eq!(planned_actions(&world.plan("node1", volume::plan_up))[0].title, "bring up resource mfs");
+        let mut world =
+            pair_in_states(STANDALONE_PRIMARY, SYNCED[1], [Some(USED_GENERATION), None]);
+        world.facts_mut("node1").drbd.kernel_log =
+            vec!["[ 449.6] drbd mfs: Authentication of peer failed".to_owned()];
+        assert_eq!(
+            planned_actions(&world.plan("node1", volume::plan_up))[0].title,
+            "bring up resource mfs"
+        );
         world.state.insert("node2".to_owned(), Err("no route".to_owned()));
         let outcome = world.plan("node1", volume::plan_up);
         assert!(
@@ -941,14 +1370,23 @@ mod tests {
             world.cluster.drbd.secret = crate::inventory::secret::Secret::new(secret);
             world.cluster.drbd.port = port;
             world.plan_and_apply("node1", plan_config);
-            world.facts_mut("node1").files.content(&ha_layout::drbd_resource_file(&reference_cluster())).unwrap().to_owned()
+            world
+                .facts_mut("node1")
+                .files
+                .content(&ha_layout::drbd_resource_file(&reference_cluster()))
+                .unwrap()
+                .to_owned()
         };
         let one = written("one", 7788);
         assert!(
-            are_resource_files_incompatible(&one, &written("other", 7788)) && are_resource_files_incompatible(&one, &written("one", 7789))
+            are_resource_files_incompatible(&one, &written("other", 7788))
+                && are_resource_files_incompatible(&one, &written("one", 7789))
         );
         let moved = one.replace("172.16.0.41", "172.16.0.61");
-        assert!(moved != one && !are_resource_files_incompatible(&one, &moved), "the address of one is no reason to refuse the other");
+        assert!(
+            moved != one && !are_resource_files_incompatible(&one, &moved),
+            "the address of one is no reason to refuse the other"
+        );
     }
 
     #[test]
@@ -967,15 +1405,29 @@ mod tests {
         let outcome = world.plan("node1", volume::plan_up);
         assert_eq!(planned_actions(&outcome)[0].title, "take resource mfs down");
         assert!(planned_actions(&outcome)[0].is_guarded());
-        set_drbd_state(&mut world, "node1", "cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----", None);
-        assert!(expect_refusal(&world.plan("node1", volume::plan_up)).found.contains("without a disk"));
+        set_drbd_state(
+            &mut world,
+            "node1",
+            "cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----",
+            None,
+        );
+        assert!(
+            expect_refusal(&world.plan("node1", volume::plan_up)).found.contains("without a disk")
+        );
     }
 
     #[test]
     fn force_needs_both_sides_fresh() {
-        let forced = |world: &StepFixture| render_outcome(&world.plan("node1", sync::plan_initial_sync)).contains("primary --force");
+        let forced = |world: &StepFixture| {
+            render_outcome(&world.plan("node1", sync::plan_initial_sync))
+                .contains("primary --force")
+        };
         assert!(forced(&StepFixture::new()), "metadata is made in this very run");
-        assert!(forced(&pair_in_states(BOTH_INCONSISTENT, BOTH_INCONSISTENT, [Some(FRESH_GENERATION), Some(FRESH_GENERATION)])));
+        assert!(forced(&pair_in_states(
+            BOTH_INCONSISTENT,
+            BOTH_INCONSISTENT,
+            [Some(FRESH_GENERATION), Some(FRESH_GENERATION)]
+        )));
         for generations in [
             [Some(FRESH_GENERATION), Some(USED_GENERATION)],
             [Some(USED_GENERATION), Some(FRESH_GENERATION)],
@@ -1004,7 +1456,10 @@ mod tests {
         unknown.state.insert("node2".to_owned(), Err("unreachable".to_owned()));
         let outcome = unknown.plan("node1", sync::plan_initial_sync);
         assert!(expect_refusal(&outcome).found.contains("the state of node2 is not known"));
-        assert!(expect_refusal(&outcome).fix.contains("`mfsctl provision --limit NODE`"), "a new chunkserver need not wait for it");
+        assert!(
+            expect_refusal(&outcome).fix.contains("`mfsctl provision --limit NODE`"),
+            "a new chunkserver need not wait for it"
+        );
         let mut down = StepFixture::new();
         down.facts_mut("node2").drbd.backing = BackingContent::Drbd;
         assert!(!forced(&down), "metadata whose generation nobody could read");
@@ -1012,13 +1467,17 @@ mod tests {
 
     #[test]
     fn promotion_is_planned_only_while_the_ha_agent_is_stopped() {
-        let outcome = pair_in_states(BOTH_SECONDARY, BOTH_SECONDARY, [None, None]).plan("node1", sync::plan_initial_sync);
+        let outcome = pair_in_states(BOTH_SECONDARY, BOTH_SECONDARY, [None, None])
+            .plan("node1", sync::plan_initial_sync);
         assert_eq!(planned_actions(&outcome)[0].title, "make this side primary");
         assert!(!render_outcome(&outcome).contains("--force"));
         for unit in [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_UNIT] {
             let mut world = pair_in_states(BOTH_SECONDARY, BOTH_SECONDARY, [None, None]);
             world.set_unit("node1", unit, "active", "");
-            assert!(matches!(world.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)), "{unit}");
+            assert!(
+                matches!(world.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)),
+                "{unit}"
+            );
         }
         let other = pair_in_states(SYNCED[1], SYNCED[0], [None, None]);
         assert!(matches!(other.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)));
@@ -1031,34 +1490,69 @@ mod tests {
         let target = "cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----";
         let world = pair_in_states(source, target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
         assert!(matches!(world.plan("node1", sync::plan_initial_sync), StepOutcome::Unchanged(_)));
-        let waits = |world: &StepFixture| sync::wait_until_standby_synced(&world.view("node2")).is_some();
+        let waits =
+            |world: &StepFixture| sync::wait_until_standby_synced(&world.view("node2")).is_some();
         assert!(waits(&world) && waits(&StepFixture::new()));
         assert!(!waits(&pair_in_states(SYNCED[0], SYNCED[1], [None, None])));
         // The source has rebooted, so no side is Primary. It is promoted again at once.
         let source = source.replace("Primary", "Secondary");
         let target = target.replace("Primary", "Secondary");
-        let world = pair_in_states(&source, &target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
-        assert_eq!(planned_actions(&world.plan("node1", sync::plan_initial_sync))[0].title, "make this side primary");
+        let world =
+            pair_in_states(&source, &target, [Some(USED_GENERATION), Some(FRESH_GENERATION)]);
+        assert_eq!(
+            planned_actions(&world.plan("node1", sync::plan_initial_sync))[0].title,
+            "make this side primary"
+        );
         assert!(
             guard_passes(sync::MAY_PROMOTE_CHECK, &source, USED_GENERATION)
                 && !guard_passes(sync::MAY_PROMOTE_CHECK, &target, FRESH_GENERATION)
         );
-        let is = |states: &str, state: &str| guard_passes(&sync::poll_state_script(states), state, "");
-        assert!(is(sync::UP_TO_DATE_STATES, &source) && !is(sync::UP_TO_DATE_STATES, &target) && !is(sync::RESYNC_DONE_STATES, &target));
+        let is =
+            |states: &str, state: &str| guard_passes(&sync::poll_state_script(states), state, "");
+        assert!(
+            is(sync::UP_TO_DATE_STATES, &source)
+                && !is(sync::UP_TO_DATE_STATES, &target)
+                && !is(sync::RESYNC_DONE_STATES, &target)
+        );
         assert!(is(sync::RESYNC_DONE_STATES, SYNCED[1]));
     }
 
-    /// The peer may have died or may refuse to connect. Nothing would arrive for twelve hours, while the operator lock is held.
+    /// The peer may have died or may refuse to connect. Nothing would arrive for twelve hours,
+    /// while the operator lock is held.
     #[test]
     fn a_synchronisation_without_the_other_master_is_not_waited_for() {
-        let ended = |states: &str, state: &str| guard_exit_status(&sync::poll_state_script(states), state, "");
-        for state in ["cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----", STANDALONE_PRIMARY, "cs:Unconfigured"] {
+        let ended = |states: &str, state: &str| {
+            guard_exit_status(&sync::poll_state_script(states), state, "")
+        };
+        for state in [
+            "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----",
+            STANDALONE_PRIMARY,
+            "cs:Unconfigured",
+        ] {
             assert_eq!(ended(sync::IN_SYNC_STATES, state), Some(3), "{state}");
         }
-        assert_eq!(ended(sync::UP_TO_DATE_STATES, "cs:WFConnection ro:Secondary/Unknown ds:Inconsistent/DUnknown C r-----"), Some(3));
-        assert_eq!(ended(sync::UP_TO_DATE_STATES, "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----"), Some(0));
+        assert_eq!(
+            ended(
+                sync::UP_TO_DATE_STATES,
+                "cs:WFConnection ro:Secondary/Unknown ds:Inconsistent/DUnknown C r-----"
+            ),
+            Some(3)
+        );
+        assert_eq!(
+            ended(
+                sync::UP_TO_DATE_STATES,
+                "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----"
+            ),
+            Some(0)
+        );
         assert_eq!(ended(sync::IN_SYNC_STATES, SYNC_SOURCE), Some(1));
-        assert!(sync::wait_until_in_sync(&reference_cluster(), "synchronise").command().unwrap().fatal_codes.contains_key(&3));
+        assert!(
+            sync::wait_until_in_sync(&reference_cluster(), "synchronise")
+                .command()
+                .unwrap()
+                .fatal_codes
+                .contains_key(&3)
+        );
     }
 
     fn guard_passes(body: &str, state: &str, generation: &str) -> bool {
@@ -1070,11 +1564,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("proc"), proc_drbd_text(state)).unwrap();
         let fakes = format!(
-            "drbdadm() {{ case $1 in get-gi) echo '{generation}' ;; *) return 1 ;; esac; }}\nsystemctl() {{ return 3; }}\ncat() {{ :; }}\n\
+            "drbdadm() {{ case $1 in get-gi) echo '{generation}' ;; *) return 1 ;; esac; }}\n\
+             systemctl() {{ return 3; }}\n\
+             cat() {{ :; }}\n\
              sleep() {{ :; }}\n"
         );
-        let state_script =
-            drbd_state_command(&reference_cluster(), body)[2].replace("/proc/drbd", &dir.path().join("proc").display().to_string());
+        let state_script = drbd_state_command(&reference_cluster(), body)[2]
+            .replace("/proc/drbd", &dir.path().join("proc").display().to_string());
         run_locally(&script_command(&format!("{fakes}{state_script}"), &["0", "mfs"])).status.code()
     }
 
@@ -1096,7 +1592,10 @@ mod tests {
         for unit in [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_UNIT] {
             assert!(
                 !guard_passes(
-                    &format!("systemctl() {{ [ \"$3\" = {unit} ] || return 3; }}{}", sync::MAY_PROMOTE_CHECK),
+                    &format!(
+                        "systemctl() {{ [ \"$3\" = {unit} ] || return 3; }}{}",
+                        sync::MAY_PROMOTE_CHECK
+                    ),
                     BOTH_SECONDARY,
                     ""
                 ),
@@ -1104,20 +1603,34 @@ mod tests {
             );
         }
         assert!(!guard_passes(sync::MAY_PROMOTE_CHECK, SYNCED[1], ""));
-        assert!(!guard_passes(sync::MAY_PROMOTE_CHECK, "cs:Connected ro:Secondary/Secondary ds:Outdated/UpToDate C r-----", ""));
+        assert!(!guard_passes(
+            sync::MAY_PROMOTE_CHECK,
+            "cs:Connected ro:Secondary/Secondary ds:Outdated/UpToDate C r-----",
+            ""
+        ));
     }
 
     #[test]
     fn promotion_is_skipped_if_systemd_cannot_be_queried() {
-        assert!(!guard_passes(&format!("systemctl() {{ return 1; }}{}", sync::MAY_PROMOTE_CHECK), BOTH_SECONDARY, ""));
+        assert!(!guard_passes(
+            &format!("systemctl() {{ return 1; }}{}", sync::MAY_PROMOTE_CHECK),
+            BOTH_SECONDARY,
+            ""
+        ));
     }
 
     #[test]
     fn a_volume_whose_end_cannot_be_read_is_neither_removed_nor_given_new_metadata() {
         for condition in [convert::LACKS_DRBD9_METADATA_CHECK, volume::BLANK_VOLUME_CHECK] {
             let holds = |dd: &str| {
-                let fakes = format!("blkid() {{ return 2; }}; blockdev() {{ echo 256; }}; dd() {{ {dd}; }}");
-                let body = format!("{fakes}\n{}{}", crate::fact::drbd::IS_DRBD9_FUNCTION, condition.replace("test -b", "test -e"));
+                let fakes = format!(
+                    "blkid() {{ return 2; }}; blockdev() {{ echo 256; }}; dd() {{ {dd}; }}"
+                );
+                let body = format!(
+                    "{fakes}\n{}{}",
+                    crate::fact::drbd::IS_DRBD9_FUNCTION,
+                    condition.replace("test -b", "test -e")
+                );
                 run_locally(&script_command(&body, &["/dev/null"])).status.success()
             };
             assert!(holds("head -c 4096 /dev/zero") && !holds("return 1"), "{condition}");
@@ -1128,25 +1641,51 @@ mod tests {
     fn a_module_that_secure_boot_refuses_is_explained() {
         for modprobe_error in ["Required key not available", "Key was rejected by service"] {
             let script = format!(
-                "modprobe() {{ echo \"modprobe: ERROR: could not insert 'drbd': {modprobe_error}\" >&2; return 1; }}\n{LOAD_MODULE_SCRIPT}"
+                "modprobe() {{ echo \"modprobe: ERROR: could not insert 'drbd': {modprobe_error}\" \
+                 >&2; return 1; }}\n\
+                 {LOAD_MODULE_SCRIPT}"
             );
             let out = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
             let stderr = String::from_utf8_lossy(&out.stderr).into_owned();
-            assert!(!out.status.success() && stderr.contains(modprobe_error) && stderr.contains("mokutil --import"), "{stderr}");
+            assert!(
+                !out.status.success()
+                    && stderr.contains(modprobe_error)
+                    && stderr.contains("mokutil --import"),
+                "{stderr}"
+            );
         }
     }
 
-    /// The volume may be the disk of a virtual machine, which the administrator created under the same name.
+    /// The volume may be the disk of a virtual machine, which the administrator created under the
+    /// same name.
     #[test]
     fn a_volume_that_is_open_or_has_raw_data_gets_no_metadata() {
         let mut world = StepFixture::new();
-        let plan = |world: &StepFixture| render_outcome(&world.plan("node1", super::volume::plan_create_metadata));
+        let plan = |world: &StepFixture| {
+            render_outcome(&world.plan("node1", super::volume::plan_create_metadata))
+        };
         world.facts_mut("node1").drbd.backing = BackingContent::Blank;
         world.device_probe_mut("node1", "/dev/vgdrbr/mfs").foreign_data = Some("raw data".into());
-        assert!(plan(&world).starts_with("refused") && plan(&world).contains("--overwrite node1:/dev/vgdrbr/mfs"), "{}", plan(&world));
+        assert!(
+            plan(&world).starts_with("refused")
+                && plan(&world).contains("--overwrite node1:/dev/vgdrbr/mfs"),
+            "{}",
+            plan(&world)
+        );
         world.options.overwrite.insert("node1:/dev/vgdrbr/mfs".into());
-        assert!(plan(&world).starts_with("- ERASE /dev/vgdrbr/mfs, which has raw data"), "{}", plan(&world));
-        world.device_probe_mut("node1", "/dev/vgdrbr/mfs").users.push("kvm (pid 7) has it open".into());
-        assert!(plan(&world).starts_with("refused: /dev/vgdrbr/mfs on node1 is in use: kvm"), "{}", plan(&world));
+        assert!(
+            plan(&world).starts_with("- ERASE /dev/vgdrbr/mfs, which has raw data"),
+            "{}",
+            plan(&world)
+        );
+        world
+            .device_probe_mut("node1", "/dev/vgdrbr/mfs")
+            .users
+            .push("kvm (pid 7) has it open".into());
+        assert!(
+            plan(&world).starts_with("refused: /dev/vgdrbr/mfs on node1 is in use: kvm"),
+            "{}",
+            plan(&world)
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Creates the logical volume under DRBD, with its partition, physical volume and volume group, in the same size on both masters. The entry
-//! points are [`STEPS`] and [`ensure_logical_volume`].
+//! Creates the logical volume under DRBD, with its partition, physical volume and volume group, in
+//! the same size on both masters. The entry points are [`STEPS`] and [`ensure_logical_volume`].
 
 use std::time::Duration;
 
@@ -9,30 +9,50 @@ use crate::fact::system::PackageFamily;
 use crate::inventory::layout::high_availability::drbd_resource_file;
 use crate::inventory::layout::storage::MIN_VOLUME_BYTES;
 use crate::inventory::model::{DiskLayout, MasterStorage};
-use crate::step::storage::disk::{self, FormatCheck, UNSTABLE_NAMES_HINT, format_exact_size, format_size};
+use crate::step::storage::disk::{
+    self, FormatCheck, UNSTABLE_NAMES_HINT, format_exact_size, format_size,
+};
 use crate::step::{ActionImpact, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-pub const STEPS: &[StepDefinition] =
-    &[StepDefinition { name: "lvm", description: "A logical volume for the metadata, the same size on both masters", plan: plan_lvm }];
+pub const STEPS: &[StepDefinition] = &[StepDefinition {
+    name: "lvm",
+    description: "A logical volume for the metadata, the same size on both masters",
+    plan: plan_lvm,
+}];
 
 const MIB: u64 = 1 << 20;
-/// The size of one extent. It is passed to LVM explicitly, so that sizes can be calculated in advance.
+/// The size of one extent. It is passed to LVM explicitly, so that sizes can be calculated in
+/// advance.
 const EXTENT_BYTES: u64 = 4 * MIB;
-/// The partition's name in the GPT. It records on the disk itself that mfsctl created the partition.
+/// The partition's name in the GPT. It records on the disk itself that mfsctl created the
+/// partition.
 pub(in crate::step) const PARTITION_NAME: &str = "mfsctl";
 /// The start of the partition in sectors of 512 bytes: 1 MiB.
 const FIRST_SECTOR: u64 = 2048;
 
 /// Plans the step `lvm`, which creates and activates a master's logical volume for the metadata.
 fn plan_lvm(view: &StepView) -> StepOutcome {
-    let Some(storage) = &view.node.storage else { return StepOutcome::Unchanged("no volume is configured for this node".to_owned()) };
-    let size = view.facts.blocks.logical_volume(&storage.vg, &storage.lv).map(|lv| format_size(lv.size)).unwrap_or_default();
-    StepOutcome::from_result(metadata_volume_actions(view, storage), format!("{} exists ({size})", storage.lv_path()))
+    let Some(storage) = &view.node.storage else {
+        return StepOutcome::Unchanged("no volume is configured for this node".to_owned());
+    };
+    let size = view
+        .facts
+        .blocks
+        .logical_volume(&storage.vg, &storage.lv)
+        .map(|lv| format_size(lv.size))
+        .unwrap_or_default();
+    StepOutcome::from_result(
+        metadata_volume_actions(view, storage),
+        format!("{} exists ({size})", storage.lv_path()),
+    )
 }
 
-/// Returns the actions that create and activate the metadata volume. Refuses a disk that another node uses, a size that differs from the
-/// peer's, and sectors that are too large.
-fn metadata_volume_actions(view: &StepView, storage: &MasterStorage) -> Result<Vec<HostAction>, StepRefusal> {
+/// Returns the actions that create and activate the metadata volume. Refuses a disk that another
+/// node uses, a size that differs from the peer's, and sectors that are too large.
+fn metadata_volume_actions(
+    view: &StepView,
+    storage: &MasterStorage,
+) -> Result<Vec<HostAction>, StepRefusal> {
     if view.facts.files.content(&drbd_resource_file(view.cluster)).is_none() {
         disk::refuse_shared_disk(view, &storage.disk)?;
     }
@@ -41,28 +61,34 @@ fn metadata_volume_actions(view: &StepView, storage: &MasterStorage) -> Result<V
     ensure_logical_volume(view, storage, size, "masters.disk", &["--addtag", NEW_DRBD_VOLUME_TAG])
 }
 
-/// Refuses to create a volume on a disk whose sectors are larger than those of the peer's file system, which the volume will receive.
+/// Refuses to create a volume on a disk whose sectors are larger than those of the peer's file
+/// system, which the volume will receive.
 ///
-/// DRBD would detach such a disk at the first small write, and no kernel would mount the file system. An older blkid does not report the
-/// file system's sector size; the standby then detects the problem itself.
+/// DRBD would detach such a disk at the first small write, and no kernel would mount the file
+/// system. An older blkid does not report the file system's sector size; the standby then detects
+/// the problem itself.
 fn check_sector_size(view: &StepView, storage: &MasterStorage) -> Result<(), StepRefusal> {
     let blocks = &view.facts.blocks;
     let peer = &view.cluster.peer(view.node).name;
-    let peer_device = view.peer_facts().and_then(|facts| facts.blocks.scans.get(&view.cluster.drbd.device));
+    let peer_device =
+        view.peer_facts().and_then(|facts| facts.blocks.scans.get(&view.cluster.drbd.device));
     let filesystem_sector = peer_device
         .filter(|probe| probe.signature_type() == Some("xfs"))
         .and_then(|probe| probe.tags.get("BLOCK_SIZE")?.parse::<u64>().ok());
     match blocks.scans.get(&storage.disk).map(|probe| probe.sector_size).zip(filesystem_sector) {
         Some((disk_sector, filesystem_sector))
-            if disk_sector > filesystem_sector && blocks.logical_volume(&storage.vg, &storage.lv).is_none() =>
+            if disk_sector > filesystem_sector
+                && blocks.logical_volume(&storage.vg, &storage.lv).is_none() =>
         {
             Err(StepRefusal {
                 found: format!(
-                    "{} on {} has sectors of {disk_sector} bytes, the file system on {peer} has {filesystem_sector}",
+                    "{} on {} has sectors of {disk_sector} bytes, the file system on {peer} has \
+                     {filesystem_sector}",
                     storage.disk, view.node.name
                 ),
                 fix: format!(
-                    "use a disk with sectors of {filesystem_sector} bytes (`lsblk -o NAME,LOG-SEC`): the file system cannot use this disk"
+                    "use a disk with sectors of {filesystem_sector} bytes (`lsblk -o \
+                     NAME,LOG-SEC`): the file system cannot use this disk"
                 ),
             })
         }
@@ -70,11 +96,11 @@ fn check_sector_size(view: &StepView, storage: &MasterStorage) -> Result<(), Ste
     }
 }
 
-/// Returns the actions that create the logical volume of `storage`, with its volume group if needed, or that activate it. It is also used
-/// for the disks of chunkservers.
+/// Returns the actions that create the logical volume of `storage`, with its volume group if
+/// needed, or that activate it. It is also used for the disks of chunkservers.
 ///
-/// `bytes` must be whole extents; with `None` the volume gets all free extents. `setting` names the inventory key for messages, and
-/// `lvcreate_args` are extra arguments for `lvcreate`.
+/// `bytes` must be whole extents; with `None` the volume gets all free extents. `setting` names the
+/// inventory key for messages, and `lvcreate_args` are extra arguments for `lvcreate`.
 pub fn ensure_logical_volume(
     view: &StepView,
     storage: &MasterStorage,
@@ -94,17 +120,29 @@ pub fn ensure_logical_volume(
         }
         None if storage.layout == DiskLayout::ExistingVg => {
             let group_names: Vec<&str> = blocks.vgs.iter().map(|v| v.name.as_str()).collect();
-            let group_names = if group_names.is_empty() { "there is none".to_owned() } else { group_names.join(", ") };
+            let group_names = if group_names.is_empty() {
+                "there is none".to_owned()
+            } else {
+                group_names.join(", ")
+            };
             return Err(StepRefusal {
-                found: format!("there is no volume group {vg} on {} ({group_names})", view.node.name),
-                fix: "create it first, correct its name, or let mfsctl create it (layout: partition or whole-disk)".to_owned(),
+                found: format!(
+                    "there is no volume group {vg} on {} ({group_names})",
+                    view.node.name
+                ),
+                fix: "create it first, correct its name, or let mfsctl create it (layout: \
+                      partition or whole-disk)"
+                    .to_owned(),
             });
         }
         None => add_disk_to_group_actions(view, storage, setting)?,
     };
     match blocks.logical_volume(vg, lv) {
         Some(volume) if volume.is_active() => {}
-        Some(_) => actions.push(HostAction::run(format!("activate {vg}/{lv}"), ["lvchange", "-a", "y", &format!("{vg}/{lv}")])),
+        Some(_) => actions.push(HostAction::run(
+            format!("activate {vg}/{lv}"),
+            ["lvchange", "-a", "y", &format!("{vg}/{lv}")],
+        )),
         None => actions.push(create_volume_action(vg, lv, bytes, lvcreate_args)),
     }
     Ok(actions)
@@ -116,7 +154,10 @@ fn require_lvm_listing(view: &StepView) -> Result<(), StepRefusal> {
         return Ok(());
     }
     Err(StepRefusal {
-        found: format!("LVM on {} failed to list its volumes, so it is not known what the disks hold", view.node.name),
+        found: format!(
+            "LVM on {} failed to list its volumes, so it is not known what the disks hold",
+            view.node.name
+        ),
         fix: "run `pvs` and `lvs` there, correct what they report, then run this again".to_owned(),
     })
 }
@@ -126,24 +167,34 @@ pub const NEW_CHUNK_VOLUME_TAG: &str = "new-for-chunks";
 /// LVM tag of a master's volume that mfsctl created and that has never been used.
 pub const NEW_DRBD_VOLUME_TAG: &str = "new-for-drbd";
 
-/// Returns the action that creates the logical volume `vg/lv` with `bytes`, or over all free extents. It is skipped if the volume exists.
-fn create_volume_action(vg: &str, lv: &str, bytes: Option<u64>, lvcreate_args: &[&str]) -> HostAction {
+/// Returns the action that creates the logical volume `vg/lv` with `bytes`, or over all free
+/// extents. It is skipped if the volume exists.
+fn create_volume_action(
+    vg: &str,
+    lv: &str,
+    bytes: Option<u64>,
+    lvcreate_args: &[&str],
+) -> HostAction {
     let (flag, value, size) = match bytes {
         None => ("-l", "100%FREE".to_owned(), "over all free extents".to_owned()),
         Some(bytes) => ("-L", format!("{bytes}b"), format!("of {}", format_size(bytes))),
     };
-    // Free extents hold no live data. Signatures that an earlier volume left in them are wiped, or later probes would attribute them to
-    // this volume.
-    let argv = [&["lvcreate", "-y", "-W", "y"], lvcreate_args, &["-n", lv, flag, &value, vg]].concat();
-    HostAction::run(format!("create logical volume {vg}/{lv} {size}"), argv)
-        .only_if(format!("{vg}/{lv} does not exist"), ["sh", "-c", r#"! lvs "$1" >/dev/null 2>&1"#, "mfsctl-no-lv", &format!("{vg}/{lv}")])
+    // Free extents hold no live data. Signatures that an earlier volume left in them are wiped, or
+    // later probes would attribute them to this volume.
+    let argv =
+        [&["lvcreate", "-y", "-W", "y"], lvcreate_args, &["-n", lv, flag, &value, vg]].concat();
+    HostAction::run(format!("create logical volume {vg}/{lv} {size}"), argv).only_if(
+        format!("{vg}/{lv} does not exist"),
+        ["sh", "-c", r#"! lvs "$1" >/dev/null 2>&1"#, "mfsctl-no-lv", &format!("{vg}/{lv}")],
+    )
 }
 
-/// Returns the action that adds the device `target` to the volume group `vg`, or creates the group on it if there is none. `is_pv` is true
-/// if the device is already a physical volume.
+/// Returns the action that adds the device `target` to the volume group `vg`, or creates the group
+/// on it if there is none. `is_pv` is true if the device is already a physical volume.
 fn add_to_group_action(view: &StepView, vg: &str, target: &str, is_pv: bool) -> HostAction {
     // The alignment cannot be specified again for an existing physical volume.
-    let (note, alignment): (_, &[&str]) = if is_pv { (", a physical volume already", &[]) } else { ("", &["--dataalignment", "1m"]) };
+    let (note, alignment): (_, &[&str]) =
+        if is_pv { (", a physical volume already", &[]) } else { ("", &["--dataalignment", "1m"]) };
     let (title, program): (_, &[&str]) = match view.facts.blocks.volume_group(vg) {
         None => (format!("create volume group {vg} on {target}{note}"), &["vgcreate", "-s", "4m"]),
         Some(_) => (format!("add {target}{note} to volume group {vg}"), &["vgextend"]),
@@ -152,31 +203,48 @@ fn add_to_group_action(view: &StepView, vg: &str, target: &str, is_pv: bool) -> 
     if is_pv {
         HostAction::run(title, argv)
     } else {
-        HostAction::run(title, disk::checked_format_command(target, FormatCheck::Nothing, argv)).with_impact(ActionImpact::Formats)
+        HostAction::run(title, disk::checked_format_command(target, FormatCheck::Nothing, argv))
+            .with_impact(ActionImpact::Formats)
     }
 }
 
-/// Returns the actions that add `disk` to the existing volume group, or none if it is already a member. The rules of the first disk apply:
-/// it must be empty, partly set up by mfsctl, or named in `--overwrite`. It must also have the first disk's sector size.
-pub fn extend_group_actions(view: &StepView, storage: &MasterStorage, disk: &str) -> Result<Vec<HostAction>, StepRefusal> {
+/// Returns the actions that add `disk` to the existing volume group, or none if it is already a
+/// member. The rules of the first disk apply: it must be empty, partly set up by mfsctl, or named
+/// in `--overwrite`. It must also have the first disk's sector size.
+pub fn extend_group_actions(
+    view: &StepView,
+    storage: &MasterStorage,
+    disk: &str,
+) -> Result<Vec<HostAction>, StepRefusal> {
     let probes = &view.facts.blocks.scans;
     if probes.get(disk).is_some_and(|probe| is_disk_in_group(view, &storage.vg, probe)) {
         return Ok(Vec::new());
     }
     require_lvm_listing(view)?;
     disk::refuse_shared_disk(view, disk)?;
-    // LVM before 2.03.6 allows mixed sector sizes. XFS then gets errors from the new disk and cannot be mounted again.
-    let sector = |disk: &str| probes.get(disk).map(|probe| probe.sector_size).filter(|bytes| *bytes > 0);
-    if let Some((new, first)) = sector(disk).zip(sector(&storage.disk)).filter(|(new, first)| new != first) {
+    // LVM before 2.03.6 allows mixed sector sizes. XFS then gets errors from the new disk and
+    // cannot be mounted again.
+    let sector =
+        |disk: &str| probes.get(disk).map(|probe| probe.sector_size).filter(|bytes| *bytes > 0);
+    if let Some((new, first)) =
+        sector(disk).zip(sector(&storage.disk)).filter(|(new, first)| new != first)
+    {
         return Err(StepRefusal {
-            found: format!("{disk} on {} has sectors of {new} bytes, {} has {first}", view.node.name, storage.disk),
-            fix: format!("use a disk with sectors of {first} bytes (`lsblk -o NAME,LOG-SEC`): a volume cannot mix sector sizes"),
+            found: format!(
+                "{disk} on {} has sectors of {new} bytes, {} has {first}",
+                view.node.name, storage.disk
+            ),
+            fix: format!(
+                "use a disk with sectors of {first} bytes (`lsblk -o NAME,LOG-SEC`): a volume \
+                 cannot mix sector sizes"
+            ),
         });
     }
     add_disk_to_group_actions(view, &storage_on_disk(storage, disk), "--disk")
 }
 
-/// Returns the bytes that `disk` would add to the volume group: 0 if it is already a member, and `None` if the survey did not find it.
+/// Returns the bytes that `disk` would add to the volume group: 0 if it is already a member, and
+/// `None` if the survey did not find it.
 pub fn added_disk_capacity(view: &StepView, storage: &MasterStorage, disk: &str) -> Option<u64> {
     if is_disk_in_group(view, &storage.vg, view.facts.blocks.scans.get(disk)?) {
         return Some(0);
@@ -184,8 +252,8 @@ pub fn added_disk_capacity(view: &StepView, storage: &MasterStorage, disk: &str)
     usable_disk_bytes(view.facts, &storage_on_disk(storage, disk))
 }
 
-/// Returns the bytes, in whole extents, that the disk of `storage` provides to its volume group. Returns `None` if the disk was not found
-/// or the layout uses an existing group.
+/// Returns the bytes, in whole extents, that the disk of `storage` provides to its volume group.
+/// Returns `None` if the disk was not found or the layout uses an existing group.
 fn usable_disk_bytes(facts: &HostFacts, storage: &MasterStorage) -> Option<u64> {
     let disk = facts.blocks.scans.get(&storage.disk)?.sectors * 512;
     let device = match effective_layout(facts, storage) {
@@ -197,43 +265,71 @@ fn usable_disk_bytes(facts: &HostFacts, storage: &MasterStorage) -> Option<u64> 
     Some(device.saturating_sub(MIB) / extent * extent)
 }
 
-/// Returns the extent size in bytes of the existing volume group, or of the group that mfsctl would create.
+/// Returns the extent size in bytes of the existing volume group, or of the group that mfsctl would
+/// create.
 pub(super) fn extent_size(facts: &HostFacts, storage: &MasterStorage) -> u64 {
     facts.blocks.volume_group(&storage.vg).map_or(EXTENT_BYTES, |vg| vg.extent.max(1))
 }
 
-/// Returns a copy of `storage` that uses `disk`. The disk is partitioned if the first one is, and otherwise used whole.
+/// Returns a copy of `storage` that uses `disk`. The disk is partitioned if the first one is, and
+/// otherwise used whole.
 fn storage_on_disk(storage: &MasterStorage, disk: &str) -> MasterStorage {
-    let layout = if storage.layout == DiskLayout::Partition { DiskLayout::Partition } else { DiskLayout::WholeDisk };
+    let layout = if storage.layout == DiskLayout::Partition {
+        DiskLayout::Partition
+    } else {
+        DiskLayout::WholeDisk
+    };
     MasterStorage { disk: disk.to_owned(), layout, ..storage.clone() }
 }
 
-/// Returns the layout to use for the disk of `storage`. A multipath, encrypted or other mapped disk is never partitioned, because its
-/// partitions are created and named by separate tools.
+/// Returns the layout to use for the disk of `storage`. A multipath, encrypted or other mapped disk
+/// is never partitioned, because its partitions are created and named by separate tools.
 fn effective_layout(facts: &HostFacts, storage: &MasterStorage) -> DiskLayout {
-    let mapped = facts.blocks.scans.get(&storage.disk).is_some_and(|probe| probe.path.starts_with("/dev/dm-"));
-    if mapped && storage.layout == DiskLayout::Partition { DiskLayout::WholeDisk } else { storage.layout }
+    let mapped = facts
+        .blocks
+        .scans
+        .get(&storage.disk)
+        .is_some_and(|probe| probe.path.starts_with("/dev/dm-"));
+    if mapped && storage.layout == DiskLayout::Partition {
+        DiskLayout::WholeDisk
+    } else {
+        storage.layout
+    }
 }
 
-/// Returns whether the probed disk, or one of its partitions, is a physical volume of the group `vg`.
+/// Returns whether the probed disk, or one of its partitions, is a physical volume of the group
+/// `vg`.
 fn is_disk_in_group(view: &StepView, vg: &str, probe: &DeviceScan) -> bool {
-    let mut device_paths = std::iter::once(&probe.path).chain(probe.partitions.iter().map(|p| &p.path));
+    let mut device_paths =
+        std::iter::once(&probe.path).chain(probe.partitions.iter().map(|p| &p.path));
     device_paths.any(|path| view.facts.blocks.physical_volume(path).is_some_and(|pv| pv.vg == vg))
 }
 
-/// Returns the actions that partition the disk, if the layout requires it, and create or extend the volume group on it. The disk must be
-/// empty, partly set up by mfsctl, or named in `--overwrite`; otherwise it is refused.
-fn add_disk_to_group_actions(view: &StepView, storage: &MasterStorage, setting: &str) -> Result<Vec<HostAction>, StepRefusal> {
-    let storage = &MasterStorage { layout: effective_layout(view.facts, storage), ..storage.clone() };
+/// Returns the actions that partition the disk, if the layout requires it, and create or extend the
+/// volume group on it. The disk must be empty, partly set up by mfsctl, or named in `--overwrite`;
+/// otherwise it is refused.
+fn add_disk_to_group_actions(
+    view: &StepView,
+    storage: &MasterStorage,
+    setting: &str,
+) -> Result<Vec<HostAction>, StepRefusal> {
+    let storage =
+        &MasterStorage { layout: effective_layout(view.facts, storage), ..storage.clone() };
     let probe = disk::require_writable_device(view, &storage.disk, setting)?;
-    if storage.layout == DiskLayout::Partition && view.facts.blocks.device(&probe.path).is_some_and(|d| d.kind == "part") {
+    if storage.layout == DiskLayout::Partition
+        && view.facts.blocks.device(&probe.path).is_some_and(|d| d.kind == "part")
+    {
         return Err(StepRefusal {
             found: format!("{} is a partition, not a disk", storage.disk),
-            fix: format!("give the whole disk as {setting}, or layout: whole-disk to use the partition as it is"),
+            fix: format!(
+                "give the whole disk as {setting}, or layout: whole-disk to use the partition as \
+                 it is"
+            ),
         });
     }
     let is_partitioned = storage.layout == DiskLayout::Partition;
-    let target = if is_partitioned { disk::partition_path(&probe.path, 1) } else { probe.path.clone() };
+    let target =
+        if is_partitioned { disk::partition_path(&probe.path, 1) } else { probe.path.clone() };
     let is_unused = disk::device_users(view, &probe.path).is_empty();
     let pv_device = physical_volume_device(storage, probe).filter(|_| is_unused);
     if pv_device.is_some_and(|pv_device| view.facts.blocks.is_orphan_pv(pv_device)) {
@@ -244,7 +340,12 @@ fn add_disk_to_group_actions(view: &StepView, storage: &MasterStorage, setting: 
     }
     let mut actions = Vec::new();
     if let Some(pv_device) = pv_device.filter(|pv_device| pv_device.is_empty()) {
-        if is_partitioned && !pv_device.tags.get("PART_ENTRY_TYPE").is_some_and(|t| t.eq_ignore_ascii_case(GPT_LVM)) {
+        if is_partitioned
+            && !pv_device
+                .tags
+                .get("PART_ENTRY_TYPE")
+                .is_some_and(|t| t.eq_ignore_ascii_case(GPT_LVM))
+        {
             let argv = ["parted", "-s", &probe.path, "set", "1", "lvm", "on"];
             actions.push(HostAction::run(format!("set the type of {target} to Linux LVM"), argv));
         }
@@ -255,34 +356,49 @@ fn add_disk_to_group_actions(view: &StepView, storage: &MasterStorage, setting: 
         if is_partitioned {
             actions.extend(create_partition_actions(view, probe));
             // An old signature 1 MiB into the disk becomes visible again in the new partition.
-            let wipe = HostAction::run(format!("ERASE all signatures on {target}"), ["wipefs", "-a", &target])
-                .with_impact(ActionImpact::ErasesData);
-            actions.push(wipe.require(format!("{target} is not in use"), disk::unused_device_guard(&target)));
+            let wipe = HostAction::run(
+                format!("ERASE all signatures on {target}"),
+                ["wipefs", "-a", &target],
+            )
+            .with_impact(ActionImpact::ErasesData);
+            actions.push(
+                wipe.require(format!("{target} is not in use"), disk::unused_device_guard(&target)),
+            );
         }
     }
     let add_to_group = add_to_group_action(view, &storage.vg, &target, false);
-    let guard = if is_partitioned { disk::new_partition_guard(&target) } else { disk::empty_device_guard(&target) };
+    let guard = if is_partitioned {
+        disk::new_partition_guard(&target)
+    } else {
+        disk::empty_device_guard(&target)
+    };
     actions.push(add_to_group.require(format!("{target} is empty"), guard));
     Ok(actions)
 }
 
-/// Returns the existing device on which mfsctl would create the physical volume, or `None` if the disk is not laid out for that.
+/// Returns the existing device on which mfsctl would create the physical volume, or `None` if the
+/// disk is not laid out for that.
 ///
-/// For the layout `whole-disk` this is the disk itself, if it has no partition table. Otherwise it is the disk's only partition, if that
-/// has mfsctl's name in a GPT.
-fn physical_volume_device<'a>(storage: &MasterStorage, probe: &'a DeviceScan) -> Option<&'a DeviceScan> {
+/// For the layout `whole-disk` this is the disk itself, if it has no partition table. Otherwise it
+/// is the disk's only partition, if that has mfsctl's name in a GPT.
+fn physical_volume_device<'a>(
+    storage: &MasterStorage,
+    probe: &'a DeviceScan,
+) -> Option<&'a DeviceScan> {
     if storage.layout == DiskLayout::WholeDisk {
         return probe.partition_table().is_none().then_some(probe);
     }
     let [part] = probe.partitions.as_slice() else { return None };
-    let is_own_partition =
-        probe.partition_table() == Some("gpt") && part.tags.get("PART_ENTRY_NAME").is_some_and(|name| name == PARTITION_NAME);
+    let is_own_partition = probe.partition_table() == Some("gpt")
+        && part.tags.get("PART_ENTRY_NAME").is_some_and(|name| name == PARTITION_NAME);
     is_own_partition.then_some(part)
 }
 
-/// Returns the actions that create one partition of type Linux LVM over the whole disk and wait for its device.
+/// Returns the actions that create one partition of type Linux LVM over the whole disk and wait for
+/// its device.
 ///
-/// `sfdisk` writes table, name and type at once. On Enterprise Linux 7 and older it does not support GPT, so `parted` is used there.
+/// `sfdisk` writes table, name and type at once. On Enterprise Linux 7 and older it does not
+/// support GPT, so `parted` is used there.
 fn create_partition_actions(view: &StepView, probe: &DeviceScan) -> [HostAction; 2] {
     let disk = &probe.path;
     let bytes = partition_bytes(probe.sectors * 512);
@@ -290,60 +406,119 @@ fn create_partition_actions(view: &StepView, probe: &DeviceScan) -> [HostAction;
     let sector = probe.sector_size.max(512);
     let start = FIRST_SECTOR * 512 / sector;
     let sectors = bytes / sector;
-    let title = format!("create one partition of type Linux LVM over all of {disk} ({})", format_size(bytes));
+    let title = format!(
+        "create one partition of type Linux LVM over all of {disk} ({})",
+        format_size(bytes)
+    );
     let make = if view.facts.system.os.family() == Some(PackageFamily::Yum) {
         let first = format!("{start}s");
         let last = format!("{}s", start + sectors - 1);
-        HostAction::run(title, ["parted", "-s", disk, "mklabel", "gpt", "mkpart", PARTITION_NAME, &first, &last, "set", "1", "lvm", "on"])
-            .with_impact(ActionImpact::Formats)
+        HostAction::run(
+            title,
+            [
+                "parted",
+                "-s",
+                disk,
+                "mklabel",
+                "gpt",
+                "mkpart",
+                PARTITION_NAME,
+                &first,
+                &last,
+                "set",
+                "1",
+                "lvm",
+                "on",
+            ],
+        )
+        .with_impact(ActionImpact::Formats)
     } else {
-        let table = format!("label: gpt\nstart={start}, size={sectors}, type={}, name={PARTITION_NAME}\n", GPT_LVM.to_uppercase());
-        HostAction::run(title, ["sfdisk", "--quiet", "--label", "gpt", disk]).with_impact(ActionImpact::Formats).with_stdin(table)
+        let table = format!(
+            "label: gpt\n\
+             start={start}, size={sectors}, type={}, name={PARTITION_NAME}\n",
+            GPT_LVM.to_uppercase()
+        );
+        HostAction::run(title, ["sfdisk", "--quiet", "--label", "gpt", disk])
+            .with_impact(ActionImpact::Formats)
+            .with_stdin(table)
     };
     let path = disk::partition_path(disk, 1);
-    // The kernel reads the table twice, the second time for udev, so the device may appear and briefly vanish again.
+    // The kernel reads the table twice, the second time for udev, so the device may appear and
+    // briefly vanish again.
     let exists_check = ["sh", "-c", r#"udevadm settle -t 10; test -b "$1""#, "mfsctl", &path];
-    let wait = HostAction::poll(format!("wait for {path}"), exists_check, Duration::from_millis(300), Duration::from_secs(20));
+    let wait = HostAction::poll(
+        format!("wait for {path}"),
+        exists_check,
+        Duration::from_millis(300),
+        Duration::from_secs(20),
+    );
     [make.require(format!("{disk} is empty"), disk::empty_device_guard(disk)), wait]
 }
 
-/// Returns the size of the partition on a disk of `disk_bytes`: whole MiB, leaving one MiB at each end for the GPT and its backup.
+/// Returns the size of the partition on a disk of `disk_bytes`: whole MiB, leaving one MiB at each
+/// end for the GPT and its backup.
 fn partition_bytes(disk_bytes: u64) -> u64 {
     (disk_bytes / MIB).saturating_sub(2) * MIB
 }
 
-/// Refuses an existing volume group that lacks one of its disks or, unless the layout is `existing-vg`, is not on the disk that the
-/// inventory names.
-fn check_existing_group(view: &StepView, storage: &MasterStorage, group: &VolumeGroup, setting: &str) -> Result<(), StepRefusal> {
+/// Refuses an existing volume group that lacks one of its disks or, unless the layout is
+/// `existing-vg`, is not on the disk that the inventory names.
+fn check_existing_group(
+    view: &StepView,
+    storage: &MasterStorage,
+    group: &VolumeGroup,
+    setting: &str,
+) -> Result<(), StepRefusal> {
     let blocks = &view.facts.blocks;
     let vg = &storage.vg;
     if group.attributes.chars().nth(3) == Some('p') {
         return Err(StepRefusal {
-            found: format!("volume group {vg} lacks one of its disks (vgs shows {})", group.attributes),
-            fix: "bring the disk back; if it is dead, see `mfsctl docs replace master disk`".to_owned(),
+            found: format!(
+                "volume group {vg} lacks one of its disks (vgs shows {})",
+                group.attributes
+            ),
+            fix: "bring the disk back; if it is dead, see `mfsctl docs replace master disk`"
+                .to_owned(),
         });
     }
-    if storage.layout == DiskLayout::ExistingVg || blocks.scans.get(&storage.disk).is_some_and(|probe| is_disk_in_group(view, vg, probe)) {
+    if storage.layout == DiskLayout::ExistingVg
+        || blocks.scans.get(&storage.disk).is_some_and(|probe| is_disk_in_group(view, vg, probe))
+    {
         return Ok(());
     }
-    let paths: Vec<&str> = blocks.pvs.iter().filter(|p| p.vg == *vg).map(|p| p.path.as_str()).collect();
-    // Another group is not suggested if this one has the volume, whose data would be left behind. Only masters have a layout setting.
-    let alternatives = match (blocks.logical_volume(vg, &storage.lv).is_none(), setting == "masters.disk") {
-        (true, true) => ", choose another vg, or set layout: existing-vg to use the group as it is",
-        (true, false) => ", or choose another volume group",
-        (false, true) => ", or set layout: existing-vg to use the group as it is",
-        (false, false) => "",
-    };
+    let paths: Vec<&str> =
+        blocks.pvs.iter().filter(|p| p.vg == *vg).map(|p| p.path.as_str()).collect();
+    // Another group is not suggested if this one has the volume, whose data would be left behind.
+    // Only masters have a layout setting.
+    let alternatives =
+        match (blocks.logical_volume(vg, &storage.lv).is_none(), setting == "masters.disk") {
+            (true, true) => {
+                ", choose another vg, or set layout: existing-vg to use the group as it is"
+            }
+            (true, false) => ", or choose another volume group",
+            (false, true) => ", or set layout: existing-vg to use the group as it is",
+            (false, false) => "",
+        };
     Err(StepRefusal {
-        found: format!("volume group {vg} exists on {}, not on {} as the inventory says", paths.join(", "), storage.disk),
-        fix: format!("correct {setting} of {} in the inventory ({UNSTABLE_NAMES_HINT}){alternatives}", view.node.name),
+        found: format!(
+            "volume group {vg} exists on {}, not on {} as the inventory says",
+            paths.join(", "),
+            storage.disk
+        ),
+        fix: format!(
+            "correct {setting} of {} in the inventory ({UNSTABLE_NAMES_HINT}){alternatives}",
+            view.node.name
+        ),
     })
 }
 
-/// Returns the largest size that a new volume can have: the free space of the group, or else the usable size of the disk. Returns `None` if
-/// the survey found neither.
+/// Returns the largest size that a new volume can have: the free space of the group, or else the
+/// usable size of the disk. Returns `None` if the survey found neither.
 fn max_new_volume_bytes(facts: &HostFacts, storage: &MasterStorage) -> Option<u64> {
-    facts.blocks.volume_group(&storage.vg).map_or_else(|| usable_disk_bytes(facts, storage), |vg| Some(vg.free))
+    facts
+        .blocks
+        .volume_group(&storage.vg)
+        .map_or_else(|| usable_disk_bytes(facts, storage), |vg| Some(vg.free))
 }
 
 /// The size that one master's volume has, or would get regardless of its peer.
@@ -352,13 +527,17 @@ struct PlannedVolumeSize {
     exists: bool,
 }
 
-/// Returns the size of a master's existing volume, or else the inventory's size, or else all available space. Returns `None` if none of
-/// these is known.
-fn independent_volume_size(facts: &HostFacts, storage: &MasterStorage) -> Option<PlannedVolumeSize> {
+/// Returns the size of a master's existing volume, or else the inventory's size, or else all
+/// available space. Returns `None` if none of these is known.
+fn independent_volume_size(
+    facts: &HostFacts,
+    storage: &MasterStorage,
+) -> Option<PlannedVolumeSize> {
     if let Some(lv) = facts.blocks.logical_volume(&storage.vg, &storage.lv) {
         return Some(PlannedVolumeSize { bytes: lv.size, exists: true });
     }
-    let bytes = configured_volume_bytes(facts, storage).or_else(|| max_new_volume_bytes(facts, storage))?;
+    let bytes =
+        configured_volume_bytes(facts, storage).or_else(|| max_new_volume_bytes(facts, storage))?;
     Some(PlannedVolumeSize { bytes, exists: false })
 }
 
@@ -367,21 +546,30 @@ fn configured_volume_bytes(facts: &HostFacts, storage: &MasterStorage) -> Option
     storage.size.map(|size| size.next_multiple_of(extent_size(facts, storage)))
 }
 
-/// Returns the size for this master's volume that makes both masters' volumes equal. `None` means all free space. DRBD would silently use
-/// the smaller of two volumes.
+/// Returns the size for this master's volume that makes both masters' volumes equal. `None` means
+/// all free space. DRBD would silently use the smaller of two volumes.
 ///
 /// # Errors
-/// Refuses if the sizes cannot be equal, an existing volume differs from `masters.size`, or a new one does not fit or is too small for XFS.
-fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Option<u64>, StepRefusal> {
+/// Refuses if the sizes cannot be equal, an existing volume differs from `masters.size`, or a new
+/// one does not fit or is too small for XFS.
+fn matching_volume_size(
+    view: &StepView,
+    storage: &MasterStorage,
+) -> Result<Option<u64>, StepRefusal> {
     let node = &view.node.name;
     let Some(own_volume) = independent_volume_size(view.facts, storage) else { return Ok(None) };
     let peer = view.cluster.peer(view.node);
-    let peer_volume =
-        view.peer_facts().zip(peer.storage.as_ref()).and_then(|(facts, peer_storage)| independent_volume_size(facts, peer_storage));
+    let peer_volume = view
+        .peer_facts()
+        .zip(peer.storage.as_ref())
+        .and_then(|(facts, peer_storage)| independent_volume_size(facts, peer_storage));
     if own_volume.exists {
-        if let Some(size) = configured_volume_bytes(view.facts, storage).filter(|size| *size != own_volume.bytes) {
+        if let Some(size) =
+            configured_volume_bytes(view.facts, storage).filter(|size| *size != own_volume.bytes)
+        {
             let fix = if size > own_volume.bytes {
-                "`mfsctl grow` extends the volumes of both masters; or set masters.size to the current size"
+                "`mfsctl grow` extends the volumes of both masters; or set masters.size to the \
+                 current size"
             } else {
                 "set masters.size to the current size: a volume cannot be made smaller"
             };
@@ -394,8 +582,8 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
             );
             return Err(StepRefusal { found, fix: fix.to_owned() });
         }
-    } else if let Some(capacity) =
-        max_new_volume_bytes(view.facts, storage).filter(|capacity| own_volume.bytes > *capacity || *capacity == 0)
+    } else if let Some(capacity) = max_new_volume_bytes(view.facts, storage)
+        .filter(|capacity| own_volume.bytes > *capacity || *capacity == 0)
     {
         return Err(StepRefusal {
             found: format!(
@@ -405,7 +593,9 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
                 format_exact_size(capacity)
             ),
             fix: match &peer_volume {
-                Some(peer_volume) if peer_volume.exists && peer_volume.bytes > capacity => insufficient_space_remedy(view, storage),
+                Some(peer_volume) if peer_volume.exists && peer_volume.bytes > capacity => {
+                    insufficient_space_remedy(view, storage)
+                }
                 _ => "lower masters.size, or use a larger disk".to_owned(),
             },
         });
@@ -415,7 +605,8 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
     {
         return Err(StepRefusal {
             found: format!(
-                "masters.size is {}: XFS needs 300 MiB, and DRBD and the metadata need additional space",
+                "masters.size is {}: XFS needs 300 MiB, and DRBD and the metadata need additional \
+                 space",
                 format_exact_size(own_volume.bytes)
             ),
             fix: "set masters.size to 1GiB or more".to_owned(),
@@ -426,11 +617,20 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
     if own_volume.bytes == peer_volume.bytes || (own_volume.exists && !peer_volume.exists) {
         return Ok(size);
     }
-    if peer_volume.exists && !own_volume.exists && storage.size.is_none() && own_volume.bytes > peer_volume.bytes {
+    if peer_volume.exists
+        && !own_volume.exists
+        && storage.size.is_none()
+        && own_volume.bytes > peer_volume.bytes
+    {
         return Ok(Some(peer_volume.bytes));
     }
-    let describe =
-        |volume: &PlannedVolumeSize| format!("{} {}", if volume.exists { "has" } else { "would get" }, format_exact_size(volume.bytes));
+    let describe = |volume: &PlannedVolumeSize| {
+        format!(
+            "{} {}",
+            if volume.exists { "has" } else { "would get" },
+            format_exact_size(volume.bytes)
+        )
+    };
     Err(StepRefusal {
         found: format!(
             "the volumes of both masters must be the same size: {node} {}, {} {}",
@@ -440,34 +640,42 @@ fn matching_volume_size(view: &StepView, storage: &MasterStorage) -> Result<Opti
         ),
         fix: if own_volume.exists && peer_volume.exists {
             format!(
-                "`mfsctl grow --size {}` makes both the same size; if the masters refuse to connect, `mfsctl docs volumes differ` has \
-                 the steps",
+                "`mfsctl grow --size {}` makes both the same size; if the masters refuse to \
+                 connect, `mfsctl docs volumes differ` has the steps",
                 format_size_setting(own_volume.bytes.max(peer_volume.bytes))
             )
         } else if peer_volume.exists && peer_volume.bytes > own_volume.bytes {
             insufficient_space_remedy(view, storage)
         } else {
-            format!("set masters.size to {} MiB or less, or use disks of the same size", own_volume.bytes.min(peer_volume.bytes) / MIB)
+            format!(
+                "set masters.size to {} MiB or less, or use disks of the same size",
+                own_volume.bytes.min(peer_volume.bytes) / MIB
+            )
         },
     })
 }
 
-/// Returns the remedy for a new master that has less space than the peer's volume needs. That volume cannot shrink, and `mfsctl grow
-/// --disk` may have given it disks that the inventory does not name.
+/// Returns the remedy for a new master that has less space than the peer's volume needs. That
+/// volume cannot shrink, and `mfsctl grow --disk` may have given it disks that the inventory does
+/// not name.
 fn insufficient_space_remedy(view: &StepView, storage: &MasterStorage) -> String {
     let node = &view.node.name;
     let MasterStorage { vg, disk, .. } = storage;
     if view.facts.blocks.volume_group(vg).is_some() {
-        return format!("the other master's volume cannot shrink: add a disk on {node} (`vgextend {vg} DISK`), then run this again");
+        return format!(
+            "the other master's volume cannot shrink: add a disk on {node} (`vgextend {vg} DISK`), \
+             then run this again"
+        );
     }
     format!(
-        "the other master's volume cannot shrink: use a larger disk; or, if that volume spans several disks, create this volume group on \
-         several disks too (on {node}: `vgcreate {vg} {disk} DISK`), then run this again"
+        "the other master's volume cannot shrink: use a larger disk; or, if that volume spans \
+         several disks, create this volume group on several disks too (on {node}: `vgcreate {vg} \
+         {disk} DISK`), then run this again"
     )
 }
 
-/// Formats a size as it is written in the inventory and on the command line: `3GiB`, `512MiB`, or plain bytes if it is not a whole number
-/// of MiB.
+/// Formats a size as it is written in the inventory and on the command line: `3GiB`, `512MiB`, or
+/// plain bytes if it is not a whole number of MiB.
 pub fn format_size_setting(bytes: u64) -> String {
     match bytes {
         b if b % (1 << 30) == 0 => format!("{}GiB", b >> 30),
@@ -478,22 +686,37 @@ pub fn format_size_setting(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Tests the planning of the `lvm` step: layouts, sizes, interrupted runs and the protection of existing data.
+    //! Tests the planning of the `lvm` step: layouts, sizes, interrupted runs and the protection of
+    //! existing data.
 
     use super::*;
     use crate::fact::block::{BlockDevice, PhysicalVolume};
-    use crate::step::testing::{StepFixture, assert_in_order, planned_actions, render_outcome, render_outcome_briefly};
+    use crate::step::testing::{
+        StepFixture, assert_in_order, planned_actions, render_outcome, render_outcome_briefly,
+    };
 
     const GIB: u64 = 1 << 30;
 
     fn partition_probe(name: &str, tags: &[(&str, &str)]) -> DeviceScan {
         let sectors = partition_bytes(3 * GIB) / 512;
         let tags = tags.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
-        DeviceScan { path: name.into(), tags, start: FIRST_SECTOR, sectors, ..DeviceScan::default() }
+        DeviceScan {
+            path: name.into(),
+            tags,
+            start: FIRST_SECTOR,
+            sectors,
+            ..DeviceScan::default()
+        }
     }
 
     fn child_device(name: &str, parent: &str, kind: &str) -> BlockDevice {
-        BlockDevice { kname: name.into(), name: name.into(), parent: parent.into(), kind: kind.into(), ..BlockDevice::default() }
+        BlockDevice {
+            kname: name.into(),
+            name: name.into(),
+            parent: parent.into(),
+            kind: kind.into(),
+            ..BlockDevice::default()
+        }
     }
 
     /// Gives the disk of `node` a GPT with `partition`.
@@ -504,20 +727,29 @@ mod tests {
         disk.partitions.push(partition);
     }
 
-    const MFSCTL_PARTITION_TAGS: &[(&str, &str)] = &[("PART_ENTRY_NAME", "mfsctl"), ("PART_ENTRY_TYPE", GPT_LVM)];
+    const MFSCTL_PARTITION_TAGS: &[(&str, &str)] =
+        &[("PART_ENTRY_NAME", "mfsctl"), ("PART_ENTRY_TYPE", GPT_LVM)];
 
-    /// Adds a physical volume at `path` and, unless `vg` is empty, a volume group on it that has no logical volumes.
+    /// Adds a physical volume at `path` and, unless `vg` is empty, a volume group on it that has no
+    /// logical volumes.
     fn add_physical_volume(world: &mut StepFixture, node: &str, path: &str, vg: &str, free: u64) {
         let blocks = &mut world.facts_mut(node).blocks;
         blocks.pvs.push(PhysicalVolume { path: path.into(), vg: vg.into() });
         if !vg.is_empty() {
-            blocks.vgs.push(VolumeGroup { name: vg.into(), attributes: "wz--n-".into(), free, extent: EXTENT_BYTES });
+            blocks.vgs.push(VolumeGroup {
+                name: vg.into(),
+                attributes: "wz--n-".into(),
+                free,
+                extent: EXTENT_BYTES,
+            });
         }
     }
 
     fn make_partition_a_physical_volume(world: &mut StepFixture, node: &str, vg: &str) {
         add_physical_volume(world, node, "/dev/ubdb1", vg, 3_217_031_168);
-        world.device_probe_mut(node, "/dev/ubdb").partitions[0].tags.insert("TYPE".into(), "LVM2_member".into());
+        world.device_probe_mut(node, "/dev/ubdb").partitions[0]
+            .tags
+            .insert("TYPE".into(), "LVM2_member".into());
     }
 
     fn add_logical_volume(world: &mut StepFixture, node: &str, size: u64) {
@@ -559,15 +791,21 @@ mod tests {
     /// 3 GiB are 3070 MiB after the first one, in either unit.
     #[test]
     fn partitions_are_measured_in_the_disks_own_sectors() {
-        for (sector, start, size) in [(0, 2048, 6_287_360), (512, 2048, 6_287_360), (4096, 256, 785_920)] {
+        for (sector, start, size) in
+            [(0, 2048, 6_287_360), (512, 2048, 6_287_360), (4096, 256, 785_920)]
+        {
             let mut world = StepFixture::new();
             world.device_probe_mut("node1", "/dev/ubdb").sector_size = sector;
             let outcome = plan_for_node(&world, "node1");
-            let table = String::from_utf8_lossy(&planned_actions(&outcome)[0].command().unwrap().stdin);
+            let table =
+                String::from_utf8_lossy(&planned_actions(&outcome)[0].command().unwrap().stdin);
             assert!(table.contains(&format!("start={start}, size={size},")), "{table}");
             world.use_centos("7");
             let plan = render_outcome(&plan_for_node(&world, "node1"));
-            let parted = format!("parted -s /dev/ubdb mklabel gpt mkpart mfsctl {start}s {}s set 1 lvm on\n", start + size - 1);
+            let parted = format!(
+                "parted -s /dev/ubdb mklabel gpt mkpart mfsctl {start}s {}s set 1 lvm on\n",
+                start + size - 1
+            );
             assert!(plan.contains(&parted) && !plan.contains("sfdisk"), "{plan}");
         }
     }
@@ -581,16 +819,34 @@ mod tests {
 
     #[test]
     fn interrupted_setup_is_resumed() {
-        let titles =
-            |world: &StepFixture| planned_actions(&plan_for_node(world, "node1")).iter().map(|a| a.title.clone()).collect::<Vec<_>>();
+        let titles = |world: &StepFixture| {
+            planned_actions(&plan_for_node(world, "node1"))
+                .iter()
+                .map(|a| a.title.clone())
+                .collect::<Vec<_>>()
+        };
         let mut world = StepFixture::new();
-        add_gpt_partition(&mut world, "node1", partition_probe("/dev/ubdb1", &MFSCTL_PARTITION_TAGS[..1]));
-        let create = ["create volume group vgdrbr on /dev/ubdb1", "create logical volume vgdrbr/mfs over all free extents"];
-        assert_eq!(titles(&world), ["set the type of /dev/ubdb1 to Linux LVM", create[0], create[1]]);
-        world.device_probe_mut("node1", "/dev/ubdb").partitions[0] = partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS);
+        add_gpt_partition(
+            &mut world,
+            "node1",
+            partition_probe("/dev/ubdb1", &MFSCTL_PARTITION_TAGS[..1]),
+        );
+        let create = [
+            "create volume group vgdrbr on /dev/ubdb1",
+            "create logical volume vgdrbr/mfs over all free extents",
+        ];
+        assert_eq!(
+            titles(&world),
+            ["set the type of /dev/ubdb1 to Linux LVM", create[0], create[1]]
+        );
+        world.device_probe_mut("node1", "/dev/ubdb").partitions[0] =
+            partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS);
         assert_eq!(titles(&world), create);
         make_partition_a_physical_volume(&mut world, "node1", "");
-        assert_eq!(titles(&world), ["create volume group vgdrbr on /dev/ubdb1, a physical volume already", create[1]]);
+        assert_eq!(
+            titles(&world),
+            ["create volume group vgdrbr on /dev/ubdb1, a physical volume already", create[1]]
+        );
         world.facts_mut("node1").blocks.pvs.clear();
         make_partition_a_physical_volume(&mut world, "node1", "vgdrbr");
         assert_eq!(titles(&world), [create[1]]);
@@ -605,7 +861,10 @@ mod tests {
         add_gpt_partition(
             &mut world,
             "node1",
-            partition_probe("/dev/ubdb1", &[("PART_ENTRY_NAME", "primary"), ("PART_ENTRY_TYPE", GPT_LVM)]),
+            partition_probe(
+                "/dev/ubdb1",
+                &[("PART_ENTRY_NAME", "primary"), ("PART_ENTRY_TYPE", GPT_LVM)],
+            ),
         );
         make_partition_a_physical_volume(&mut world, "node1", "vgdrbr");
         add_logical_volume(&mut world, "node1", 767 * EXTENT_BYTES);
@@ -616,8 +875,9 @@ mod tests {
     fn a_missing_disk_names_those_that_exist() {
         let mut world = StepFixture::new();
         world.facts_mut("node1").blocks.scans.clear();
-        let expected = "refused: there is no block device /dev/ubdb on node1; its disks: /dev/ubda, /dev/ubdb\n\
-                    fix: correct masters.disk of node1 in the inventory, or attach the disk\n";
+        let expected = "refused: there is no block device /dev/ubdb on node1; its disks: \
+                        /dev/ubda, /dev/ubdb\n\
+                        fix: correct masters.disk of node1 in the inventory, or attach the disk\n";
         assert_eq!(rendered_refusal(&world, "node1"), expected);
     }
 
@@ -628,7 +888,10 @@ mod tests {
             world.set_blkid_tags("node1", "/dev/ubdb", tags);
             rendered_refusal(&world, "node1")
         };
-        assert!(holding(&[("TYPE", "xfs"), ("LABEL", "photos")]).contains(": a file system (xfs, label photos)\n"));
+        assert!(
+            holding(&[("TYPE", "xfs"), ("LABEL", "photos")])
+                .contains(": a file system (xfs, label photos)\n")
+        );
         assert!(holding(&[("TYPE", "drbd")]).contains("DRBD metadata"));
         assert!(holding(&[("TYPE", "linux_raid_member")]).contains("a member of a software RAID"));
         assert!(holding(&[("TYPE", "swap")]).contains("swap space"));
@@ -637,21 +900,34 @@ mod tests {
             (&[("TYPE", "ext4")][..], "a file system (ext4)"),
             // The type is Linux LVM, but mfsctl did not create the partition.
             (&MFSCTL_PARTITION_TAGS[1..], "nothing recognised"),
-            (&[("PART_ENTRY_NAME", "database"), MFSCTL_PARTITION_TAGS[1]][..], "nothing recognised"),
+            (
+                &[("PART_ENTRY_NAME", "database"), MFSCTL_PARTITION_TAGS[1]][..],
+                "nothing recognised",
+            ),
             // The partition has mfsctl's name, but holds a file system.
-            (&[MFSCTL_PARTITION_TAGS[0], MFSCTL_PARTITION_TAGS[1], ("TYPE", "ext4")][..], "a file system (ext4)"),
+            (
+                &[MFSCTL_PARTITION_TAGS[0], MFSCTL_PARTITION_TAGS[1], ("TYPE", "ext4")][..],
+                "a file system (ext4)",
+            ),
         ] {
             let mut world = StepFixture::new();
             add_gpt_partition(&mut world, "node1", partition_probe("/dev/ubdb1", tags));
-            assert!(
-                rendered_refusal(&world, "node1").contains(&format!(": a gpt partition table with 1 partition; /dev/ubdb1: {expected}\n"))
-            );
+            assert!(rendered_refusal(&world, "node1").contains(&format!(
+                ": a gpt partition table with 1 partition; /dev/ubdb1: {expected}\n"
+            )));
         }
         // A physical volume of another group, first with lvm2 installed and then without.
         let mut world = StepFixture::new();
-        add_gpt_partition(&mut world, "node1", partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS));
+        add_gpt_partition(
+            &mut world,
+            "node1",
+            partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS),
+        );
         make_partition_a_physical_volume(&mut world, "node1", "vgroot");
-        assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb1: an LVM physical volume of volume group vgroot\n"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("/dev/ubdb1: an LVM physical volume of volume group vgroot\n")
+        );
         world.facts_mut("node1").blocks.has_lvm_tools = false;
         world.facts_mut("node1").blocks.pvs.clear();
         world.facts_mut("node1").blocks.vgs.clear();
@@ -669,18 +945,30 @@ mod tests {
         add_gpt_partition(
             &mut world,
             "node1",
-            partition_probe("/dev/ubdb1", &[MFSCTL_PARTITION_TAGS[0], MFSCTL_PARTITION_TAGS[1], ("TYPE", "LVM2_member")]),
+            partition_probe(
+                "/dev/ubdb1",
+                &[MFSCTL_PARTITION_TAGS[0], MFSCTL_PARTITION_TAGS[1], ("TYPE", "LVM2_member")],
+            ),
         );
-        for (id, version, advised) in [("debian", "12", false), ("rhel", "8.10", false), ("rhel", "9.6", true)] {
+        for (id, version, advised) in
+            [("debian", "12", false), ("rhel", "8.10", false), ("rhel", "9.6", true)]
+        {
             let os = &mut world.facts_mut("node1").system.os;
             os.id = id.into();
             os.version = version.into();
             let refused = rendered_refusal(&world, "node1");
             assert!(refused.contains("unknown to LVM"), "{refused}");
-            assert_eq!(refused.contains("run `vgimportdevices -a && vgchange -aay` there"), advised, "{id} {version}: {refused}");
+            assert_eq!(
+                refused.contains("run `vgimportdevices -a && vgchange -aay` there"),
+                advised,
+                "{id} {version}: {refused}"
+            );
         }
         world.facts_mut("node1").blocks.has_lvm_tools = false;
-        assert!(rendered_refusal(&world, "node1").contains("to keep its volumes, install lvm2 there and run `vgchange -aay`"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("to keep its volumes, install lvm2 there and run `vgchange -aay`")
+        );
         world.facts_mut("node1").blocks.has_lvm_tools = true;
         make_partition_a_physical_volume(&mut world, "node1", "vgroot");
         assert!(!rendered_refusal(&world, "node1").contains("vgimportdevices"), "LVM knows it");
@@ -689,22 +977,48 @@ mod tests {
     #[test]
     fn disk_in_use_is_refused_even_with_overwrite() {
         let mut world = fixture_with_overwrite();
-        world.facts_mut("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().mountpoint = "/srv".into();
+        world
+            .facts_mut("node1")
+            .blocks
+            .devices
+            .iter_mut()
+            .find(|d| d.kname == "ubdb")
+            .unwrap()
+            .mountpoint = "/srv".into();
         assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb is mounted at /srv"));
         let mut world = fixture_with_overwrite();
-        world.facts_mut("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().read_only = true;
+        world
+            .facts_mut("node1")
+            .blocks
+            .devices
+            .iter_mut()
+            .find(|d| d.kname == "ubdb")
+            .unwrap()
+            .read_only = true;
         assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb is read-only"));
         let mut world = fixture_with_overwrite();
-        add_gpt_partition(&mut world, "node1", partition_probe("/dev/ubdb1", &[("TYPE", "LVM2_member")]));
+        add_gpt_partition(
+            &mut world,
+            "node1",
+            partition_probe("/dev/ubdb1", &[("TYPE", "LVM2_member")]),
+        );
         world.facts_mut("node1").blocks.devices.push(child_device("vgroot-data", "ubdb1", "lvm"));
         let refused = rendered_refusal(&world, "node1");
-        assert!(refused.contains("vgroot-data (lvm) uses it") && refused.contains("`lvchange -an /dev/mapper/vgroot-data`"), "{refused}");
+        assert!(
+            refused.contains("vgroot-data (lvm) uses it")
+                && refused.contains("`lvchange -an /dev/mapper/vgroot-data`"),
+            "{refused}"
+        );
         world.facts_mut("node1").blocks.devices.push(child_device("drbd7", "vgroot-data", "disk"));
         assert!(!rendered_refusal(&world, "node1").contains("lvchange"), "somebody replicates it");
         let mut world = fixture_with_overwrite();
         world.facts_mut("node1").blocks.devices.push(child_device("md127", "ubdb", "raid1"));
         let refused = rendered_refusal(&world, "node1");
-        assert!(refused.contains("md127 (raid1) uses it") && refused.contains("`mdadm --stop /dev/md127`"), "{refused}");
+        assert!(
+            refused.contains("md127 (raid1) uses it")
+                && refused.contains("`mdadm --stop /dev/md127`"),
+            "{refused}"
+        );
         world.facts_mut("node1").blocks.devices.last_mut().unwrap().mountpoint = "/srv".into();
         assert!(!rendered_refusal(&world, "node1").contains("mdadm"));
     }
@@ -717,7 +1031,10 @@ mod tests {
         world.device_probe_mut("node2", "/dev/ubdb").wwid = Some("naa.600a2".into());
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Actions(_)));
         world.device_probe_mut("node2", "/dev/ubdb").wwid = Some("naa.600a1".into());
-        assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb on node1 and /dev/ubdb on node2 are the same disk"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("/dev/ubdb on node1 and /dev/ubdb on node2 are the same disk")
+        );
         // The second node sees what the first one created on the disk.
         provision_volume(&mut world, "node2", 767 * EXTENT_BYTES);
         rendered_refusal(&world, "node2");
@@ -737,7 +1054,12 @@ mod tests {
             world.set_blkid_tags(node, "/dev/ubdb", &[("PTTYPE", "gpt"), ("PTUUID", "5d3f")]);
         }
         let refused = rendered_refusal(&world, "node2");
-        assert!(refused.contains("/dev/ubdb on node2 and /dev/ubdb on node1 are the same disk, or one is a copy"), "{refused}");
+        assert!(
+            refused.contains(
+                "/dev/ubdb on node2 and /dev/ubdb on node1 are the same disk, or one is a copy"
+            ),
+            "{refused}"
+        );
         assert!(!refused.contains("ERASE"), "that would be the other one's data: {refused}");
         world.options.overwrite.insert("node2:/dev/ubdb".into());
         assert!(matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)), "it is a copy");
@@ -747,7 +1069,10 @@ mod tests {
     fn disk_with_read_errors_is_refused_even_with_overwrite() {
         let mut world = fixture_with_overwrite();
         world.device_probe_mut("node1", "/dev/ubdb").unreadable = Some("read errors".into());
-        assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb on node1 cannot be read: read errors\n"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("/dev/ubdb on node1 cannot be read: read errors\n")
+        );
     }
 
     #[test]
@@ -765,11 +1090,22 @@ mod tests {
     #[test]
     fn disk_of_a_multi_disk_group_is_not_erased() {
         let mut world = StepFixture::new();
-        add_gpt_partition(&mut world, "node1", partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS));
+        add_gpt_partition(
+            &mut world,
+            "node1",
+            partition_probe("/dev/ubdb1", MFSCTL_PARTITION_TAGS),
+        );
         make_partition_a_physical_volume(&mut world, "node1", "vgroot");
-        world.facts_mut("node1").blocks.pvs.push(PhysicalVolume { path: "/dev/ubdc".into(), vg: "vgroot".into() });
+        world
+            .facts_mut("node1")
+            .blocks
+            .pvs
+            .push(PhysicalVolume { path: "/dev/ubdc".into(), vg: "vgroot".into() });
         world.options.overwrite.insert("node1:/dev/ubdb".into());
-        assert!(rendered_refusal(&world, "node1").contains("one of several disks of volume group vgroot"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("one of several disks of volume group vgroot")
+        );
     }
 
     #[test]
@@ -778,13 +1114,20 @@ mod tests {
         provision_volume(&mut world, "node1", 767 * EXTENT_BYTES);
         world.facts_mut("node1").blocks.pvs[0].path = "/dev/ubdc1".into();
         let refused = rendered_refusal(&world, "node1");
-        assert!(refused.contains("volume group vgdrbr exists on /dev/ubdc1, not on /dev/ubdb"), "{refused}");
+        assert!(
+            refused.contains("volume group vgdrbr exists on /dev/ubdc1, not on /dev/ubdb"),
+            "{refused}"
+        );
         assert!(!refused.contains("another vg"), "the metadata are in this one: {refused}");
         world.node_mut("node1").storage.as_mut().unwrap().layout = DiskLayout::ExistingVg;
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
         world.facts_mut("node1").blocks.vgs[0].attributes = "wz-pn-".into();
         let refused = rendered_refusal(&world, "node1");
-        assert!(refused.contains("lacks one of its disks") && refused.contains("`mfsctl docs replace master disk`"), "{refused}");
+        assert!(
+            refused.contains("lacks one of its disks")
+                && refused.contains("`mfsctl docs replace master disk`"),
+            "{refused}"
+        );
         world.facts_mut("node1").blocks.vgs.clear();
         assert!(rendered_refusal(&world, "node1").contains("there is no volume group vgdrbr"));
     }
@@ -796,8 +1139,19 @@ mod tests {
             world.node_mut(node).storage.as_mut().unwrap().layout = DiskLayout::WholeDisk;
         }
         let plan = render_outcome(&plan_for_node(&world, "node1"));
-        assert!(plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/ubdb\n") && !plan.contains("sfdisk"), "{plan}");
-        world.facts_mut("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().kind = "part".into();
+        assert!(
+            plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/ubdb\n")
+                && !plan.contains("sfdisk"),
+            "{plan}"
+        );
+        world
+            .facts_mut("node1")
+            .blocks
+            .devices
+            .iter_mut()
+            .find(|d| d.kname == "ubdb")
+            .unwrap()
+            .kind = "part".into();
         world.node_mut("node1").storage.as_mut().unwrap().layout = DiskLayout::Partition;
         assert!(rendered_refusal(&world, "node1").contains("/dev/ubdb is a partition, not a disk"));
     }
@@ -807,17 +1161,20 @@ mod tests {
         let mut world = StepFixture::new();
         world.device_probe_mut("node2", "/dev/ubdb").sectors = 2 * GIB / 512;
         insta::assert_snapshot!("sizes_differ", rendered_refusal(&world, "node1"));
-        assert!(
-            rendered_refusal(&world, "node2")
-                .starts_with("refused: the volumes of both masters must be the same size: node2 would get 2.0 GiB")
-        );
+        assert!(rendered_refusal(&world, "node2").starts_with(
+            "refused: the volumes of both masters must be the same size: node2 would get 2.0 GiB"
+        ));
         // An explicit size settles it, on both.
         for node in ["node1", "node2"] {
             world.node_mut(node).storage.as_mut().unwrap().size = Some(1_000_000_000);
         }
         for node in ["node1", "node2"] {
             let outcome = plan_for_node(&world, node);
-            assert!(planned_actions(&outcome).last().unwrap().title.ends_with("of 956.0 MiB"), "{}", render_outcome(&outcome));
+            assert!(
+                planned_actions(&outcome).last().unwrap().title.ends_with("of 956.0 MiB"),
+                "{}",
+                render_outcome(&outcome)
+            );
         }
         world.node_mut("node1").storage.as_mut().unwrap().size = Some(10 * GIB);
         assert!(rendered_refusal(&world, "node1").contains("has space for 3.0 GiB"));
@@ -828,15 +1185,23 @@ mod tests {
         let mut world = StepFixture::new();
         provision_volume(&mut world, "node1", 512 << 20);
         let outcome = plan_for_node(&world, "node2");
-        assert_eq!(planned_actions(&outcome).last().unwrap().title, "create logical volume vgdrbr/mfs of 512.0 MiB");
+        assert_eq!(
+            planned_actions(&outcome).last().unwrap().title,
+            "create logical volume vgdrbr/mfs of 512.0 MiB"
+        );
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
         world.device_probe_mut("node2", "/dev/ubdb").sectors = (256 << 20) / 512;
         assert!(rendered_refusal(&world, "node2").contains("node2 would get 252.0 MiB"));
-        // The old volume was grown onto a second disk: no smaller size helps, a group on two disks does.
+        // The old volume was grown onto a second disk: no smaller size helps, a group on two disks
+        // does.
         for size in [None, Some(512 << 20)] {
             world.node_mut("node2").storage.as_mut().unwrap().size = size;
             let refused = rendered_refusal(&world, "node2");
-            assert!(refused.contains("vgcreate vgdrbr /dev/ubdb DISK") && !refused.contains("masters.size"), "{refused}");
+            assert!(
+                refused.contains("vgcreate vgdrbr /dev/ubdb DISK")
+                    && !refused.contains("masters.size"),
+                "{refused}"
+            );
         }
         add_physical_volume(&mut world, "node2", "/dev/ubdb", "vgdrbr", 512 << 20);
         assert_eq!(planned_actions(&plan_for_node(&world, "node2")).len(), 1);
@@ -850,12 +1215,16 @@ mod tests {
         assert!(matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)));
         for (sector, fits) in [("4096", true), ("512", false)] {
             world.set_blkid_tags("node1", "/dev/drbd0", &[("TYPE", "xfs"), ("BLOCK_SIZE", sector)]);
-            assert_eq!(matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)), fits, "{sector}");
+            assert_eq!(
+                matches!(plan_for_node(&world, "node2"), StepOutcome::Actions(_)),
+                fits,
+                "{sector}"
+            );
             assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
         }
-        assert!(
-            rendered_refusal(&world, "node2").contains("/dev/ubdb on node2 has sectors of 4096 bytes, the file system on node1 has 512")
-        );
+        assert!(rendered_refusal(&world, "node2").contains(
+            "/dev/ubdb on node2 has sectors of 4096 bytes, the file system on node1 has 512"
+        ));
     }
 
     #[test]
@@ -864,10 +1233,17 @@ mod tests {
         provision_volume(&mut world, "node1", 767 * EXTENT_BYTES);
         provision_volume(&mut world, "node2", 512 << 20);
         assert!(rendered_refusal(&world, "node1").contains("mfsctl grow --size"));
-        for (size, fix) in [(GIB, "a volume cannot be made smaller"), (4 * GIB, "`mfsctl grow` extends the volumes")] {
+        for (size, fix) in [
+            (GIB, "a volume cannot be made smaller"),
+            (4 * GIB, "`mfsctl grow` extends the volumes"),
+        ] {
             world.node_mut("node1").storage.as_mut().unwrap().size = Some(size);
             let rendered = rendered_refusal(&world, "node1");
-            assert!(rendered.contains(&format!("masters.size is {}", format_size(size))) && rendered.contains(fix), "{rendered}");
+            assert!(
+                rendered.contains(&format!("masters.size is {}", format_size(size)))
+                    && rendered.contains(fix),
+                "{rendered}"
+            );
         }
     }
 
@@ -881,7 +1257,10 @@ mod tests {
         assert!(rendered_refusal(&world, "node1").contains("masters.size is 256.0 MiB"));
         provision_volume(&mut world, "node1", 256 << 20);
         assert!(matches!(plan_for_node(&world, "node1"), StepOutcome::Unchanged(_)));
-        assert_eq!(planned_actions(&plan_for_node(&world, "node2")).last().unwrap().title, "create logical volume vgdrbr/mfs of 256.0 MiB");
+        assert_eq!(
+            planned_actions(&plan_for_node(&world, "node2")).last().unwrap().title,
+            "create logical volume vgdrbr/mfs of 256.0 MiB"
+        );
     }
 
     #[test]
@@ -897,12 +1276,19 @@ mod tests {
         let mapped = |path: &str| {
             let mut world = StepFixture::new();
             world.device_probe_mut("node1", "/dev/ubdb").path = path.into();
-            world.facts_mut("node1").blocks.devices.push(BlockDevice { name: "mpatha".into(), ..child_device("dm-3", "ubdb", "mpath") });
+            world.facts_mut("node1").blocks.devices.push(BlockDevice {
+                name: "mpatha".into(),
+                ..child_device("dm-3", "ubdb", "mpath")
+            });
             world
         };
         let mut world = mapped("/dev/dm-3");
         let plan = render_outcome(&plan_for_node(&world, "node1"));
-        assert!(plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/dm-3") && !plan.contains("sfdisk"), "{plan}");
+        assert!(
+            plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/dm-3")
+                && !plan.contains("sfdisk"),
+            "{plan}"
+        );
         // LVM reports the disk by its name under /dev/mapper.
         add_physical_volume(&mut world, "node1", "/dev/mapper/mpatha", "vgdrbr", 3_217_031_168);
         let outcome = plan_for_node(&world, "node1");
@@ -910,8 +1296,13 @@ mod tests {
         // The disk's old partitions keep it busy.
         let mut world = mapped("/dev/dm-3");
         world.set_blkid_tags("node1", "/dev/ubdb", &[("PTTYPE", "dos")]);
-        world.facts_mut("node1").blocks.devices.push(BlockDevice { name: "mpatha-part1".into(), ..child_device("dm-4", "dm-3", "part") });
-        assert!(rendered_refusal(&world, "node1").contains("a dos partition table with 1 partition\n"));
+        world.facts_mut("node1").blocks.devices.push(BlockDevice {
+            name: "mpatha-part1".into(),
+            ..child_device("dm-4", "dm-3", "part")
+        });
+        assert!(
+            rendered_refusal(&world, "node1").contains("a dos partition table with 1 partition\n")
+        );
         world.options.overwrite.insert("node1:/dev/ubdb".into());
         assert_in_order(
             &render_outcome(&plan_for_node(&world, "node1")).lines().collect::<Vec<_>>(),
@@ -925,7 +1316,10 @@ mod tests {
     fn file_system_that_a_new_partition_would_expose_requires_overwrite() {
         let mut world = StepFixture::new();
         world.device_probe_mut("node1", "/dev/ubdb").buried_fs = Some("ext4".into());
-        assert!(rendered_refusal(&world, "node1").contains("a file system (ext4) 1 MiB after its beginning"));
+        assert!(
+            rendered_refusal(&world, "node1")
+                .contains("a file system (ext4) 1 MiB after its beginning")
+        );
         world.options.overwrite.insert("node1:/dev/ubdb".into());
         assert_in_order(
             &render_outcome(&plan_for_node(&world, "node1")).lines().collect::<Vec<_>>(),
@@ -937,6 +1331,8 @@ mod tests {
     fn nothing_is_made_or_erased_while_lvm_cannot_list_its_volumes() {
         let mut world = fixture_with_overwrite();
         world.facts_mut("node1").blocks.lvm_failed = true;
-        assert!(rendered_refusal(&world, "node1").contains("LVM on node1 failed to list its volumes"));
+        assert!(
+            rendered_refusal(&world, "node1").contains("LVM on node1 failed to list its volumes")
+        );
     }
 }

@@ -1,10 +1,12 @@
-//! Allows passphrase prompts only before full-screen mode begins, because they would be invisible afterwards. See [`ClosablePrompt`].
+//! Allows passphrase prompts only before full-screen mode begins, because they would be invisible
+//! afterwards. See [`ClosablePrompt`].
 
 use std::sync::{Mutex, PoisonError};
 
 use remote::ssh::{SecretPrompt, TerminalPrompt};
 
-/// A passphrase prompt that uses the terminal until it is closed, and declines all requests afterwards.
+/// A passphrase prompt that uses the terminal until it is closed, and declines all requests
+/// afterwards.
 #[derive(Default)]
 pub struct ClosablePrompt {
     state: Mutex<PromptState>,
@@ -23,7 +25,8 @@ impl ClosablePrompt {
         self.with_state(|state| state.open_prompts > 0)
     }
 
-    /// Disables all further prompts and returns `true`. While a prompt is waiting for input, returns `false` and changes nothing.
+    /// Disables all further prompts and returns `true`. While a prompt is waiting for input,
+    /// returns `false` and changes nothing.
     pub fn try_close(&self) -> bool {
         self.with_state(|state| {
             state.closed = state.closed || state.open_prompts == 0;

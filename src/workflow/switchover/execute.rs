@@ -1,5 +1,5 @@
-//! Executes one move of the service: runs the plan, measures the service gap, and determines the outcome. The entry point is
-//! [`execute_switchover`].
+//! Executes one move of the service: runs the plan, measures the service gap, and determines the
+//! outcome. The entry point is [`execute_switchover`].
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -37,30 +37,39 @@ pub struct SwitchoverOutcome {
 }
 
 impl SwitchoverOutcome {
-    /// Returns `Ok` if the move succeeded, and otherwise the error for a move that was rolled back, is incomplete, or has an unknown
-    /// outcome.
+    /// Returns `Ok` if the move succeeded, and otherwise the error for a move that was rolled back,
+    /// is incomplete, or has an unknown outcome.
     pub fn to_result(&self, direction: SwitchoverDirection) -> Result<()> {
         let reason = &self.reason;
         match self.status {
             SwitchoverStatus::Done => Ok(()),
-            SwitchoverStatus::RolledBack => {
-                Err(Error::new(ErrorKind::RolledBack, format!("{reason}\n{} serves as before", direction.from.name))
-                    .hint("fix what is shown above, then run the same command again"))
-            }
-            SwitchoverStatus::Incomplete => {
-                Err(Error::new(ErrorKind::Incomplete, format!("{} has taken over, but there are problems{reason}", direction.to.name))
-                    .hint("this is not undone automatically: fix what is shown above; `mfsctl status` shows the current state"))
-            }
-            SwitchoverStatus::Unknown => Err(Error::new(ErrorKind::Unknown, format!("the result is not known: {reason}")).hint(
-                "the nodes continue by themselves; check with `mfsctl status`, or run the same command again: it resumes the \
-                 switchover",
+            SwitchoverStatus::RolledBack => Err(Error::new(
+                ErrorKind::RolledBack,
+                format!("{reason}\n{} serves as before", direction.from.name),
+            )
+            .hint("fix what is shown above, then run the same command again")),
+            SwitchoverStatus::Incomplete => Err(Error::new(
+                ErrorKind::Incomplete,
+                format!("{} has taken over, but there are problems{reason}", direction.to.name),
+            )
+            .hint(
+                "this is not undone automatically: fix what is shown above; `mfsctl status` shows \
+                 the current state",
+            )),
+            SwitchoverStatus::Unknown => Err(Error::new(
+                ErrorKind::Unknown,
+                format!("the result is not known: {reason}"),
+            )
+            .hint(
+                "the nodes continue by themselves; check with `mfsctl status`, or run the same \
+                 command again: it resumes the switchover",
             )),
         }
     }
 }
 
-/// Runs the switchover playbook while measuring the service gap, undoes it if it fails before the point of no return, and observes the
-/// cluster until the outcome is clear.
+/// Runs the switchover playbook while measuring the service gap, undoes it if it fails before the
+/// point of no return, and observes the cluster until the outcome is clear.
 pub fn execute_switchover(
     operation: &mut Operation,
     playbook: &Playbook,
@@ -69,12 +78,13 @@ pub fn execute_switchover(
 ) -> Result<SwitchoverOutcome> {
     let plan = plan_switchover(playbook, direction, before)?;
     let began = Instant::now();
-    let ((mut results, undo, (end, reason, checks)), gap) = with_gap_measurement(operation, before, |operation| {
-        let results = operation.run_plan(&plan);
-        let undo = UndoAttempt::run_if_needed(operation, direction, &plan, &results);
-        let outcome = await_switchover_result(operation, playbook, direction, before, &results);
-        (results, undo, outcome)
-    });
+    let ((mut results, undo, (end, reason, checks)), gap) =
+        with_gap_measurement(operation, before, |operation| {
+            let results = operation.run_plan(&plan);
+            let undo = UndoAttempt::run_if_needed(operation, direction, &plan, &results);
+            let outcome = await_switchover_result(operation, playbook, direction, before, &results);
+            (results, undo, outcome)
+        });
     let moved = matches!(end, SwitchoverStatus::Done | SwitchoverStatus::Incomplete);
     // The nodes have completed the move by themselves, so the plan's last stage did not run.
     if moved && !all_succeeded(&results) {
@@ -83,12 +93,20 @@ pub fn execute_switchover(
     if let Some(undo) = undo {
         undo.merge_and_report(operation, direction, moved, &mut results);
     }
-    let receipt = moved.then(|| timings::collect_switchover_timings(&mut operation.fleet, direction, began, gap, &before.report));
+    let receipt = moved.then(|| {
+        timings::collect_switchover_timings(
+            &mut operation.fleet,
+            direction,
+            began,
+            gap,
+            &before.report,
+        )
+    });
     Ok(SwitchoverOutcome { status: end, reason, checks, timings: receipt, results })
 }
 
-/// Sets a stop flag on drop. Helper threads thus also end if the work that they accompany panics, which matters because their scope waits
-/// for them.
+/// Sets a stop flag on drop. Helper threads thus also end if the work that they accompany panics,
+/// which matters because their scope waits for them.
 pub struct StopOnDrop<'a>(pub &'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -97,8 +115,8 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-/// Runs `work` while another node polls the master at the virtual IP. Returns its result and the longest gap in the master's responses, in
-/// milliseconds, if one was measured.
+/// Runs `work` while another node polls the master at the virtual IP. Returns its result and the
+/// longest gap in the master's responses, in milliseconds, if one was measured.
 pub fn with_gap_measurement<T>(
     operation: &mut Operation,
     before: &ClusterSnapshot,
@@ -111,7 +129,8 @@ pub fn with_gap_measurement<T>(
     let vip = cluster.vip.address.to_string();
     let port = master_client_port(cluster);
     thread::scope(|scope| {
-        let probe = observer.map(|node| scope.spawn(|| gap_probe::measure_gap(connector, node, &vip, port, &stop)));
+        let probe = observer
+            .map(|node| scope.spawn(|| gap_probe::measure_gap(connector, node, &vip, port, &stop)));
         let stop_guard = StopOnDrop(&stop);
         let result = work(operation);
         drop(stop_guard);
@@ -119,14 +138,17 @@ pub fn with_gap_measurement<T>(
     })
 }
 
-/// Returns a reachable node that is not a master, preferably a client, so that it sees the gap as clients do.
+/// Returns a reachable node that is not a master, preferably a client, so that it sees the gap as
+/// clients do.
 fn choose_gap_observer<'a>(cluster: &'a Cluster, snapshot: &ClusterSnapshot) -> Option<&'a Node> {
-    let reachable = |node: &&Node| !node.has_role(NodeRole::Master) && step::facts_of(&snapshot.state, &node.name).is_some();
+    let reachable = |node: &&Node| {
+        !node.has_role(NodeRole::Master) && step::facts_of(&snapshot.state, &node.name).is_some()
+    };
     cluster.nodes.iter().filter(reachable).max_by_key(|n| n.has_role(NodeRole::Client))
 }
 
-/// Removes a master's record of the switchover. As long as it has one, the next run completes this move instead of starting another, so an
-/// interrupted run leaves it.
+/// Removes a master's record of the switchover. As long as it has one, the next run completes this
+/// move instead of starting another, so an interrupted run leaves it.
 pub(super) fn mark_switchover_finished(operation: &mut Operation, master: &Node) {
     let request = CommandRequest::new([HA_SCRIPT, "unyield"]).with_timeout(Duration::from_secs(30));
     if !operation.interrupt.is_requested()
@@ -136,7 +158,8 @@ pub(super) fn mark_switchover_finished(operation: &mut Operation, master: &Node)
     }
 }
 
-/// An attempt to undo a switchover. The nodes may still complete the move meanwhile, so its failures count only if the target does not take over.
+/// An attempt to undo a switchover. The nodes may still complete the move meanwhile, so its
+/// failures count only if the target does not take over.
 struct UndoAttempt {
     results: HostResults,
     /// Failures that have not been shown yet.
@@ -144,26 +167,51 @@ struct UndoAttempt {
 }
 
 impl UndoAttempt {
-    /// Undoes a plan that failed before the point of no return. Returns `None` if there is nothing to undo.
-    fn run_if_needed(operation: &mut Operation, direction: SwitchoverDirection, plan: &ClusterPlan, results: &HostResults) -> Option<Self> {
+    /// Undoes a plan that failed before the point of no return. Returns `None` if there is nothing
+    /// to undo.
+    fn run_if_needed(
+        operation: &mut Operation,
+        direction: SwitchoverDirection,
+        plan: &ClusterPlan,
+        results: &HostResults,
+    ) -> Option<Self> {
         let committed = results.values().any(|r| r.committed);
-        if committed || all_succeeded(results) || target_is_primary(direction, &take_snapshot(operation).state) {
+        if committed
+            || all_succeeded(results)
+            || target_is_primary(direction, &take_snapshot(operation).state)
+        {
             return None;
         }
         operation.monitor.print_note("not finished; rolling back");
         let monitor = &operation.monitor;
         let failures = Mutex::new(Vec::new());
-        let results = run::roll_back_plan(plan, results, &mut operation.fleet, &|event| match event.kind {
-            EngineEventKind::Failed { .. } => failures.lock().unwrap_or_else(PoisonError::into_inner).push(event),
-            _ => monitor.show_event(&event),
-        });
-        Some(Self { results, failures: failures.into_inner().unwrap_or_else(PoisonError::into_inner) })
+        let results =
+            run::roll_back_plan(plan, results, &mut operation.fleet, &|event| match event.kind {
+                EngineEventKind::Failed { .. } => {
+                    failures.lock().unwrap_or_else(PoisonError::into_inner).push(event)
+                }
+                _ => monitor.show_event(&event),
+            });
+        Some(Self {
+            results,
+            failures: failures.into_inner().unwrap_or_else(PoisonError::into_inner),
+        })
     }
 
-    /// Adds the actions of the undo to `results`, and shows either its failures or that the target took over after all.
-    fn merge_and_report(self, operation: &Operation, direction: SwitchoverDirection, target_took_over: bool, results: &mut HostResults) {
+    /// Adds the actions of the undo to `results`, and shows either its failures or that the target
+    /// took over after all.
+    fn merge_and_report(
+        self,
+        operation: &Operation,
+        direction: SwitchoverDirection,
+        target_took_over: bool,
+        results: &mut HostResults,
+    ) {
         if target_took_over {
-            operation.monitor.print_note(&format!("{} took over after all: the switchover was not rolled back", direction.to.name));
+            operation.monitor.print_note(&format!(
+                "{} took over after all: the switchover was not rolled back",
+                direction.to.name
+            ));
         } else {
             self.failures.iter().for_each(|event| operation.monitor.show_event(event));
         }
@@ -175,10 +223,11 @@ impl UndoAttempt {
     }
 }
 
-/// Returns whether either master sees the target as Primary. The switchover must not be undone merely because the target is unreachable at
-/// that moment.
+/// Returns whether either master sees the target as Primary. The switchover must not be undone
+/// merely because the target is unreachable at that moment.
 fn target_is_primary(direction: SwitchoverDirection, state: &ClusterState) -> bool {
-    let source_resource = step::facts_of(state, &direction.from.name).and_then(|f| f.drbd.resource(direction.cluster));
+    let source_resource = step::facts_of(state, &direction.from.name)
+        .and_then(|f| f.drbd.resource(direction.cluster));
     step::is_primary(direction.cluster, state, &direction.to.name)
         || source_resource.is_some_and(|r| r.peer_role == DrbdResourceRole::Primary)
 }

@@ -1,5 +1,5 @@
-//! Determines how a switchover or failover ended, from the state that is observed on the nodes. The entry point is
-//! [`await_switchover_result`].
+//! Determines how a switchover or failover ended, from the state that is observed on the nodes. The
+//! entry point is [`await_switchover_result`].
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -44,14 +44,22 @@ impl From<SwitchoverStatus> for RunResult {
 }
 
 /// Evaluates the checks that exactly one master responds and that the target is the active one.
-pub fn check_target_serves(direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> Vec<CheckResult> {
-    direction.run_verification_checks(&[PostChangeCheck::OneMasterAnswers, PostChangeCheck::TargetIsActive], snapshot, snapshot)
+pub fn check_target_serves(
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+) -> Vec<CheckResult> {
+    direction.run_verification_checks(
+        &[PostChangeCheck::OneMasterAnswers, PostChangeCheck::TargetIsActive],
+        snapshot,
+        snapshot,
+    )
 }
 
-/// Observes the cluster every second until all `checks` pass, the timeout expires, or the operator interrupts. Returns the last results.
+/// Observes the cluster every second until all `checks` pass, the timeout expires, or the operator
+/// interrupts. Returns the last results.
 ///
-/// The first check must be the one that the master responds. While it fails on a promoted target, which is loading its metadata, the
-/// timeout does not run, for at most [`SERVING_TIMEOUT`].
+/// The first check must be the one that the master responds. While it fails on a promoted target,
+/// which is loading its metadata, the timeout does not run, for at most [`SERVING_TIMEOUT`].
 pub fn wait_for_checks(
     operation: &mut Operation,
     direction: SwitchoverDirection,
@@ -65,15 +73,22 @@ pub fn wait_for_checks(
         let now = take_snapshot(operation);
         let results = direction.run_verification_checks(checks, before, &now);
         // The first check shows whether the master responds.
-        let is_loading = results.first().is_some_and(|a| !a.passed) && step::is_primary(direction.cluster, &now.state, &direction.to.name);
+        let is_loading = results.first().is_some_and(|a| !a.passed)
+            && step::is_primary(direction.cluster, &now.state, &direction.to.name);
         if is_loading && started.elapsed() < SERVING_TIMEOUT {
             if since == started {
-                operation.monitor.print_note(&format!("{} is active, but does not answer yet: waiting until it serves", direction.to.name));
+                operation.monitor.print_note(&format!(
+                    "{} is active, but does not answer yet: waiting until it serves",
+                    direction.to.name
+                ));
             }
             since = Instant::now();
         }
         show_pending_check(operation, &results);
-        if results.iter().all(|a| a.passed) || since.elapsed() > timeout || operation.interrupt.is_requested() {
+        if results.iter().all(|a| a.passed)
+            || since.elapsed() > timeout
+            || operation.interrupt.is_requested()
+        {
             return results;
         }
         thread::sleep(Duration::from_secs(1));
@@ -87,7 +102,8 @@ fn show_pending_check(operation: &Operation, checks: &[CheckResult]) {
     }
 }
 
-/// Observes the cluster until the switchover has succeeded or clearly failed. The state of the nodes decides, not `results`.
+/// Observes the cluster until the switchover has succeeded or clearly failed. The state of the
+/// nodes decides, not `results`.
 ///
 /// Returns how it ended, the reason if it did not succeed, and the last results of the checks.
 pub fn await_switchover_result(
@@ -106,18 +122,31 @@ pub fn await_switchover_result(
             return (SwitchoverStatus::Done, String::new(), checks);
         }
         let held = check_target_serves(direction.reversed(), &now).iter().all(|c| c.passed);
-        // A master that still serves although keepalived has elected its peer steps down when its timeout expires, so that is not a
-        // rollback.
-        let elected =
-            step::facts_of(&now.state, &direction.from.name).is_some_and(|f| f.ha_agent.requested_role.as_deref() == Some("master"));
+        // A master that still serves although keepalived has elected its peer steps down when its
+        // timeout expires, so that is not a rollback.
+        let elected = step::facts_of(&now.state, &direction.from.name)
+            .is_some_and(|f| f.ha_agent.requested_role.as_deref() == Some("master"));
         if held && elected {
-            return (SwitchoverStatus::RolledBack, operation.masker.mask(&rollback_reason(results)), checks);
+            return (
+                SwitchoverStatus::RolledBack,
+                operation.masker.mask(&rollback_reason(results)),
+                checks,
+            );
         }
-        if is_saving_or_loading(direction, &now) && started.elapsed() < SERVING_TIMEOUT && !operation.interrupt.is_requested() {
+        if is_saving_or_loading(direction, &now)
+            && started.elapsed() < SERVING_TIMEOUT
+            && !operation.interrupt.is_requested()
+        {
             stall.last_progress = Instant::now();
         }
-        let blind = [direction.from, direction.to].iter().all(|n| step::facts_of(&now.state, &n.name).is_none());
-        let missing = now.report.master_report().map(|report| report.chunks.all.missing).filter(|_| !operation.interrupt.is_requested());
+        let blind = [direction.from, direction.to]
+            .iter()
+            .all(|n| step::facts_of(&now.state, &n.name).is_none());
+        let missing = now
+            .report
+            .master_report()
+            .map(|report| report.chunks.all.missing)
+            .filter(|_| !operation.interrupt.is_requested());
         let waited = stall.update_and_elapsed(missing);
         if blind && waited > UNREACHABLE_TIMEOUT {
             return (
@@ -132,7 +161,10 @@ pub fn await_switchover_result(
                 return (SwitchoverStatus::Incomplete, failed, checks);
             }
             let why = match step::facts_of(&now.state, &direction.to.name) {
-                _ if held => format!("{} serves, but keepalived has elected the other master{failed}", direction.from.name),
+                _ if held => format!(
+                    "{} serves, but keepalived has elected the other master{failed}",
+                    direction.from.name
+                ),
                 None => format!("{} cannot be reached{failed}", direction.to.name),
                 Some(_) => format!("no node serves yet{failed}"),
             };
@@ -143,22 +175,27 @@ pub fn await_switchover_result(
     }
 }
 
-/// Returns whether the move is still in progress: no master responds, and mfsmaster runs either on the old master, which is stepping down,
-/// or on the promoted target.
+/// Returns whether the move is still in progress: no master responds, and mfsmaster runs either on
+/// the old master, which is stepping down, or on the promoted target.
 ///
-/// Saving and loading can both take much longer than [`RECONNECT_TIMEOUT`], and the outcome is open until they end.
+/// Saving and loading can both take much longer than [`RECONNECT_TIMEOUT`], and the outcome is open
+/// until they end.
 fn is_saving_or_loading(direction: SwitchoverDirection, now: &ClusterSnapshot) -> bool {
-    let runs_master = |name: &str| now.report.node(name).is_some_and(|node| node.master_running == Some(true));
-    let steps_down =
-        step::facts_of(&now.state, &direction.from.name).is_some_and(|f| f.ha_agent.requested_role.as_deref() != Some("master"));
-    let is_promoted = now.report.node(&direction.to.name).is_some_and(|node| node.is_primary() == Some(true));
+    let runs_master =
+        |name: &str| now.report.node(name).is_some_and(|node| node.master_running == Some(true));
+    let steps_down = step::facts_of(&now.state, &direction.from.name)
+        .is_some_and(|f| f.ha_agent.requested_role.as_deref() != Some("master"));
+    let is_promoted =
+        now.report.node(&direction.to.name).is_some_and(|node| node.is_primary() == Some(true));
     now.report.master_report().is_none()
-        && ((steps_down && runs_master(&direction.from.name)) || (is_promoted && runs_master(&direction.to.name)))
+        && ((steps_down && runs_master(&direction.from.name))
+            || (is_promoted && runs_master(&direction.to.name)))
 }
 
 /// Measures the time since the number of missing chunks last reached a new minimum.
 ///
-/// A new master counts chunks as missing until the chunkservers have registered them, which takes minutes for hundreds of millions.
+/// A new master counts chunks as missing until the chunkservers have registered them, which takes
+/// minutes for hundreds of millions.
 pub struct StallTimer {
     pub last_progress: Instant,
     /// The lowest number of missing chunks so far.
@@ -172,7 +209,8 @@ impl Default for StallTimer {
 }
 
 impl StallTimer {
-    /// Records the current number of missing chunks, if it is known, and returns the time since the last progress.
+    /// Records the current number of missing chunks, if it is known, and returns the time since the
+    /// last progress.
     pub fn update_and_elapsed(&mut self, missing: Option<u64>) -> Duration {
         if let Some(missing) = missing.filter(|missing| *missing < self.fewest_missing) {
             *self = Self { last_progress: Instant::now(), fewest_missing: missing };
@@ -181,11 +219,13 @@ impl StallTimer {
     }
 }
 
-/// Returns why the run stopped on each host, or a pointer to the logs if the nodes undid the move by themselves.
+/// Returns why the run stopped on each host, or a pointer to the logs if the nodes undid the move
+/// by themselves.
 fn rollback_reason(results: &HostResults) -> String {
     let lines = run::format_stop_reasons(results);
     if lines.is_empty() {
-        "the switchover was rolled back on the nodes: `mfsctl logs masters --unit ha` says why".to_owned()
+        "the switchover was rolled back on the nodes: `mfsctl logs masters --unit ha` says why"
+            .to_owned()
     } else {
         lines.join("\n")
     }
@@ -206,7 +246,13 @@ mod tests {
         let mut operation = fake_operation(&FakeConnector::new());
         let before = ClusterSnapshot { report: healthy_report(), state: world.state.clone() };
         let direction = SwitchoverDirection::from_active(&world.cluster, &before.state);
-        let results = wait_for_checks(&mut operation, direction, &before, &[PostChangeCheck::OneMasterAnswers], Duration::ZERO);
+        let results = wait_for_checks(
+            &mut operation,
+            direction,
+            &before,
+            &[PostChangeCheck::OneMasterAnswers],
+            Duration::ZERO,
+        );
         assert!(!results[0].passed && operation.monitor.has_line("waiting until all checks pass"));
     }
 
@@ -215,7 +261,8 @@ mod tests {
         let mut world = StepFixture::new();
         world.facts_mut("node1").ha_agent.requested_role = Some("fault".to_owned());
         let node = |name: &str| world.cluster.node(name).unwrap();
-        let direction = SwitchoverDirection { cluster: &world.cluster, from: node("node1"), to: node("node2") };
+        let direction =
+            SwitchoverDirection { cluster: &world.cluster, from: node("node1"), to: node("node2") };
         let mut now = ClusterSnapshot { report: healthy_report(), state: world.state.clone() };
         assert!(!is_saving_or_loading(direction, &now), "it answers");
         now.report.master = crate::health::MasterQueryResult::silent("refused");
@@ -232,13 +279,22 @@ mod tests {
             stall.update_and_elapsed(Some(missing));
             stall.last_progress > before
         };
-        assert_eq!([900, 900, 400, 700, 400, 0].map(&mut heals), [true, false, true, false, false, true]);
+        assert_eq!(
+            [900, 900, 400, 700, 400, 0].map(&mut heals),
+            [true, false, true, false, false, true]
+        );
     }
 
     #[test]
     fn timeout_restarts_while_chunks_come_back() {
-        let mut stall = StallTimer { last_progress: Instant::now().checked_sub(RECONNECT_TIMEOUT * 2).unwrap(), fewest_missing: 5 };
-        assert!(stall.update_and_elapsed(Some(5)) > RECONNECT_TIMEOUT && stall.update_and_elapsed(None) > RECONNECT_TIMEOUT);
+        let mut stall = StallTimer {
+            last_progress: Instant::now().checked_sub(RECONNECT_TIMEOUT * 2).unwrap(),
+            fewest_missing: 5,
+        };
+        assert!(
+            stall.update_and_elapsed(Some(5)) > RECONNECT_TIMEOUT
+                && stall.update_and_elapsed(None) > RECONNECT_TIMEOUT
+        );
         assert!(stall.update_and_elapsed(Some(4)) < RECONNECT_TIMEOUT);
     }
 }

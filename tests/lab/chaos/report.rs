@@ -1,4 +1,5 @@
-//! Renders the outcomes of chaos runs as text and as a Markdown report. See [`write_report_section`].
+//! Renders the outcomes of chaos runs as text and as a Markdown report. See
+//! [`write_report_section`].
 
 use std::fmt::Write as _;
 use std::fs;
@@ -6,7 +7,8 @@ use std::path::Path;
 
 use super::runner::{FaultOutcome, FaultScenario};
 
-/// Returns the median, or `None` without values. For an even count it is the mean of the two middle values.
+/// Returns the median, or `None` without values. For an even count it is the mean of the two middle
+/// values.
 pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -15,9 +17,14 @@ pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
 
 /// Formats the measurements and the verdict of a run on one line.
 pub fn format_outcome(outcome: &FaultOutcome) -> String {
-    let verdict = if outcome.violations.is_empty() { "ok".to_owned() } else { format!("WRONG: {}", outcome.violations.join("; ")) };
+    let verdict = if outcome.violations.is_empty() {
+        "ok".to_owned()
+    } else {
+        format!("WRONG: {}", outcome.violations.join("; "))
+    };
     format!(
-        "{}: gap {:.1} s, longest operation {:.1} s, healthy after {:.0} s, {} acknowledged, {} lost, two primaries {:.1} s (and {:.1} s with one frozen): {verdict}",
+        "{}: gap {:.1} s, longest operation {:.1} s, healthy after {:.0} s, {} acknowledged, {} \
+         lost, two primaries {:.1} s (and {:.1} s with one frozen): {verdict}",
         outcome.scenario,
         outcome.outage_secs,
         outcome.longest_operation_secs,
@@ -29,7 +36,8 @@ pub fn format_outcome(outcome: &FaultOutcome) -> String {
     )
 }
 
-/// Flattens a text to one line of at most 200 characters plus an ellipsis. The full text is in the `.jsonl` file.
+/// Flattens a text to one line of at most 200 characters plus an ellipsis. The full text is in the
+/// `.jsonl` file.
 fn shorten_for_table(text: &str) -> String {
     let line = text.replace(['\n', '|'], " ");
     line.char_indices().nth(200).map_or_else(|| line.clone(), |(at, _)| format!("{}…", &line[..at]))
@@ -38,19 +46,23 @@ fn shorten_for_table(text: &str) -> String {
 /// Renders a Markdown table with a row for each scenario that has runs, followed by the totals.
 pub fn render_scenario_table(scenarios: &[FaultScenario], outcomes: &[FaultOutcome]) -> String {
     let mut text = String::from(
-        "| scenario | runs | lost | two Primaries, s | one of them frozen, s | gap: least, median, most s | longest operation, s | healthy again, median s | wrong |\n\
+        "| scenario | runs | lost | two Primaries, s | one of them frozen, s | gap: least, median, \
+         most s | longest operation, s | healthy again, median s | wrong |\n\
          |---|---|---|---|---|---|---|---|---|\n",
     );
     for scenario in scenarios {
-        let runs: Vec<&FaultOutcome> = outcomes.iter().filter(|o| o.scenario == scenario.name).collect();
+        let runs: Vec<&FaultOutcome> =
+            outcomes.iter().filter(|o| o.scenario == scenario.name).collect();
         if runs.is_empty() {
             continue;
         }
-        let max_of = |value: fn(&FaultOutcome) -> f64| runs.iter().map(|o| value(o)).fold(0.0, f64::max);
+        let max_of =
+            |value: fn(&FaultOutcome) -> f64| runs.iter().map(|o| value(o)).fold(0.0, f64::max);
         let least_gap = runs.iter().map(|o| o.outage_secs).fold(f64::INFINITY, f64::min);
         let _ = writeln!(
             text,
-            "| {}: {} | {} | {} | {:.1} | {:.1} | {least_gap:.1}, {:.1}, {:.1} | {:.1} | {:.0} | {} |",
+            "| {}: {} | {} | {} | {:.1} | {:.1} | {least_gap:.1}, {:.1}, {:.1} | {:.1} | {:.0} | \
+             {} |",
             scenario.name,
             scenario.description,
             runs.len(),
@@ -70,12 +82,19 @@ pub fn render_scenario_table(scenarios: &[FaultScenario], outcomes: &[FaultOutco
 
 /// Renders a Markdown table with a row for each run, followed by the totals.
 pub fn render_fault_table(outcomes: &[FaultOutcome]) -> String {
-    let mut text =
-        String::from("| # | fault | gap, s | longest operation, s | healthy again, s | lost | verdict |\n|---|---|---|---|---|---|---|\n");
+    let mut text = String::from(
+        "| # | fault | gap, s | longest operation, s | healthy again, s | lost | verdict |\n\
+         |---|---|---|---|---|---|---|\n",
+    );
     for (number, o) in outcomes.iter().enumerate() {
         // Records are counted only at the end of a load, which spans several faults.
-        let lost = if o.records == 0 { "-".to_owned() } else { format!("{} of {}", o.lost, o.records) };
-        let verdict = if o.violations.is_empty() { "ok".to_owned() } else { shorten_for_table(&o.violations.join("; ")) };
+        let lost =
+            if o.records == 0 { "-".to_owned() } else { format!("{} of {}", o.lost, o.records) };
+        let verdict = if o.violations.is_empty() {
+            "ok".to_owned()
+        } else {
+            shorten_for_table(&o.violations.join("; "))
+        };
         let _ = writeln!(
             text,
             "| {} | {} | {:.1} | {:.1} | {:.0} | {lost} | {verdict} |",
@@ -92,10 +111,16 @@ pub fn render_fault_table(outcomes: &[FaultOutcome]) -> String {
 
 /// Renders the totals of all runs and a list of the failed ones.
 fn render_totals(outcomes: &[FaultOutcome]) -> String {
-    let failures: Vec<String> =
-        outcomes.iter().filter(|o| !o.violations.is_empty()).map(|o| format!("- {}\n", shorten_for_table(&format_outcome(o)))).collect();
+    let failures: Vec<String> = outcomes
+        .iter()
+        .filter(|o| !o.violations.is_empty())
+        .map(|o| format!("- {}\n", shorten_for_table(&format_outcome(o))))
+        .collect();
     format!(
-        "\n{} faults, {} acknowledged records and files, {} lost; median gap {:.1} s; {} runs with something wrong.\n{}{}",
+        "\n\
+         {} faults, {} acknowledged records and files, {} lost; median gap {:.1} s; {} runs with \
+         something wrong.\n\
+         {}{}",
         outcomes.len(),
         outcomes.iter().map(|o| o.records).sum::<u64>(),
         outcomes.iter().map(|o| o.lost).sum::<u64>(),
@@ -108,8 +133,11 @@ fn render_totals(outcomes: &[FaultOutcome]) -> String {
 
 /// Replaces or appends the section `title` in the report, and keeps the other sections.
 pub fn write_report_section(report_path: &Path, title: &str, body: &str) {
-    let head = "# Chaos\n\nWritten by `make chaos`: faults made on purpose on the lab while a client writes numbered records. A record counts as\n\
-                acknowledged when its fsync has returned; all are read back on another client. docs/develop/takeover.md explains the words.\n";
+    let head = "# Chaos\n\n\
+                Written by `make chaos`: faults made on purpose on the lab while a client writes \
+                numbered records. A record counts as\n\
+                acknowledged when its fsync has returned; all are read back on another client. \
+                docs/develop/takeover.md explains the words.\n";
     let old = fs::read_to_string(report_path).unwrap_or_else(|_| head.to_owned());
     let mut sections: Vec<String> = old.split("\n## ").map(str::to_owned).collect();
     let section = format!("{title}\n\n{body}");

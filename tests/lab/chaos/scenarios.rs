@@ -1,8 +1,13 @@
-//! The catalogue of chaos scenarios, [`ALL_FAULTS`], and the functions that inject most of the faults.
+//! The catalogue of chaos scenarios, [`ALL_FAULTS`], and the functions that inject most of the
+//! faults.
 
-use super::operators::{master_killed_during_hold, mfsctl_killed, planned_switchover, switchover_during_resync, two_operators};
+use super::operators::{
+    master_killed_during_hold, mfsctl_killed, planned_switchover, switchover_during_resync,
+    two_operators,
+};
 use super::runner::{
-    ChaosRunner, FailoverExpectation, FaultScenario, OVERLAP_TOLERANCE_SECS, READER_NODE, RolesBeforeFault, VIP, WITNESSES, WRITER_NODE,
+    ChaosRunner, FailoverExpectation, FaultScenario, OVERLAP_TOLERANCE_SECS, READER_NODE,
+    RolesBeforeFault, VIP, WITNESSES, WRITER_NODE,
 };
 use super::{overload, standby, warm};
 
@@ -10,7 +15,13 @@ use super::{overload, standby, warm};
 pub type InjectionResult = Result<(), String>;
 
 pub const ALL_FAULTS: &[FaultScenario] = &[
-    fault_scenario("planned-switchover", "mfsctl switchover --yes", FailoverExpectation::Required, 120, planned_switchover),
+    fault_scenario(
+        "planned-switchover",
+        "mfsctl switchover --yes",
+        FailoverExpectation::Required,
+        120,
+        planned_switchover,
+    ),
     fault_scenario(
         "master-killed",
         "mfsmaster of the active node gets SIGKILL: started again there",
@@ -27,7 +38,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "change-unreadable",
-        "mfsmaster gets SIGKILL after it wrote a change that it cannot read again: started there with a corrected changelog",
+        "mfsmaster gets SIGKILL after it wrote a change that it cannot read again: started there \
+         with a corrected changelog",
         FailoverExpectation::Forbidden,
         150,
         change_unreadable,
@@ -53,23 +65,84 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
         150,
         active_power_cut,
     ),
-    fault_scenario("active-rebooted", "the active node is rebooted the clean way", FailoverExpectation::Required, 120, active_rebooted),
-    fault_scenario("active-cut-off", "the active node is off the network for 40 s", FailoverExpectation::Required, 150, active_cut_off),
+    fault_scenario(
+        "active-rebooted",
+        "the active node is rebooted the clean way",
+        FailoverExpectation::Required,
+        120,
+        active_rebooted,
+    ),
+    fault_scenario(
+        "active-cut-off",
+        "the active node is off the network for 40 s",
+        FailoverExpectation::Required,
+        150,
+        active_cut_off,
+    ),
     fault_scenario(
         "chunkservers-go-first",
-        "the active node loses the chunkservers, a second later everything, for 40 s: chunks were made that no chunkserver heard of",
+        "the active node loses the chunkservers, a second later everything, for 40 s: chunks were \
+         made that no chunkserver heard of",
         FailoverExpectation::Required,
         150,
         chunkservers_go_first,
     ),
-    fault_scenario("masters-cut", "the masters do not hear each other for 20 s", FailoverExpectation::Forbidden, 120, masters_partitioned),
-    fault_scenario("standby-cut-off", "the standby is off the network for 20 s", FailoverExpectation::Forbidden, 120, standby_cut_off),
-    fault_scenario("standby-power-cut", "the standby loses power and gets it back", FailoverExpectation::Forbidden, 150, standby_power_cut),
-    fault_scenario("standby-rebooted", "the standby is rebooted the clean way", FailoverExpectation::Forbidden, 120, standby_rebooted),
-    fault_scenario("both-power-cut", "both masters lose power at once and get it back", FailoverExpectation::Allowed, 180, both_power_cut),
-    fault_scenario("keepalived-killed", "keepalived of the active node gets SIGKILL", FailoverExpectation::Allowed, 120, keepalived_killed),
-    fault_scenario("agent-killed", "mfs-ha.service of the active node gets SIGKILL", FailoverExpectation::Forbidden, 60, agent_killed),
-    fault_scenario("workers-killed", "both workers get SIGKILL, then mfsmaster does", FailoverExpectation::Allowed, 120, workers_killed),
+    fault_scenario(
+        "masters-cut",
+        "the masters do not hear each other for 20 s",
+        FailoverExpectation::Forbidden,
+        120,
+        masters_partitioned,
+    ),
+    fault_scenario(
+        "standby-cut-off",
+        "the standby is off the network for 20 s",
+        FailoverExpectation::Forbidden,
+        120,
+        standby_cut_off,
+    ),
+    fault_scenario(
+        "standby-power-cut",
+        "the standby loses power and gets it back",
+        FailoverExpectation::Forbidden,
+        150,
+        standby_power_cut,
+    ),
+    fault_scenario(
+        "standby-rebooted",
+        "the standby is rebooted the clean way",
+        FailoverExpectation::Forbidden,
+        120,
+        standby_rebooted,
+    ),
+    fault_scenario(
+        "both-power-cut",
+        "both masters lose power at once and get it back",
+        FailoverExpectation::Allowed,
+        180,
+        both_power_cut,
+    ),
+    fault_scenario(
+        "keepalived-killed",
+        "keepalived of the active node gets SIGKILL",
+        FailoverExpectation::Allowed,
+        120,
+        keepalived_killed,
+    ),
+    fault_scenario(
+        "agent-killed",
+        "mfs-ha.service of the active node gets SIGKILL",
+        FailoverExpectation::Forbidden,
+        60,
+        agent_killed,
+    ),
+    fault_scenario(
+        "workers-killed",
+        "both workers get SIGKILL, then mfsmaster does",
+        FailoverExpectation::Allowed,
+        120,
+        workers_killed,
+    ),
     fault_scenario(
         "disk-detached",
         "the active node's disk is detached from DRBD; later attached again",
@@ -91,7 +164,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
         200,
         disk_hangs,
     ),
-    // The witness is also a chunkserver. Disconnecting only it, without any fault of a master, stalled writes for 9.7, 10.0 and 9.9 s.
+    // The witness is also a chunkserver. Disconnecting only it, without any fault of a master,
+    // stalled writes for 9.7, 10.0 and 9.9 s.
     FaultScenario {
         extra_slack_secs: 10.0,
         ..fault_scenario(
@@ -102,10 +176,22 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
             witness_off,
         )
     },
-    fault_scenario("witnesses-off", "no witness answers for 20 s", FailoverExpectation::Forbidden, 60, witnesses_off),
+    fault_scenario(
+        "witnesses-off",
+        "no witness answers for 20 s",
+        FailoverExpectation::Forbidden,
+        60,
+        witnesses_off,
+    ),
     FaultScenario {
         max_duplicate_vip_secs: 8.0,
-        ..fault_scenario("vip-doubled", "somebody adds the virtual address on the standby", FailoverExpectation::Forbidden, 60, vip_doubled)
+        ..fault_scenario(
+            "vip-doubled",
+            "somebody adds the virtual address on the standby",
+            FailoverExpectation::Forbidden,
+            60,
+            vip_doubled,
+        )
     },
     fault_scenario(
         "vip-removed",
@@ -114,10 +200,17 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
         120,
         vip_removed,
     ),
-    fault_scenario("volume-full", "the metadata volume is full for 20 s", FailoverExpectation::Allowed, 150, volume_full),
+    fault_scenario(
+        "volume-full",
+        "the metadata volume is full for 20 s",
+        FailoverExpectation::Allowed,
+        150,
+        volume_full,
+    ),
     fault_scenario(
         "clock-jumps",
-        "the active node's clock is 10 minutes ahead, the standby's behind, then mfsmaster is killed twice",
+        "the active node's clock is 10 minutes ahead, the standby's behind, then mfsmaster is \
+         killed twice",
         FailoverExpectation::Required,
         120,
         clock_jumps,
@@ -131,7 +224,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "overlap-healed",
-        "the active node is off the network for 9 to 11 s: healed while it, frozen, and its heir may both be Primary",
+        "the active node is off the network for 9 to 11 s: healed while it, frozen, and its heir \
+         may both be Primary",
         FailoverExpectation::Allowed,
         150,
         reconnected_during_primary_overlap,
@@ -145,14 +239,16 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "stale-standby",
-        "the standby loses its disk, then both lose power, and it is back alone, with old data, for 40 s",
+        "the standby loses its disk, then both lose power, and it is back alone, with old data, \
+         for 40 s",
         FailoverExpectation::Forbidden,
         180,
         stale_standby,
     ),
     fault_scenario(
         "stale-active",
-        "on hold, the active node loses its disk and goes on; both lose power, and it is back alone, with old data, for 40 s",
+        "on hold, the active node loses its disk and goes on; both lose power, and it is back \
+         alone, with old data, for 40 s",
         FailoverExpectation::Required,
         150,
         stale_active,
@@ -187,7 +283,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "standby-late-address",
-        "keepalived of the standby starts before its address is there; a minute later the active node loses power",
+        "keepalived of the standby starts before its address is there; a minute later the active \
+         node loses power",
         FailoverExpectation::Required,
         150,
         standby::late_address,
@@ -201,7 +298,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "standby-emergency-left",
-        "metadata of an abandoned history lie on the standby, where mfsmaster looks; the active node loses power",
+        "metadata of an abandoned history lie on the standby, where mfsmaster looks; the active \
+         node loses power",
         FailoverExpectation::Required,
         150,
         standby::stale_emergency_file,
@@ -236,7 +334,8 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "witness-forgets",
-        "a witness lost its disk, with the word it gave; both masters are off, and the one with old data is back alone for 40 s",
+        "a witness lost its disk, with the word it gave; both masters are off, and the one with \
+         old data is back alone for 40 s",
         // With both masters off, either may serve once it has the new data.
         FailoverExpectation::Allowed,
         180,
@@ -244,14 +343,16 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "standby-off-for-a-day",
-        "the standby was off while much changed; as soon as it is ready, the active node loses power",
+        "the standby was off while much changed; as soon as it is ready, the active node loses \
+         power",
         FailoverExpectation::Required,
         150,
         standby::off_for_a_day,
     ),
     fault_scenario(
         "newest-disk-fails",
-        "the standby is shut down, then the active node loses its disk; with old data the standby may not serve until that disk is back",
+        "the standby is shut down, then the active node loses its disk; with old data the standby \
+         may not serve until that disk is back",
         // Once all data is back, either master may serve.
         FailoverExpectation::Allowed,
         180,
@@ -259,21 +360,24 @@ pub const ALL_FAULTS: &[FaultScenario] = &[
     ),
     fault_scenario(
         "outdated-unobserved",
-        "an outdated standby connects to the failed disk with the newest data while both HA agents are stopped; it must not serve",
+        "an outdated standby connects to the failed disk with the newest data while both HA agents \
+         are stopped; it must not serve",
         FailoverExpectation::Allowed,
         180,
         standby::outdated_unobserved,
     ),
     fault_scenario(
         "answers-lost",
-        "the masters do not hear each other for a moment, and the witnesses' answers are lost; a little later the active node loses power",
+        "the masters do not hear each other for a moment, and the witnesses' answers are lost; a \
+         little later the active node loses power",
         FailoverExpectation::Allowed,
         150,
         standby::witness_replies_lost,
     ),
     fault_scenario(
         "failed-disk-is-back",
-        "the active node's disk fails while no witness answers; both lose power, and it is back alone, with old data, for 40 s",
+        "the active node's disk fails while no witness answers; both lose power, and it is back \
+         alone, with old data, for 40 s",
         // Once all data is back, either master may serve.
         FailoverExpectation::Allowed,
         180,
@@ -352,8 +456,8 @@ fn master_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionRes
     runner.wait_for_restart(&roles.active, 90)
 }
 
-/// Removes the marker of a recent restart, so that each fault starts afresh. With the marker, the HA agent would not restart mfsmaster on
-/// that node again.
+/// Removes the marker of a recent restart, so that each fault starts afresh. With the marker, the
+/// HA agent would not restart mfsmaster on that node again.
 pub fn clear_restart_marker(runner: &ChaosRunner, node: &str) -> InjectionResult {
     runner.sh(node, "rm -f /run/mfs-ha/restarted").map(drop)
 }
@@ -364,19 +468,26 @@ fn master_killed_twice(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inject
     runner.wait_until_serving(&roles.standby, 90)
 }
 
-/// Kills mfsmaster after it logged a change that it cannot replay. When an exclusive flock is downgraded without blocking, the changelog
-/// omits the downgrade but records the other client's shared lock.
+/// Kills mfsmaster after it logged a change that it cannot replay. When an exclusive flock is
+/// downgraded without blocking, the changelog omits the downgrade but records the other client's
+/// shared lock.
 fn change_unreadable(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     clear_restart_marker(runner, &roles.active)?;
     let hold = |how: &str| {
-        let until = "for i in $(seq 300); do [ ! -e /run/holds ] || exit 0; sleep 0.1; done; exit 1";
-        format!("rm -f /run/holds; setsid sh -c 'exec 9>>/mnt/mfs/locked; {how} && >/run/holds; sleep 40' >/dev/null 2>&1 & {until}")
+        let until = "for i in $(seq 300); do [ ! -e /run/holds ] || exit 0; sleep 0.1; done; exit \
+                     1";
+        format!(
+            "rm -f /run/holds; setsid sh -c 'exec 9>>/mnt/mfs/locked; {how} && >/run/holds; sleep \
+             40' >/dev/null 2>&1 & {until}"
+        )
     };
     runner.sh(WRITER_NODE, &hold("flock -x 9 && flock -s -n 9"))?;
     runner.sh(READER_NODE, &hold("flock -s -n 9"))?;
     runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
     runner.wait_for_restart(&roles.active, 120)?;
-    runner.sh(&roles.active, "journalctl -t mfs-ha --since -3min --no-pager | grep 'one more start'").map(drop)
+    runner
+        .sh(&roles.active, "journalctl -t mfs-ha --since -3min --no-pager | grep 'one more start'")
+        .map(drop)
 }
 
 fn master_hangs(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
@@ -385,10 +496,15 @@ fn master_hangs(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResu
     runner.wait_for_restart(&roles.active, 120)
 }
 
-/// Triggers the OOM killer against mfsmaster, after undoing the protection that mfsmaster requests (`DISABLE_OOM_KILLER`).
+/// Triggers the OOM killer against mfsmaster, after undoing the protection that mfsmaster requests
+/// (`DISABLE_OOM_KILLER`).
 fn master_oom(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     clear_restart_marker(runner, &roles.active)?;
-    runner.sh(&roles.active, "for p in $(pgrep -x mfsmaster); do echo 1000 >/proc/$p/oom_score_adj; done; echo f >/proc/sysrq-trigger")?;
+    runner.sh(
+        &roles.active,
+        "for p in $(pgrep -x mfsmaster); do echo 1000 >/proc/$p/oom_score_adj; done; echo f \
+         >/proc/sysrq-trigger",
+    )?;
     runner.wait_for_restart(&roles.active, 90)
 }
 
@@ -418,8 +534,14 @@ fn active_rebooted(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionR
     runner.wait_until_serving(&roles.standby, 60)
 }
 
-/// Disconnects a node and runs `while_isolated`. Reconnects the node after at least `seconds`, whatever the result.
-fn isolate_node(runner: &ChaosRunner, node: &str, seconds: u64, while_isolated: impl FnOnce() -> InjectionResult) -> InjectionResult {
+/// Disconnects a node and runs `while_isolated`. Reconnects the node after at least `seconds`,
+/// whatever the result.
+fn isolate_node(
+    runner: &ChaosRunner,
+    node: &str,
+    seconds: u64,
+    while_isolated: impl FnOnce() -> InjectionResult,
+) -> InjectionResult {
     runner.timeline.set_unreachable(node, true);
     runner.world.lab().disconnect(node, &[]).map_err(|e| e.to_string())?;
     let begin = std::time::Instant::now();
@@ -434,8 +556,9 @@ fn active_cut_off(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionRe
     isolate_node(runner, &roles.active, 40, || runner.wait_until_serving(&roles.standby, 90))
 }
 
-/// Disconnects the active master first from the chunkservers and then from everything. A write that the client begins in between exists
-/// only in the changelog, and must be rolled back before mfsmaster starts.
+/// Disconnects the active master first from the chunkservers and then from everything. A write that
+/// the client begins in between exists only in the changelog, and must be rolled back before
+/// mfsmaster starts.
 fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     // Chunkservers that started more recently do not give a definite answer.
     for chunkserver in WITNESSES {
@@ -446,11 +569,23 @@ fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> Inje
     runner.world.lab().disconnect(&roles.active, &WITNESSES).map_err(|e| e.to_string())?;
     // Make sure that one file is created in that interval.
     let name = format!("cut-{}", runner.sh(&roles.active, "date +%s")?.trim());
-    runner.sh(READER_NODE, &format!("setsid sh -c 'echo new >/mnt/mfs/{name}; rm /mnt/mfs/{name}' </dev/null >/dev/null 2>&1 &"))?;
-    let begun = format!("l=/data/drbd/mfs/changelog.0.mfs; i=$(sed -n 's/.*|CREATE(1,{name},.*)://p' $l) && grep -q \"|WRITE($i,0,1,\" $l");
-    runner.wait_until("a file was begun that no chunkserver knows", 10, || runner.sh(&roles.active, &begun).is_ok())?;
+    runner.sh(
+        READER_NODE,
+        &format!(
+            "setsid sh -c 'echo new >/mnt/mfs/{name}; rm /mnt/mfs/{name}' </dev/null >/dev/null \
+             2>&1 &"
+        ),
+    )?;
+    let begun = format!(
+        "l=/data/drbd/mfs/changelog.0.mfs; i=$(sed -n 's/.*|CREATE(1,{name},.*)://p' $l) && grep \
+         -q \"|WRITE($i,0,1,\" $l"
+    );
+    runner.wait_until("a file was begun that no chunkserver knows", 10, || {
+        runner.sh(&roles.active, &begun).is_ok()
+    })?;
     active_cut_off(runner, roles)?;
-    let back = "journalctl -u moosefs-master --since -3min --no-pager | grep 'a chunk that no chunkserver has'";
+    let back = "journalctl -u moosefs-master --since -3min --no-pager | grep 'a chunk that no \
+                chunkserver has'";
     runner.sh(&roles.standby, back).map(drop)
 }
 
@@ -479,7 +614,11 @@ fn both_power_cut(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionRe
         std::thread::scope(|scope| {
             let standby = scope.spawn(|| switch(runner, &roles.standby));
             let active = switch(runner, &roles.active);
-            active.and(standby.join().unwrap_or_else(|_| Err("the standby's power switch has panicked".into())))
+            active.and(
+                standby
+                    .join()
+                    .unwrap_or_else(|_| Err("the standby's power switch has panicked".into())),
+            )
         })
     })
 }
@@ -512,22 +651,28 @@ fn disk_detached(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionRes
     runner.sh(&roles.active, "drbdadm attach mfs").map(drop).and(moved)
 }
 
-/// Replaces the device-mapper table under DRBD with one that returns errors, and restores it after the failover.
+/// Replaces the device-mapper table under DRBD with one that returns errors, and restores it after
+/// the failover.
 fn disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    let break_disk = "dm=$(dmsetup ls | cut -f1 | grep -v '^No' | head -n 1) && dmsetup table $dm >/root/table && \
-        dmsetup reload $dm --table \"0 $(cut -d' ' -f2 /root/table) error\" && dmsetup suspend --noflush --nolockfs $dm && dmsetup resume $dm";
+    let break_disk = "dm=$(dmsetup ls | cut -f1 | grep -v '^No' | head -n 1) && dmsetup table $dm \
+                      >/root/table && dmsetup reload $dm --table \"0 $(cut -d' ' -f2 /root/table) \
+                      error\" && dmsetup suspend --noflush --nolockfs $dm && dmsetup resume $dm";
     runner.sh(&roles.active, break_disk)?;
     let moved = runner.wait_until_serving(&roles.standby, 90);
     runner.sleep_secs(3);
-    let repair_disk = "dm=$(dmsetup ls | cut -f1 | head -n 1) && dmsetup reload $dm /root/table && dmsetup suspend --noflush --nolockfs $dm && \
-        dmsetup resume $dm && drbdadm attach mfs";
+    let repair_disk = "dm=$(dmsetup ls | cut -f1 | head -n 1) && dmsetup reload $dm /root/table && \
+                       dmsetup suspend --noflush --nolockfs $dm && dmsetup resume $dm && drbdadm \
+                       attach mfs";
     runner.sh(&roles.active, repair_disk).map(drop).and(moved)
 }
 
-/// Suspends the active master's disk. Nothing that waits for it can be killed or unmounted, so the node must reboot itself, after which the
-/// disk works again.
+/// Suspends the active master's disk. Nothing that waits for it can be killed or unmounted, so the
+/// node must reboot itself, after which the disk works again.
 fn disk_hangs(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    runner.sh(&roles.active, "dmsetup suspend --noflush --nolockfs $(dmsetup ls | cut -f1 | head -n 1)")?;
+    runner.sh(
+        &roles.active,
+        "dmsetup suspend --noflush --nolockfs $(dmsetup ls | cut -f1 | head -n 1)",
+    )?;
     runner.wait_until_serving(&roles.standby, 120)
 }
 
@@ -538,20 +683,30 @@ fn witness_off(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResul
     lab.reconnect(Some(WITNESSES[0])).map_err(|e| e.to_string()).and(result)
 }
 
-/// Stops only the witness services for 20 s. The chunkservers keep running, so that the client would notice any harm.
+/// Stops only the witness services for 20 s. The chunkservers keep running, so that the client
+/// would notice any harm.
 fn witnesses_off(runner: &ChaosRunner, _: &RolesBeforeFault) -> InjectionResult {
     for witness in WITNESSES {
         runner.sh(witness, "systemctl stop mfs-witness.socket")?;
     }
     runner.sleep_secs(20);
-    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl start mfs-witness.socket").map(drop))
+    WITNESSES
+        .iter()
+        .try_for_each(|witness| runner.sh(witness, "systemctl start mfs-witness.socket").map(drop))
 }
 
 /// Sets `$i` to the network interface that has the node's own address.
-const SET_INTERFACE_VAR: &str = "i=$(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet 172.16.2.4[12].*/\\1/p' | head -n 1)";
+const SET_INTERFACE_VAR: &str = "i=$(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet \
+                                 172.16.2.4[12].*/\\1/p' | head -n 1)";
 
 fn vip_doubled(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    runner.sh(&roles.standby, &format!("{SET_INTERFACE_VAR}; ip addr add {VIP}/24 dev $i && (arping -q -A -c 2 -w 2 -I $i {VIP} || :)"))?;
+    runner.sh(
+        &roles.standby,
+        &format!(
+            "{SET_INTERFACE_VAR}; ip addr add {VIP}/24 dev $i && (arping -q -A -c 2 -w 2 -I $i \
+             {VIP} || :)"
+        ),
+    )?;
     runner.sleep_secs(5);
     Ok(())
 }
@@ -559,14 +714,21 @@ fn vip_doubled(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResul
 fn vip_removed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     runner.sh(
         &roles.active,
-        &format!("ip addr del $(ip -o -4 addr show | grep -o '{VIP}/[0-9]*') dev $(ip -o -4 addr show | grep '{VIP}/' | cut -d' ' -f2)"),
+        &format!(
+            "ip addr del $(ip -o -4 addr show | grep -o '{VIP}/[0-9]*') dev $(ip -o -4 addr show | \
+             grep '{VIP}/' | cut -d' ' -f2)"
+        ),
     )?;
     runner.sleep_secs(5);
     Ok(())
 }
 
 fn volume_full(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
-    runner.world.lab().fill_file_system(&roles.active, "/data/drbd", false).map_err(|e| e.to_string())?;
+    runner
+        .world
+        .lab()
+        .fill_file_system(&roles.active, "/data/drbd", false)
+        .map_err(|e| e.to_string())?;
     runner.sleep_secs(20);
     let holder = runner.timeline.serving_node().unwrap_or_else(|| roles.active.clone());
     runner.world.lab().fill_file_system(&holder, "/data/drbd", true).map_err(|e| e.to_string())
@@ -574,22 +736,30 @@ fn volume_full(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResul
 
 fn clock_jumps(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let lab = runner.world.lab();
-    lab.shift_clock(&roles.active, 600).and_then(|()| lab.shift_clock(&roles.standby, -600)).map_err(|e| e.to_string())?;
+    lab.shift_clock(&roles.active, 600)
+        .and_then(|()| lab.shift_clock(&roles.standby, -600))
+        .map_err(|e| e.to_string())?;
     runner.sleep_secs(5);
     let result = master_killed_twice(runner, roles);
-    lab.shift_clock(&roles.active, -600).and_then(|()| lab.shift_clock(&roles.standby, 600)).map_err(|e| e.to_string()).and(result)
+    lab.shift_clock(&roles.active, -600)
+        .and_then(|()| lab.shift_clock(&roles.standby, 600))
+        .map_err(|e| e.to_string())
+        .and(result)
 }
 
 fn short_isolation(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     isolate_node(runner, &roles.active, 6, || Ok(()))
 }
 
-fn reconnected_during_primary_overlap(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+fn reconnected_during_primary_overlap(
+    runner: &ChaosRunner,
+    roles: &RolesBeforeFault,
+) -> InjectionResult {
     isolate_node(runner, &roles.active, 9 + super::runner::unix_time_ms() % 3, || Ok(()))
 }
 
-/// Shuts down the XFS on the volume, as corruption or a log error would. Everything that mfsmaster writes afterwards is lost without it
-/// noticing.
+/// Shuts down the XFS on the volume, as corruption or a log error would. Everything that mfsmaster
+/// writes afterwards is lost without it noticing.
 fn volume_shut_down(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     runner.sh(&roles.active, "xfs_io -x -c shutdown /data/drbd")?;
     runner.wait_until_serving(&roles.standby, 90)
@@ -606,11 +776,13 @@ fn stale_active(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResu
     boot_stale_master_alone(runner, &roles.active, &roles.standby)
 }
 
-/// Detaches the disk of `stale`, cuts the power of both masters, and boots `stale` 40 s before `newest`, which alone has the newest data.
-/// Fails if `stale` became Primary.
+/// Detaches the disk of `stale`, cuts the power of both masters, and boots `stale` 40 s before
+/// `newest`, which alone has the newest data. Fails if `stale` became Primary.
 fn boot_stale_master_alone(runner: &ChaosRunner, stale: &str, newest: &str) -> InjectionResult {
     runner.sh(stale, "drbdadm detach --force mfs")?;
-    runner.wait_until("the one with the data has the votes", 30, || runner.sh(newest, "test -s /var/lib/mfs-ha/holding").is_ok())?;
+    runner.wait_until("the one with the data has the votes", 30, || {
+        runner.sh(newest, "test -s /var/lib/mfs-ha/holding").is_ok()
+    })?;
     runner.sleep_secs(5);
     power_off(runner, newest)?;
     power_off(runner, stale)?;

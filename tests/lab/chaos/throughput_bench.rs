@@ -1,5 +1,5 @@
-//! Measures how many files a second the lab creates with group commit, against the same mfsmaster without flushes. The entry point is
-//! [`run_throughput_benchmark`].
+//! Measures how many files a second the lab creates with group commit, against the same mfsmaster
+//! without flushes. The entry point is [`run_throughput_benchmark`].
 
 use std::process::Command;
 
@@ -27,7 +27,9 @@ pub fn run_throughput_benchmark() -> bool {
 
     let mut has_met_limits = true;
     for (case, (processes, limit)) in CASES.into_iter().enumerate() {
-        let median = |results: &[[f64; 2]]| super::report::median(results.iter().map(|round| round[case])).unwrap().to_string();
+        let median = |results: &[[f64; 2]]| {
+            super::report::median(results.iter().map(|round| round[case])).unwrap().to_string()
+        };
         let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/row"));
         row.args([&format!("create x{processes}, lab with DRBD"), &median(&batched), "/s"]);
         row.args(["mfsmaster without flushes", &median(&baseline), limit, &rounds.to_string()]);
@@ -36,23 +38,43 @@ pub fn run_throughput_benchmark() -> bool {
     has_met_limits
 }
 
-/// Restarts mfsmaster with this `CHANGELOG_SAVE_MODE`, and returns the files a second for each of the [`CASES`].
+/// Restarts mfsmaster with this `CHANGELOG_SAVE_MODE`, and returns the files a second for each of
+/// the [`CASES`].
 fn measure_with_save_mode(world: &LabWorld, save_mode: u8, expected_state: &str) -> [f64; 2] {
-    let active = MASTERS.into_iter().find(|master| world.try_sh(master, "mountpoint -q /data/drbd", 20).0 == 0).unwrap();
+    let active = MASTERS
+        .into_iter()
+        .find(|master| world.try_sh(master, "mountpoint -q /data/drbd", 20).0 == 0)
+        .unwrap();
 
-    // The end of the session releases the files of the last run, which would otherwise burden this one.
+    // The end of the session releases the files of the last run, which would otherwise burden this
+    // one.
     world.sh(WRITER_NODE, "umount /mnt/mfs && mount /mnt/mfs");
-    world.sh(active, &format!("sed -i 's/^CHANGELOG_SAVE_MODE.*/CHANGELOG_SAVE_MODE = {save_mode}/' /etc/mfs/mfsmaster.cfg"));
+    world.sh(
+        active,
+        &format!(
+            "sed -i 's/^CHANGELOG_SAVE_MODE.*/CHANGELOG_SAVE_MODE = {save_mode}/' \
+             /etc/mfs/mfsmaster.cfg"
+        ),
+    );
     world.sh(active, "mfs-ha restart-master && sync");
-    world.wait_until(active, &format!("grep -x state={expected_state} /run/mfs-ha/group-commit"), 30);
+    world.wait_until(
+        active,
+        &format!("grep -x state={expected_state} /run/mfs-ha/group-commit"),
+        30,
+    );
 
     let results = CASES.map(|(processes, _)| create_files(world, processes));
     println!("CHANGELOG_SAVE_MODE = {save_mode}: {results:?}");
     results
 }
 
-/// Lets `processes` processes create files for a few seconds, and returns the files a second. The recorder must be installed.
+/// Lets `processes` processes create files for a few seconds, and returns the files a second. The
+/// recorder must be installed.
 pub fn create_files(world: &LabWorld, processes: usize) -> f64 {
     let directories = format!("$(seq -f /mnt/mfs/throughput-{}/%g {processes})", unix_time_ms());
-    world.sh(WRITER_NODE, &format!("recorder throughput create {RUN_SECONDS} {directories}")).trim().parse().unwrap()
+    world
+        .sh(WRITER_NODE, &format!("recorder throughput create {RUN_SECONDS} {directories}"))
+        .trim()
+        .parse()
+        .unwrap()
 }

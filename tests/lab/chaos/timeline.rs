@@ -1,5 +1,6 @@
-//! Tracks over time the state that each master reports about itself. The samples are read from the consoles, which survive power cuts and
-//! network faults. Start with [`PairTimeline`] and [`measure_overlaps`].
+//! Tracks over time the state that each master reports about itself. The samples are read from the
+//! consoles, which survive power cuts and network faults. Start with [`PairTimeline`] and
+//! [`measure_overlaps`].
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -31,12 +32,14 @@ impl MasterSample {
         self.role == "Primary"
     }
 
-    /// Returns whether the node is Primary, has the volume mounted and the virtual IP, and mfsmaster listens.
+    /// Returns whether the node is Primary, has the volume mounted and the virtual IP, and
+    /// mfsmaster listens.
     pub fn is_serving(&self) -> bool {
         self.is_primary() && self.vip && self.listens && self.mounted
     }
 
-    /// Returns whether the node is a connected, up-to-date Secondary that runs no part of the service.
+    /// Returns whether the node is a connected, up-to-date Secondary that runs no part of the
+    /// service.
     pub fn is_healthy_standby(&self) -> bool {
         let idle = !self.vip && !self.listens && !self.mounted;
         let is_connected = matches!(self.connection.as_str(), "Connected" | "VerifyS");
@@ -46,7 +49,8 @@ impl MasterSample {
     /// Parses a console line of `recorder watch`. Returns `None` for other lines and for torn ones.
     pub fn parse(line: &str, at: Instant) -> Option<Self> {
         let rest = line.trim_end().strip_prefix("chaos-watch ")?.strip_suffix(" .")?;
-        let field = |key: &str| rest.split(' ').find_map(|w| w.strip_prefix(key)?.strip_prefix('='));
+        let field =
+            |key: &str| rest.split(' ').find_map(|w| w.strip_prefix(key)?.strip_prefix('='));
         let flag = |key: &str| field(key).map(|v| v == "1");
         Some(Self {
             at,
@@ -70,16 +74,26 @@ pub struct MasterHistory {
 }
 
 impl MasterHistory {
-    /// Returns the intervals after `from` in which `condition` certainly held, because it was true in two consecutive samples.
-    fn intervals_where(&self, from: Instant, condition: impl Fn(&MasterSample) -> bool) -> Vec<(Instant, Instant)> {
+    /// Returns the intervals after `from` in which `condition` certainly held, because it was true
+    /// in two consecutive samples.
+    fn intervals_where(
+        &self,
+        from: Instant,
+        condition: impl Fn(&MasterSample) -> bool,
+    ) -> Vec<(Instant, Instant)> {
         let samples = self.samples.iter().filter(|l| l.at >= from).collect::<Vec<_>>();
-        let pairs = samples.windows(2).filter(|w| condition(w[0]) && condition(w[1]) && w[1].at - w[0].at < MAX_SAMPLE_AGE);
+        let pairs = samples
+            .windows(2)
+            .filter(|w| condition(w[0]) && condition(w[1]) && w[1].at - w[0].at < MAX_SAMPLE_AGE);
         pairs.map(|w| (w[0].at, w[1].at)).collect()
     }
 
     /// Returns whether other nodes could reach this one at the given time.
     fn was_reachable_at(&self, at: Instant) -> bool {
-        !self.unreachable_periods.iter().any(|(begin, end)| *begin <= at && end.is_none_or(|end| at < end))
+        !self
+            .unreachable_periods
+            .iter()
+            .any(|(begin, end)| *begin <= at && end.is_none_or(|end| at < end))
     }
 }
 
@@ -90,8 +104,8 @@ pub struct RoleOverlaps {
     pub two_primaries: f64,
     /// Both were Primary, but at least one had its I/O frozen and so could change nothing.
     pub frozen_primary: f64,
-    /// Both had a listening, reachable mfsmaster. A node with frozen I/O and without the virtual IP does not count, because all other nodes
-    /// know the master only by that address.
+    /// Both had a listening, reachable mfsmaster. A node with frozen I/O and without the virtual IP
+    /// does not count, because all other nodes know the master only by that address.
     pub two_masters: f64,
     /// Both had the virtual IP and were reachable.
     pub two_addresses: f64,
@@ -99,14 +113,19 @@ pub struct RoleOverlaps {
 
 /// Returns the total time for which the intervals of `a` and `b` overlap.
 fn overlap_seconds(a: &[(Instant, Instant)], b: &[(Instant, Instant)]) -> f64 {
-    let both = |x: &(Instant, Instant), y: &(Instant, Instant)| x.1.min(y.1).saturating_duration_since(x.0.max(y.0)).as_secs_f64();
+    let both = |x: &(Instant, Instant), y: &(Instant, Instant)| {
+        x.1.min(y.1).saturating_duration_since(x.0.max(y.0)).as_secs_f64()
+    };
     a.iter().flat_map(|x| b.iter().map(|y| both(x, y))).fold(0.0, |all, one| all + one)
 }
 
 /// Measures for how long after `from` both masters held the same exclusive role.
 pub fn measure_overlaps(a: &MasterHistory, b: &MasterHistory, from: Instant) -> RoleOverlaps {
     let both = |condition: &dyn Fn(&MasterHistory, &MasterSample) -> bool| {
-        overlap_seconds(&a.intervals_where(from, |l| condition(a, l)), &b.intervals_where(from, |l| condition(b, l)))
+        overlap_seconds(
+            &a.intervals_where(from, |l| condition(a, l)),
+            &b.intervals_where(from, |l| condition(b, l)),
+        )
     };
     let running = both(&|_, l| l.is_primary() && !l.frozen);
     RoleOverlaps {
@@ -124,7 +143,8 @@ pub struct PairTimeline {
 }
 
 impl PairTimeline {
-    /// Starts a thread for each node that follows its console log. Returns the timeline and the threads.
+    /// Starts a thread for each node that follows its console log. Returns the timeline and the
+    /// threads.
     pub fn follow_consoles(consoles: Vec<(String, PathBuf)>) -> (Arc<Self>, Vec<JoinHandle<()>>) {
         let nodes = consoles.iter().map(|(name, _)| (name.clone(), Mutex::default())).collect();
         let timeline = Arc::new(Self { nodes, stopped: Arc::default() });
@@ -141,7 +161,8 @@ impl PairTimeline {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Appends the samples from one console log to the history of node `index` until the timeline is stopped.
+    /// Appends the samples from one console log to the history of node `index` until the timeline
+    /// is stopped.
     fn tail_console(&self, index: usize, path: &Path) {
         // Skip what the log already contains.
         let mut position = path.metadata().map_or((0, 0), |m| (m.ino(), m.len()));
@@ -156,14 +177,21 @@ impl PairTimeline {
                 pending.clear();
             }
             let mut bytes = Vec::new();
-            if file.seek(SeekFrom::Start(position.1)).and_then(|_| file.read_to_end(&mut bytes)).is_err() || bytes.is_empty() {
+            if file
+                .seek(SeekFrom::Start(position.1))
+                .and_then(|_| file.read_to_end(&mut bytes))
+                .is_err()
+                || bytes.is_empty()
+            {
                 continue;
             }
             position.1 += bytes.len() as u64;
             pending.push_str(&String::from_utf8_lossy(&bytes));
             let now = Instant::now();
             while let Some(end) = pending.find('\n') {
-                if let Some(sample) = MasterSample::parse(pending[..end].trim_end_matches('\r'), now) {
+                if let Some(sample) =
+                    MasterSample::parse(pending[..end].trim_end_matches('\r'), now)
+                {
                     self.update_history(index, |history| history.samples.push(sample));
                 }
                 pending.drain(..=end);
@@ -186,10 +214,12 @@ impl PairTimeline {
 
     /// Records that a node is off the network from now on, or is back on it.
     pub fn set_unreachable(&self, node: &str, away: bool) {
-        self.update_history(self.node_index(node), |history| match (away, history.unreachable_periods.last_mut()) {
-            (true, _) => history.unreachable_periods.push((Instant::now(), None)),
-            (false, Some(last)) => last.1 = last.1.or(Some(Instant::now())),
-            (false, None) => {}
+        self.update_history(self.node_index(node), |history| {
+            match (away, history.unreachable_periods.last_mut()) {
+                (true, _) => history.unreachable_periods.push((Instant::now(), None)),
+                (false, Some(last)) => last.1 = last.1.or(Some(Instant::now())),
+                (false, None) => {}
+            }
         });
     }
 
@@ -201,7 +231,10 @@ impl PairTimeline {
 
     /// Returns the node that currently serves and is reachable, if any.
     pub fn serving_node(&self) -> Option<String> {
-        let serves = |name: &String| self.latest_sample(name).is_some_and(|l| l.is_serving() && self.history(name).was_reachable_at(l.at));
+        let serves = |name: &String| {
+            self.latest_sample(name)
+                .is_some_and(|l| l.is_serving() && self.history(name).was_reachable_at(l.at))
+        };
         self.nodes.iter().map(|(name, _)| name).find(|name| serves(name)).cloned()
     }
 

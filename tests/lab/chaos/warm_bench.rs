@@ -1,9 +1,11 @@
-//! Implements `bench/warm`, which measures the longest wait of a client with a warm standby. The entry point is
-//! [`run_warm_benchmark`].
+//! Implements `bench/warm`, which measures the longest wait of a client with a warm standby. The
+//! entry point is [`run_warm_benchmark`].
 
 use std::collections::BTreeMap;
 
-use super::bench::{BenchAction, BenchLimit, POWER_CUT, RESTART_IN_PLACE, SWITCHOVER, measure_round};
+use super::bench::{
+    BenchAction, BenchLimit, POWER_CUT, RESTART_IN_PLACE, SWITCHOVER, measure_round,
+};
 use super::many_chunks::add_chunks;
 use super::many_files::{grow_to_file_count, provision_for_file_count};
 use super::report::median;
@@ -25,23 +27,37 @@ const MAX_LARGE_TO_SMALL: f64 = 1.5;
 /// The median of the longest waits in seconds, by the name of the action.
 type MedianWaits = BTreeMap<&'static str, f64>;
 
-/// The baseline: a cold restart in place. Meanwhile `ip xfrm` fails, so that clients are not held back.
+/// The baseline: a cold restart in place. Meanwhile `ip xfrm` fails, so that clients are not held
+/// back.
 const RESTART_WITHOUT_HOLD: BenchAction = |runner, active| {
     let wrapper = r#"'#!/bin/sh' '[ "$1" != xfrm ] && exec /usr/bin/ip "$@"'"#;
-    runner.sh(active, &format!("mv /usr/sbin/ip /root/ip && printf '%s\\n' {wrapper} >/usr/sbin/ip && chmod 755 /usr/sbin/ip"))?;
+    runner.sh(
+        active,
+        &format!(
+            "mv /usr/sbin/ip /root/ip && printf '%s\\n' {wrapper} >/usr/sbin/ip && chmod 755 \
+             /usr/sbin/ip"
+        ),
+    )?;
     let restarted = RESTART_IN_PLACE(runner, active);
-    let check = "journalctl -t mfs-ha -g 'clients (are not held|admitted)' -n 1 | grep 'not held back'";
+    let check = "journalctl -t mfs-ha -g 'clients (are not held|admitted)' -n 1 | grep 'not held \
+                 back'";
     runner.sh(active, &format!("mv /root/ip /usr/sbin/ip && sync && {check}")).and(restarted)
 };
 
-/// Grows one lab through the sizes in `FILES`, measures `ROUNDS` rounds at each, and prints the ratios. Another lab measures the waits
-/// with `CHUNKS` chunks. Returns whether all limits for which the sizes suffice are met.
+/// Grows one lab through the sizes in `FILES`, measures `ROUNDS` rounds at each, and prints the
+/// ratios. Another lab measures the waits with `CHUNKS` chunks. Returns whether all limits for
+/// which the sizes suffice are met.
 pub fn run_warm_benchmark() -> bool {
-    let sizes: Vec<u64> = std::env::var("FILES").unwrap_or_default().split_whitespace().map(|size| size.parse().unwrap()).collect();
+    let sizes: Vec<u64> = std::env::var("FILES")
+        .unwrap_or_default()
+        .split_whitespace()
+        .map(|size| size.parse().unwrap())
+        .collect();
     let sizes = if sizes.is_empty() { vec![SMALL, MEDIUM, LARGE] } else { sizes };
     let rounds = env_number("ROUNDS", 5);
     let chunks = env_number("CHUNKS", CHUNK_COUNT);
-    let waits_with_chunks = if chunks > 0 { measure_with_chunks(chunks, rounds) } else { MedianWaits::new() };
+    let waits_with_chunks =
+        if chunks > 0 { measure_with_chunks(chunks, rounds) } else { MedianWaits::new() };
     let world = provision_warm_lab(sizes.iter().copied().max().unwrap());
     let runner = ChaosRunner::new(&world);
     let mut waits: BTreeMap<u64, MedianWaits> = BTreeMap::new();
@@ -49,7 +65,10 @@ pub fn run_warm_benchmark() -> bool {
         grow_to_file_count(&world, files);
         let baseline = (files == MEDIUM).then_some(("restart", RESTART_WITHOUT_HOLD));
         let actions: Vec<(&str, BenchAction)> = MOVES.into_iter().chain(baseline).collect();
-        waits.insert(files, measure_median_waits(&runner, &actions, rounds, &format!("{files} files")));
+        waits.insert(
+            files,
+            measure_median_waits(&runner, &actions, rounds, &format!("{files} files")),
+        );
     }
     let wait = |files: u64, name: &str| waits.get(&files)?.get(name).copied();
     let limit = |files: u64, name: &str, baseline, maximum| BenchLimit {
@@ -60,20 +79,39 @@ pub fn run_warm_benchmark() -> bool {
         maximum: Some(maximum),
     };
     let mut limits = Vec::new();
-    for (name, maximum) in [("planned move", MAX_SWITCHOVER_TO_RESTART), ("power cut", MAX_POWER_CUT_TO_RESTART)] {
+    for (name, maximum) in
+        [("planned move", MAX_SWITCHOVER_TO_RESTART), ("power cut", MAX_POWER_CUT_TO_RESTART)]
+    {
         if sizes.contains(&MEDIUM) {
-            limits.push(limit(MEDIUM, name, ("cold restart in place", wait(MEDIUM, "restart")), maximum));
+            limits.push(limit(
+                MEDIUM,
+                name,
+                ("cold restart in place", wait(MEDIUM, "restart")),
+                maximum,
+            ));
         }
         if sizes.contains(&SMALL) && sizes.contains(&LARGE) {
-            limits.push(limit(LARGE, name, ("with 20,000 files", wait(SMALL, name)), MAX_LARGE_TO_SMALL));
+            limits.push(limit(
+                LARGE,
+                name,
+                ("with 20,000 files", wait(SMALL, name)),
+                MAX_LARGE_TO_SMALL,
+            ));
         }
         if let Some(measured) = waits_with_chunks.get(name).copied() {
             let baseline = sizes.contains(&SMALL).then(|| ("with 20,000 files", wait(SMALL, name)));
             let title = format!("warm {name}, {chunks} chunks");
-            limits.push(BenchLimit { title, required_rounds: &[], measured: Some(measured), baseline, maximum: None });
+            limits.push(BenchLimit {
+                title,
+                required_rounds: &[],
+                measured: Some(measured),
+                baseline,
+                maximum: None,
+            });
         }
     }
-    let met: Vec<bool> = limits.iter().map(|limit| limit.print_and_check(rounds as usize)).collect();
+    let met: Vec<bool> =
+        limits.iter().map(|limit| limit.print_and_check(rounds as usize)).collect();
     limits.iter().any(|limit| limit.maximum.is_some()) && !met.contains(&false)
 }
 
@@ -94,29 +132,43 @@ fn measure_with_chunks(chunks: u64, rounds: u64) -> MedianWaits {
 }
 
 /// Performs `actions` in turn for `rounds` rounds, and prints each wait with the cluster's `size`.
-fn measure_median_waits(runner: &ChaosRunner, actions: &[(&'static str, BenchAction)], rounds: u64, size: &str) -> MedianWaits {
+fn measure_median_waits(
+    runner: &ChaosRunner,
+    actions: &[(&'static str, BenchAction)],
+    rounds: u64,
+    size: &str,
+) -> MedianWaits {
     let mut waits: BTreeMap<&str, Vec<f64>> = BTreeMap::new();
     for (name, action) in (0..rounds).flat_map(|_| actions) {
-        let wait = measure_longest_wait(runner, name, *action).unwrap_or_else(|e| panic!("{name}: {e}\n{}", runner.collect_diagnostics()));
+        let wait = measure_longest_wait(runner, name, *action)
+            .unwrap_or_else(|e| panic!("{name}: {e}\n{}", runner.collect_diagnostics()));
         println!("{name}, {size}: {wait:.2} s");
         waits.entry(name).or_default().push(wait);
     }
     waits.into_iter().filter_map(|(name, waits)| Some((name, median(waits.into_iter())?))).collect()
 }
 
-/// Performs `action` with a warm standby, and returns the longest that a read or a write has taken, in seconds. Another client writes
-/// records meanwhile, none of which may be lost.
-fn measure_longest_wait(runner: &ChaosRunner, name: &str, action: BenchAction) -> Result<f64, String> {
+/// Performs `action` with a warm standby, and returns the longest that a read or a write has taken,
+/// in seconds. Another client writes records meanwhile, none of which may be lost.
+fn measure_longest_wait(
+    runner: &ChaosRunner,
+    name: &str,
+    action: BenchAction,
+) -> Result<f64, String> {
     let active = runner.wait_until_stable(180)?;
     let standby = ChaosRunner::peer_of(&active);
     runner.wait_until_warm(standby)?;
     runner.sh(
         READER_NODE,
-        "rm -f /run/probe.*; setsid sh -c 'recorder probe /mnt/mfs/probe /run/probe.stop >/run/probe.out 2>&1' >/dev/null 2>&1 </dev/null &",
+        "rm -f /run/probe.*; setsid sh -c 'recorder probe /mnt/mfs/probe /run/probe.stop \
+         >/run/probe.out 2>&1' >/dev/null 2>&1 </dev/null &",
     )?;
     let round = || measure_round(runner, name, action).map(drop);
     if name == "restart" { round() } else { warm::expect_warm_promotion(runner, standby, round) }?;
-    let output = runner.sh(READER_NODE, ": >/run/probe.stop; until [ -s /run/probe.out ]; do sleep 0.2; done; cat /run/probe.out")?;
+    let output = runner.sh(
+        READER_NODE,
+        ": >/run/probe.stop; until [ -s /run/probe.out ]; do sleep 0.2; done; cat /run/probe.out",
+    )?;
     println!("  longest read and write: {}", output.trim());
     let waits: Result<Vec<f64>, _> = output.split_whitespace().map(str::parse).collect();
     waits.ok().and_then(|waits| waits.into_iter().reduce(f64::max)).ok_or(output)

@@ -1,4 +1,5 @@
-//! Takes snapshots of a running machine's disks, as a hypervisor does. The entry point is [`DiskSnapshot::take`].
+//! Takes snapshots of a running machine's disks, as a hypervisor does. The entry point is
+//! [`DiskSnapshot::take`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,11 +22,13 @@ pub struct DiskSnapshot {
 impl DiskSnapshot {
     /// Copies the named disks of a running machine, which must be almost idle.
     ///
-    /// The machine is not paused, because DRBD would lose its peer and begin a new data generation, by which it would recognise the
-    /// snapshot. Instead, an image is copied again until none has changed since its copy began.
+    /// The machine is not paused, because DRBD would lose its peer and begin a new data generation,
+    /// by which it would recognise the snapshot. Instead, an image is copied again until none has
+    /// changed since its copy began.
     pub fn take(w: &LabWorld, node: &str, disks: &[&str]) -> Self {
         w.sh(node, "sync");
-        let images: Vec<PathBuf> = disks.iter().map(|disk| w.lab().dir().join("nodes").join(node).join(disk)).collect();
+        let images: Vec<PathBuf> =
+            disks.iter().map(|disk| w.lab().dir().join("nodes").join(node).join(disk)).collect();
         let mut copied_versions: Vec<Option<SystemTime>> = vec![None; images.len()];
         let begin = Instant::now();
         loop {
@@ -33,7 +36,12 @@ impl DiskSnapshot {
             for (image, copied_version) in images.iter().zip(&mut copied_versions) {
                 let version = Some(fs::metadata(image).unwrap().modified().unwrap());
                 if *copied_version != version {
-                    let status = Command::new("cp").arg("--sparse=always").arg(image).arg(copy_path(image)).status().unwrap();
+                    let status = Command::new("cp")
+                        .arg("--sparse=always")
+                        .arg(image)
+                        .arg(copy_path(image))
+                        .status()
+                        .unwrap();
                     assert!(status.success(), "{} cannot be copied", image.display());
                     *copied_version = version;
                     is_current = false;
@@ -42,7 +50,10 @@ impl DiskSnapshot {
             if is_current {
                 return Self { node: node.to_owned(), images };
             }
-            assert!(begin.elapsed() < Duration::from_secs(180), "{node} writes to its disks too often for a snapshot");
+            assert!(
+                begin.elapsed() < Duration::from_secs(180),
+                "{node} writes to its disks too often for a snapshot"
+            );
         }
     }
 

@@ -16,7 +16,13 @@ pub const SCENARIOS: &[LabScenario] = &[
     // The bound is the watchdog's 15 seconds, the restart of the agent, and a start of mfsmaster.
     ("service_returns_when_mfsmaster_dies_under_a_frozen_agent", |w| {
         let active = active_master(w);
-        w.sh(&active, &format!("kill -STOP {AGENT_PID} && kill -KILL $(systemctl show -p MainPID --value moosefs-master)"));
+        w.sh(
+            &active,
+            &format!(
+                "kill -STOP {AGENT_PID} && kill -KILL $(systemctl show -p MainPID --value \
+                 moosefs-master)"
+            ),
+        );
         let outage = w.wait_until(&active, "mfs-ha wait-serving 2", 60);
         println!("the service was back after {:.1} s", outage.as_secs_f64());
         w.wait_until("cl", "echo written >/mnt/mfs/after-the-freeze", 60);
@@ -24,11 +30,21 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("the_agent_is_protected_and_its_children_are_not", |w| {
         let active = active_master(w);
-        let read = |line: &str| w.sh(&active, &format!("agent={AGENT_PID}; {line}")).trim().to_owned();
+        let read =
+            |line: &str| w.sh(&active, &format!("agent={AGENT_PID}; {line}")).trim().to_owned();
         assert_eq!(read("cat /proc/$agent/oom_score_adj"), "-1000");
         assert_eq!(read("cat /proc/$(pgrep -P $agent -f events2)/oom_score_adj"), "0");
-        let kib = |field: &str| read(&format!("awk '/^{field}:/ {{print $2}}' /proc/$agent/status")).parse::<u64>().unwrap();
-        assert!(kib("VmLck") > 0 && kib("VmRSS") < 10_000, "{} KiB locked, {} KiB resident", kib("VmLck"), kib("VmRSS"));
+        let kib = |field: &str| {
+            read(&format!("awk '/^{field}:/ {{print $2}}' /proc/$agent/status"))
+                .parse::<u64>()
+                .unwrap()
+        };
+        assert!(
+            kib("VmLck") > 0 && kib("VmRSS") < 10_000,
+            "{} KiB locked, {} KiB resident",
+            kib("VmLck"),
+            kib("VmRSS")
+        );
     }),
     ("a_frozen_agent_is_restarted_and_the_service_stays", |w| {
         let active = active_master(w);
@@ -37,27 +53,52 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&active, &format!("kill -STOP {AGENT_PID}"));
         thread::sleep(Duration::from_secs(38));
         assert_ne!(w.sh(&active, &format!("echo {AGENT_PID}")), agent);
-        assert_eq!(w.sh(&active, "cat /run/mfs-ha/wish-born"), elected, "keepalived has changed its state");
+        assert_eq!(
+            w.sh(&active, "cat /run/mfs-ha/wish-born"),
+            elected,
+            "keepalived has changed its state"
+        );
         wait_until_pair_is_healthy(w);
     }),
     ("an_agent_that_stays_frozen_leaves_the_election", |w| {
         let active = active_master(w);
-        let drop_in = format!("f={NO_WATCHDOG_DROP_IN}; mkdir -p ${{f%/*}} && printf '[Service]\\nWatchdogSec=0\\n' >$f");
-        w.sh(&active, &format!("{drop_in} && systemctl daemon-reload && systemctl restart mfs-ha && sleep 4 && kill -STOP {AGENT_PID}"));
+        let drop_in = format!(
+            "f={NO_WATCHDOG_DROP_IN}; mkdir -p ${{f%/*}} && printf '[Service]\\nWatchdogSec=0\\n' \
+             >$f"
+        );
+        w.sh(
+            &active,
+            &format!(
+                "{drop_in} && systemctl daemon-reload && systemctl restart mfs-ha && sleep 4 && \
+                 kill -STOP {AGENT_PID}"
+            ),
+        );
         let expiry = w.wait_until(&active, "grep -x fault /run/mfs-ha/wish", 45);
         assert!(expiry > Duration::from_secs(24), "the lease has lasted only {expiry:?}");
-        w.mfsctl(&["status", "--format", "json"], 120).assert_output(&["NOT healthy: mfs-ha.service is frozen or stopped"]);
-        w.sh(&active, &format!("rm {NO_WATCHDOG_DROP_IN} && systemctl daemon-reload && systemctl restart mfs-ha"));
+        w.mfsctl(&["status", "--format", "json"], 120)
+            .assert_output(&["NOT healthy: mfs-ha.service is frozen or stopped"]);
+        w.sh(
+            &active,
+            &format!(
+                "rm {NO_WATCHDOG_DROP_IN} && systemctl daemon-reload && systemctl restart mfs-ha"
+            ),
+        );
         wait_until_pair_is_healthy(w);
     }),
     // An interrupted downgrade leaves the new unit with an older program.
     ("an_agent_that_sends_no_pings_is_not_restarted_for_ever", |w| {
         let standby = standby_master(w);
         let as_older_version = r#"sed -i.new '1a [ "$1" != pings-watchdog ] || exit 64; unset NOTIFY_SOCKET' /usr/local/sbin/mfs-ha"#;
-        let agent = w.sh(&standby, &format!("{as_older_version} && systemctl restart mfs-ha && echo {AGENT_PID}"));
+        let agent = w.sh(
+            &standby,
+            &format!("{as_older_version} && systemctl restart mfs-ha && echo {AGENT_PID}"),
+        );
         thread::sleep(Duration::from_secs(22));
         assert_eq!(w.sh(&standby, &format!("echo {AGENT_PID}")), agent);
-        w.sh(&standby, "mv /usr/local/sbin/mfs-ha.new /usr/local/sbin/mfs-ha && systemctl restart mfs-ha");
+        w.sh(
+            &standby,
+            "mv /usr/local/sbin/mfs-ha.new /usr/local/sbin/mfs-ha && systemctl restart mfs-ha",
+        );
         wait_until_pair_is_healthy(w);
     }),
 ];
@@ -66,6 +107,13 @@ pub const SCENARIOS: &[LabScenario] = &[
 #[track_caller]
 fn wait_until_pair_is_healthy(w: &LabWorld) {
     for node in ["m1", "m2"] {
-        w.wait_until(node, &format!("mfs-ha status | grep -x health=0 && {DRBD_CONNECTED_AND_IN_SYNC} && mfs-ha wait-serving 5"), 180);
+        w.wait_until(
+            node,
+            &format!(
+                "mfs-ha status | grep -x health=0 && {DRBD_CONNECTED_AND_IN_SYNC} && mfs-ha \
+                 wait-serving 5"
+            ),
+            180,
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Tests what the masters report about faults during a hold, and how to recover. No receiver accepts the alerts, so they stay queued on the
-//! masters and are counted there.
+//! Tests what the masters report about faults during a hold, and how to recover. No receiver
+//! accepts the alerts, so they stay queued on the masters and are counted there.
 
 use std::thread;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy};
 /// The reason for the hold, which critical alerts during the hold must name.
 const HOLD_REASON: &str = "new switch";
 /// Prints the queued alerts of a master, one on each line (severity, kind, text), and deletes them.
-const DRAIN_ALERT_QUEUE: &str = r#"for f in /run/mfs-alert/queue/*; do [ ! -f "$f" ] || { cut -f 2- "$f"; rm "$f"; }; done"#;
+const DRAIN_ALERT_QUEUE: &str =
+    r#"for f in /run/mfs-alert/queue/*; do [ ! -f "$f" ] || { cut -f 2- "$f"; rm "$f"; }; done"#;
 const WAIT_SERVING: &str = "mfs-ha wait-serving 5";
 
 pub const SCENARIOS: &[LabScenario] = &[
@@ -22,7 +23,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         start_cluster_with_alerts(w);
         w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
     }),
-    // This must run soon after the first alert, because ten minutes of failed deliveries cause the same finding.
+    // This must run soon after the first alert, because ten minutes of failed deliveries cause the
+    // same finding.
     ("a_sender_that_is_stopped_is_found_and_started", |w| {
         w.sh(&standby_master(w), "systemctl stop mfs-alert.path");
         apply_remedy(w, "alerts-unsent");
@@ -65,11 +67,20 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&standby, &format!("mfs-ha check && {DRBD_CONNECTED_AND_IN_SYNC}"), 180);
         hold_and_clear_alerts(w);
         w.lab().cut_power(&lost).unwrap();
-        expect_single_critical_alert(w, &standby, &["replication-lost", HOLD_REASON, "mfsctl ha resume"], 90);
-        let way_out = format!("automatic failover is paused on {standby}, so no master takes over: `mfsctl ha resume`");
+        expect_single_critical_alert(
+            w,
+            &standby,
+            &["replication-lost", HOLD_REASON, "mfsctl ha resume"],
+            90,
+        );
+        let way_out = format!(
+            "automatic failover is paused on {standby}, so no master takes over: `mfsctl ha resume`"
+        );
         w.mfsctl(&["status", "--format", "json"], 120).assert_output(&[&way_out]);
         // The release is only partial, because the other master is unreachable.
-        w.mfsctl(&["ha", "release", "--yes"], 180).assert_exit(4).assert_output(&[&format!("{standby}: resumed")]);
+        w.mfsctl(&["ha", "release", "--yes"], 180)
+            .assert_exit(4)
+            .assert_output(&[&format!("{standby}: resumed")]);
         w.wait_until(&standby, WAIT_SERVING, 180);
     }),
 ];
@@ -83,13 +94,19 @@ fn hold_and_clear_alerts(w: &LabWorld) {
     }
 }
 
-/// Waits for a critical alert on a master. Asserts that ten seconds later it is still the only one and contains all of `expected_parts`.
+/// Waits for a critical alert on a master. Asserts that ten seconds later it is still the only one
+/// and contains all of `expected_parts`.
 #[track_caller]
 fn expect_single_critical_alert(w: &LabWorld, node: &str, expected_parts: &[&str], seconds: u64) {
-    w.wait_until(node, "grep critical /run/mfs-alert/queue/* || { cat /run/mfs-alert/queue/*; false; }", seconds);
+    w.wait_until(
+        node,
+        "grep critical /run/mfs-alert/queue/* || { cat /run/mfs-alert/queue/*; false; }",
+        seconds,
+    );
     thread::sleep(Duration::from_secs(10));
     let alerts = w.sh(node, DRAIN_ALERT_QUEUE);
-    let critical: Vec<&str> = alerts.lines().filter(|line| line.starts_with("critical\t")).collect();
+    let critical: Vec<&str> =
+        alerts.lines().filter(|line| line.starts_with("critical\t")).collect();
     assert!(
         critical.len() == 1 && expected_parts.iter().all(|word| critical[0].contains(word)),
         "{node}: not one with {expected_parts:?}:\n{alerts}"

@@ -19,15 +19,18 @@ const POWER_OFF_TIMEOUT: Duration = Duration::from_secs(180);
 pub struct ClusterOptions<'a> {
     /// Further arguments of `lab up`.
     pub lab_args: &'a [&'a str],
-    /// Text that is deleted from the inventory once the machines exist, so that a test can add that node later.
+    /// Text that is deleted from the inventory once the machines exist, so that a test can add that
+    /// node later.
     pub unprovisioned_node: Option<&'a str>,
 }
 
 impl LabWorld {
-    /// Boots a copy of the inventory's cluster, and waits until it is healthy with m1 as the active master.
+    /// Boots a copy of the inventory's cluster, and waits until it is healthy with m1 as the active
+    /// master.
     ///
-    /// Only the first test with this mfsctl and this inventory provisions the cluster. It too continues after a shutdown and a boot, so
-    /// that a test finds the same state whether or not the cluster was cached.
+    /// Only the first test with this mfsctl and this inventory provisions the cluster. It too
+    /// continues after a shutdown and a boot, so that a test finds the same state whether or not
+    /// the cluster was cached.
     pub fn start_cluster(&mut self) {
         self.start_cluster_with(&ClusterOptions::default());
     }
@@ -35,8 +38,10 @@ impl LabWorld {
     /// Works like [`Self::start_cluster`], for a cluster with these options.
     pub fn start_cluster_with(&mut self, options: &ClusterOptions) {
         assert!(self.lab.is_none(), "the lab is running already");
-        let budget_gib = std::env::var(BUDGET_ENV_VAR).map_or(DEFAULT_BUDGET_GIB, |value| value.parse().expect(BUDGET_ENV_VAR));
-        let cache = LabCache { dir: self.dirs.cache.join("provisioned"), budget_bytes: budget_gib << 30 };
+        let budget_gib = std::env::var(BUDGET_ENV_VAR)
+            .map_or(DEFAULT_BUDGET_GIB, |value| value.parse().expect(BUDGET_ENV_VAR));
+        let cache =
+            LabCache { dir: self.dirs.cache.join("provisioned"), budget_bytes: budget_gib << 30 };
         let lab_dir = self.dirs.lab_dir(&self.name);
         let inventory = fs::read_to_string(self.inventory_path()).unwrap();
 
@@ -63,8 +68,14 @@ impl LabWorld {
 
     /// Returns a digest of everything that determines the saved disks, including this file.
     fn cache_key(&self, inventory: &str, options: &ClusterOptions) -> String {
-        let settings = format!("{:?}", (inventory, options, std::env::var_os(KERNEL_ENV_VAR), include_str!("cluster.rs")));
-        let digest = Sha256::new().chain_update(fs::read(&self.program).unwrap()).chain_update(settings).finalize();
+        let settings = format!(
+            "{:?}",
+            (inventory, options, std::env::var_os(KERNEL_ENV_VAR), include_str!("cluster.rs"))
+        );
+        let digest = Sha256::new()
+            .chain_update(fs::read(&self.program).unwrap())
+            .chain_update(settings)
+            .finalize();
 
         digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     }
@@ -76,7 +87,8 @@ impl LabWorld {
         }
     }
 
-    /// Shuts all machines down cleanly. keepalived stays masked on m2, so that m1 wins the election after the next boot.
+    /// Shuts all machines down cleanly. keepalived stays masked on m2, so that m1 wins the election
+    /// after the next boot.
     fn shut_down_cluster(&self) {
         let nodes = self.lab().spec().nodes.iter().map(|node| node.name.as_str());
         let others: Vec<&str> = nodes.filter(|node| !["m1", "m2"].contains(node)).collect();
@@ -101,7 +113,12 @@ impl LabWorld {
         }
 
         let begin = Instant::now();
-        while let Some(node) = self.lab().node_statuses().iter().find(|node| node.pid.is_some() && nodes.contains(&node.name.as_str())) {
+        while let Some(node) = self
+            .lab()
+            .node_statuses()
+            .iter()
+            .find(|node| node.pid.is_some() && nodes.contains(&node.name.as_str()))
+        {
             assert!(begin.elapsed() < POWER_OFF_TIMEOUT, "{} does not power off", node.name);
             thread::sleep(Duration::from_millis(100));
         }

@@ -25,7 +25,8 @@ pub struct CacheEntry {
 }
 
 impl LabCache {
-    /// Locks the entry for `key`, and marks it as the most recently used. Waits while another test is filling it.
+    /// Locks the entry for `key`, and marks it as the most recently used. Waits while another test
+    /// is filling it.
     pub fn lock_entry(&self, key: &str) -> CacheEntry {
         let dir = self.dir.join(key);
         loop {
@@ -42,19 +43,23 @@ impl LabCache {
         }
     }
 
-    /// Deletes the least recently used entries that exceed the budget, except those that are locked.
+    /// Deletes the least recently used entries that exceed the budget, except those that are
+    /// locked.
     pub fn evict(&self) {
         let cache_lock = File::open(&self.dir).unwrap();
         flock(&cache_lock, FlockOperation::LockExclusive).unwrap();
 
-        let mut entries: Vec<PathBuf> = fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+        let mut entries: Vec<PathBuf> =
+            fs::read_dir(&self.dir).unwrap().map(|entry| entry.unwrap().path()).collect();
         entries.sort_by_cached_key(|dir| Reverse(fs::metadata(dir).unwrap().modified().unwrap()));
 
         let mut used_bytes = 0;
         for dir in entries {
             used_bytes += allocated_bytes(&dir);
             let lock = File::open(&dir).unwrap();
-            if used_bytes > self.budget_bytes && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
+            if used_bytes > self.budget_bytes
+                && flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok()
+            {
                 fs::remove_dir_all(&dir).unwrap();
             }
         }
@@ -62,18 +67,25 @@ impl LabCache {
 }
 
 impl CacheEntry {
-    /// Returns whether the entry holds a lab that can boot. Its system disks are overlays, which a rebuilt image makes useless.
+    /// Returns whether the entry holds a lab that can boot. Its system disks are overlays, which a
+    /// rebuilt image makes useless.
     pub fn is_usable(&self) -> bool {
         let record_path = self.dir.join(COMPLETE).join("lab.json");
-        let modified = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
+        let modified =
+            |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
         let Some(saved_at) = modified(&record_path) else { return false };
 
-        let record: serde_json::Value = serde_json::from_slice(&fs::read(&record_path).unwrap()).unwrap();
-        let is_unchanged = |key: &str| modified(Path::new(record[key].as_str().unwrap())).is_some_and(|built_at| built_at <= saved_at);
+        let record: serde_json::Value =
+            serde_json::from_slice(&fs::read(&record_path).unwrap()).unwrap();
+        let is_unchanged = |key: &str| {
+            modified(Path::new(record[key].as_str().unwrap()))
+                .is_some_and(|built_at| built_at <= saved_at)
+        };
         ["image", "kernel", "repository"].into_iter().all(is_unchanged)
     }
 
-    /// Replaces the entry with a copy of a lab whose machines are off. An interrupted copy is never used.
+    /// Replaces the entry with a copy of a lab whose machines are off. An interrupted copy is never
+    /// used.
     pub fn save(&self, lab_dir: &Path) {
         for old_copy in fs::read_dir(&self.dir).unwrap() {
             fs::remove_dir_all(old_copy.unwrap().path()).unwrap();
@@ -90,20 +102,29 @@ impl CacheEntry {
     }
 }
 
-/// Copies a directory and flushes the copy. Otherwise a machine's first flush would have to write its whole disk.
+/// Copies a directory and flushes the copy. Otherwise a machine's first flush would have to write
+/// its whole disk.
 fn copy_sparse(from: &Path, to: &Path) {
-    let status = Command::new("cp").args(["--archive", "--sparse=always", "--no-target-directory"]).args([from, to]).status().unwrap();
+    let status = Command::new("cp")
+        .args(["--archive", "--sparse=always", "--no-target-directory"])
+        .args([from, to])
+        .status()
+        .unwrap();
     assert!(status.success(), "{} cannot be copied to {}", from.display(), to.display());
 
     rustix::fs::syncfs(File::open(to).unwrap()).unwrap();
 }
 
-/// Returns the disk space of the files at or below `path`. Another test may be renaming them, in which case they do not count.
+/// Returns the disk space of the files at or below `path`. Another test may be renaming them, in
+/// which case they do not count.
 fn allocated_bytes(path: &Path) -> u64 {
     match fs::symlink_metadata(path) {
-        Ok(metadata) if metadata.is_dir() => {
-            fs::read_dir(path).into_iter().flatten().flatten().map(|entry| allocated_bytes(&entry.path())).sum()
-        }
+        Ok(metadata) if metadata.is_dir() => fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| allocated_bytes(&entry.path()))
+            .sum(),
         Ok(metadata) => metadata.blocks() * 512,
         Err(_) => 0,
     }

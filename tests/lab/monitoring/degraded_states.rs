@@ -1,16 +1,20 @@
-//! Tests that `doctor`, `status` and `status --check` report each degraded state of the cluster by its id, and only while it lasts.
+//! Tests that `doctor`, `status` and `status --check` report each degraded state of the cluster by
+//! its id, and only while it lasts.
 
 use std::time::{Duration, Instant};
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
 use crate::monitoring::doctor::{
-    active_master, assert_all_commands_report, finding_ids, standby_master, wait_for_finding, wait_until_only_findings,
+    active_master, assert_all_commands_report, finding_ids, standby_master, wait_for_finding,
+    wait_until_only_findings,
 };
 use crate::monitoring::remedies::{DRBD_CONNECTED_AND_IN_SYNC, during_slow_resync};
 
-/// The findings that this small cluster always has, because it has only two witnesses and exports for everybody.
-const PERMANENT_FINDINGS: &[&str] = &["witnesses-few", "jobs-unscheduled", "protocol-open", "meta-export-open", "chunks-counting"];
+/// The findings that this small cluster always has, because it has only two witnesses and exports
+/// for everybody.
+const PERMANENT_FINDINGS: &[&str] =
+    &["witnesses-few", "jobs-unscheduled", "protocol-open", "meta-export-open", "chunks-counting"];
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("healthy_cluster_has_only_permanent_findings", |w| {
@@ -20,7 +24,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
         w.sh(
             "cl",
-            "for i in $(seq 20); do head -c 100000 /dev/urandom >/mnt/mfs/$i; done; sync; cd /mnt/mfs && sha256sum [0-9]* >/root/sums",
+            "for i in $(seq 20); do head -c 100000 /dev/urandom >/mnt/mfs/$i; done; sync; cd \
+             /mnt/mfs && sha256sum [0-9]* >/root/sums",
         );
         wait_until_only_findings(w, PERMANENT_FINDINGS);
         w.mfsctl(&["status", "--check"], 120).assert_output(&["MFS"]);
@@ -30,7 +35,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         during_slow_resync(w, |_| {
             assert_all_commands_report(w, &["drbd-syncing"], 1);
             let text = w.mfsctl(&["status"], 120).assert_exit(1);
-            assert!(text.stdout.lines().any(|l| l.contains('%') && l.to_lowercase().contains("sync")), "no progress: {}", text.stdout);
+            assert!(
+                text.stdout.lines().any(|l| l.contains('%') && l.to_lowercase().contains("sync")),
+                "no progress: {}",
+                text.stdout
+            );
         });
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -50,7 +59,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&other, "mfs-ha status | grep -qx listening=yes", 120);
         assert_all_commands_report(w, &["master-unreachable"], 2);
         let told = finding_ids(w, "status");
-        assert!(!told.contains("master-silent") && !told.contains("vip-nowhere"), "the other one serves: {told:?}");
+        assert!(
+            !told.contains("master-silent") && !told.contains("vip-nowhere"),
+            "the other one serves: {told:?}"
+        );
         w.lab().boot(&gone).unwrap();
         wait_until_only_findings(w, PERMANENT_FINDINGS);
         assert_eq!(active_master(w), other);
@@ -70,7 +82,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Asserts that `status` finishes within `seconds`, so that a node that is off does not delay the report on the others.
+/// Asserts that `status` finishes within `seconds`, so that a node that is off does not delay the
+/// report on the others.
 #[track_caller]
 fn assert_status_completes_within(w: &LabWorld, seconds: u64) {
     let begin = Instant::now();

@@ -1,5 +1,5 @@
-//! Tests the findings whose remedy is a command. Each scenario injects a fault, runs the command exactly as the finding gives it, and
-//! checks that the finding disappears. See [`apply_remedy`].
+//! Tests the findings whose remedy is a command. Each scenario injects a fault, runs the command
+//! exactly as the finding gives it, and checks that the finding disappears. See [`apply_remedy`].
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
-use crate::monitoring::doctor::{PERMANENT_FINDINGS, active_master, standby_master, wait_until_only_findings};
+use crate::monitoring::doctor::{
+    PERMANENT_FINDINGS, active_master, standby_master, wait_until_only_findings,
+};
 
 #[path = "../../docs/command.rs"]
 mod command;
@@ -18,7 +20,11 @@ pub const DRBD_CONNECTED_AND_IN_SYNC: &str = "drbd | grep -q 'cs:Connected.*ds:U
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("units_wrongly_enabled_or_disabled_at_boot", |w| {
-        w.sh(&standby_master(w), "systemctl enable moosefs-master; systemctl disable keepalived; touch /etc/systemd/system/mfs-ha.service");
+        w.sh(
+            &standby_master(w),
+            "systemctl enable moosefs-master; systemctl disable keepalived; touch \
+             /etc/systemd/system/mfs-ha.service",
+        );
         apply_remedy(w, "units-stale");
         apply_remedy(w, "master-at-boot");
         apply_remedy(w, "not-at-boot");
@@ -26,7 +32,11 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_master_started_by_hand_on_the_standby", |w| {
         let node = standby_master(w);
-        w.sh(&node, "mkdir /data/drbd/mfs && printf 'MFSM NEW' >/data/drbd/mfs/metadata.mfs && chown -R mfs: /data/drbd/mfs");
+        w.sh(
+            &node,
+            "mkdir /data/drbd/mfs && printf 'MFSM NEW' >/data/drbd/mfs/metadata.mfs && chown -R \
+             mfs: /data/drbd/mfs",
+        );
         w.sh(&node, "mfsmaster -c /etc/mfs/mfsmaster.cfg start");
         apply_remedy(w, "master-on-standby");
         w.sh(&node, "! pgrep -x mfsmaster");
@@ -35,7 +45,10 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("settings_changed_by_hand", |w| {
         let node = standby_master(w);
-        w.sh(&node, "sed -i 's/^CHANGELOG_SAVE_MODE.*/CHANGELOG_SAVE_MODE = 0/' /etc/mfs/mfsmaster.cfg");
+        w.sh(
+            &node,
+            "sed -i 's/^CHANGELOG_SAVE_MODE.*/CHANGELOG_SAVE_MODE = 0/' /etc/mfs/mfsmaster.cfg",
+        );
         apply_remedy(w, "changelog-mode");
         w.sh(&node, "rm /etc/mfs/mfsexports.cfg");
         apply_remedy(w, "exports-missing");
@@ -43,7 +56,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "standby-unready");
         w.sh(&node, "sed -i 's/^MASTER_HOST.*/MASTER_HOST = m1/' /etc/mfs/mfsmetalogger.cfg");
         apply_remedy(w, "master-host-differs");
-        w.sh(&node, "mkdir -p /var/lib/mfsctl/pending && touch /var/lib/mfsctl/pending/moosefs-metalogger:reload");
+        w.sh(
+            &node,
+            "mkdir -p /var/lib/mfsctl/pending && touch \
+             /var/lib/mfsctl/pending/moosefs-metalogger:reload",
+        );
         apply_remedy(w, "work-unfinished");
         w.sh("cs", ": >/etc/mfs/mfshdd.cfg");
         apply_remedy(w, "no-disks");
@@ -51,7 +68,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "drift");
         w.sh("cl", "sed -i 's/^172.16.1.47 .*/172.16.1.99 mfsmaster/' /etc/hosts");
         apply_remedy(w, "vip-name-wrong");
-        w.sh("cl", "sed -i '/ \\/mnt\\/mfs /s/_netdev/_netdev,mfspassword=x/' /etc/fstab && grep -q mfspassword /etc/fstab");
+        w.sh(
+            "cl",
+            "sed -i '/ \\/mnt\\/mfs /s/_netdev/_netdev,mfspassword=x/' /etc/fstab && grep -q \
+             mfspassword /etc/fstab",
+        );
         apply_remedy(w, "password-in-fstab");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -66,11 +87,23 @@ pub const SCENARIOS: &[LabScenario] = &[
         apply_remedy(w, "master-unguarded");
         // As MooseFS's own packages have it.
         let unit = "/etc/systemd/system/moosefs-master.service";
-        w.sh(&node, &format!("sed 's/^Type=simple/Type=forking/' /lib/systemd/system/moosefs-master.service >{unit}"));
+        w.sh(
+            &node,
+            &format!(
+                "sed 's/^Type=simple/Type=forking/' /lib/systemd/system/moosefs-master.service \
+                 >{unit}"
+            ),
+        );
         w.sh(&node, &format!("grep -q forking {unit} && rm {drop_in} && systemctl daemon-reload"));
         apply_remedy(w, "unit-packaged");
         w.sh(&node, &format!("rm {unit} && systemctl daemon-reload"));
-        w.sh(&node, &format!("sed -i 's/^TimeoutStopSec=.*/TimeoutStopSec=1800/' {drop_in} && systemctl daemon-reload"));
+        w.sh(
+            &node,
+            &format!(
+                "sed -i 's/^TimeoutStopSec=.*/TimeoutStopSec=1800/' {drop_in} && systemctl \
+                 daemon-reload"
+            ),
+        );
         apply_remedy(w, "unit-timeouts");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -94,7 +127,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.wait_until(&node, DRBD_CONNECTED_AND_IN_SYNC, 180);
         w.sh(
             &node,
-            "sed -i 's/shared-secret .*/shared-secret \"another\";/' /etc/drbd.d/mfs.res; drbdadm disconnect mfs; drbdadm adjust mfs",
+            "sed -i 's/shared-secret .*/shared-secret \"another\";/' /etc/drbd.d/mfs.res; drbdadm \
+             disconnect mfs; drbdadm adjust mfs",
         );
         w.wait_until(&node, "! drbd | grep -q cs:Connected", 60);
         apply_remedy(w, "drbd-secret-differs");
@@ -105,7 +139,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         let node = standby_master(w);
         w.sh(
             &node,
-            "drbdadm down mfs && vgremove -fq vgdrbr && wipefs -qa /dev/ubdb1 && sfdisk -q --delete /dev/ubdb && blkdiscard -fz /dev/ubdb",
+            "drbdadm down mfs && vgremove -fq vgdrbr && wipefs -qa /dev/ubdb1 && sfdisk -q \
+             --delete /dev/ubdb && blkdiscard -fz /dev/ubdb",
         );
         apply_remedy(w, "drbd-down");
         w.wait_until(&node, DRBD_CONNECTED_AND_IN_SYNC, 600);
@@ -114,7 +149,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("masters_with_different_vrrp_router_ids", |w| {
         w.sh(
             &standby_master(w),
-            "sed -i 's/virtual_router_id .*/virtual_router_id 99/' /etc/keepalived/keepalived.conf && systemctl reload keepalived",
+            "sed -i 's/virtual_router_id .*/virtual_router_id 99/' /etc/keepalived/keepalived.conf \
+             && systemctl reload keepalived",
         );
         apply_remedy(w, "vrrp-two-masters");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
@@ -142,11 +178,16 @@ pub const SCENARIOS: &[LabScenario] = &[
         // The block is near the end of the volume, which is unused.
         w.sh(
             &node,
-            "drbdadm detach mfs && dd if=/dev/urandom of=/dev/vgdrbr/mfs bs=1M seek=480 count=1 conv=fsync status=none; drbdadm attach mfs",
+            "drbdadm detach mfs && dd if=/dev/urandom of=/dev/vgdrbr/mfs bs=1M seek=480 count=1 \
+             conv=fsync status=none; drbdadm attach mfs",
         );
         w.wait_until(&node, DRBD_CONNECTED_AND_IN_SYNC, 180);
         w.sh(&active_master(w), "drbdadm verify mfs");
-        w.wait_until(&node, &format!("! drbd | grep -q cs:Verify && {DRBD_CONNECTED_AND_IN_SYNC}"), 600);
+        w.wait_until(
+            &node,
+            &format!("! drbd | grep -q cs:Verify && {DRBD_CONNECTED_AND_IN_SYNC}"),
+            600,
+        );
         apply_remedy(w, "drbd-verify-differs");
         wait_until_only_findings(w, PERMANENT_FINDINGS);
     }),
@@ -160,7 +201,11 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("a_metalogger_that_lost_its_directory_or_its_copy", |w| {
         let node = standby_master(w);
-        w.sh(&node, "systemctl stop moosefs-metalogger; rm -r /var/lib/mfs; systemctl start moosefs-metalogger || :");
+        w.sh(
+            &node,
+            "systemctl stop moosefs-metalogger; rm -r /var/lib/mfs; systemctl start \
+             moosefs-metalogger || :",
+        );
         apply_remedy(w, "metalogger-away");
         w.sh(&node, "rm /var/lib/mfs/metadata_ml.mfs.back*");
         apply_remedy(w, "metalogger-no-base");
@@ -172,7 +217,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh("cs", "systemctl stop moosefs-chunkserver");
         apply_remedy(w, "chunkserver-away-planned");
         // The unit is masked for a moment so that systemd does not restart it.
-        w.sh("cs", "systemctl mask --runtime moosefs-chunkserver; pkill -KILL -x mfschunkserver; sleep 8; systemctl unmask --runtime moosefs-chunkserver");
+        w.sh(
+            "cs",
+            "systemctl mask --runtime moosefs-chunkserver; pkill -KILL -x mfschunkserver; sleep 8; \
+             systemctl unmask --runtime moosefs-chunkserver",
+        );
         apply_remedy(w, "chunkserver-away");
         w.mfsctl(&["maintenance", "on", "cs", "--for", "30m"], 120).assert_exit(0);
         apply_remedy(w, "chunkserver-maintenance");
@@ -193,7 +242,11 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_chunk_disk_is_replaced_by_an_empty_one", |w| {
         // With all files deleted, no chunk is missing afterwards.
         w.sh("cl", "mfssettrashtime -r 0 /mnt/mfs >/dev/null; rm -rf /mnt/mfs/*");
-        w.sh("cs", "systemctl stop moosefs-chunkserver; umount /mnt/mfs2 && wipefs -qa /dev/ubdc; systemctl start moosefs-chunkserver");
+        w.sh(
+            "cs",
+            "systemctl stop moosefs-chunkserver; umount /mnt/mfs2 && wipefs -qa /dev/ubdc; \
+             systemctl start moosefs-chunkserver",
+        );
         apply_remedy(w, "disk-not-mounted");
         w.sh("cs", "findmnt /mnt/mfs2");
         w.sh("cs", "sed -i /mfs2/d /etc/mfs/mfshdd.cfg; systemctl reload moosefs-chunkserver");
@@ -207,7 +260,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Starts a throttled DRBD resync and calls `action` with the standby's name while it runs. Restores the normal rate afterwards.
+/// Starts a throttled DRBD resync and calls `action` with the standby's name while it runs.
+/// Restores the normal rate afterwards.
 pub fn during_slow_resync(w: &LabWorld, action: impl FnOnce(&str)) {
     let active = active_master(w);
     let standby = standby_master(w);
@@ -225,8 +279,8 @@ pub fn during_slow_resync(w: &LabWorld, action: impl FnOnce(&str)) {
     w.sh(&active, "rm /data/drbd/.filler");
 }
 
-/// Waits for findings with this id, runs their remedy commands verbatim, and waits until the findings are gone. Each command runs only once
-/// for each host.
+/// Waits for findings with this id, runs their remedy commands verbatim, and waits until the
+/// findings are gone. Each command runs only once for each host.
 #[track_caller]
 pub fn apply_remedy(w: &LabWorld, id: &str) {
     let begin = Instant::now();
@@ -244,25 +298,36 @@ pub fn apply_remedy(w: &LabWorld, id: &str) {
                 run_remedy_command(w, &host, command);
             }
         }
-        assert!(begin.elapsed() < REMEDY_TIMEOUT, "{id}: told and gone not within {REMEDY_TIMEOUT:?}, after {commands_run:?}");
+        assert!(
+            begin.elapsed() < REMEDY_TIMEOUT,
+            "{id}: told and gone not within {REMEDY_TIMEOUT:?}, after {commands_run:?}"
+        );
         thread::sleep(Duration::from_secs(2));
     }
 }
 
-/// Returns the host and the remedy of every finding with this id, from `status` or, if it has none, from `doctor`.
+/// Returns the host and the remedy of every finding with this id, from `status` or, if it has none,
+/// from `doctor`.
 fn find_remedies(w: &LabWorld, id: &str) -> Vec<(String, String)> {
     let remedies_from = |command: &str| -> Vec<(String, String)> {
         let report = w.mfsctl(&[command, "--format", "json"], 240).json();
         let findings = report["findings"].as_array().unwrap().iter().filter(|f| f["id"] == id);
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-        findings.map(|f| (text(if f["host"].is_string() { &f["host"] } else { &f["subject"] }), text(&f["fix"]))).collect()
+        findings
+            .map(|f| {
+                (
+                    text(if f["host"].is_string() { &f["host"] } else { &f["subject"] }),
+                    text(&f["fix"]),
+                )
+            })
+            .collect()
     };
     let from_status = remedies_from("status");
     if from_status.is_empty() { remedies_from("doctor") } else { from_status }
 }
 
-/// Runs a remedy as an operator would and asserts that it succeeds: mfsctl commands locally, with `--yes` if they prompt, and all others on
-/// `host`.
+/// Runs a remedy as an operator would and asserts that it succeeds: mfsctl commands locally, with
+/// `--yes` if they prompt, and all others on `host`.
 #[track_caller]
 fn run_remedy_command(w: &LabWorld, host: &str, command: &str) {
     if !command.starts_with("mfsctl ") {
@@ -274,7 +339,13 @@ fn run_remedy_command(w: &LabWorld, host: &str, command: &str) {
         let argv = shlex::split(part).unwrap();
         let argv: Vec<&str> = argv[1..].iter().map(String::as_str).collect();
         let first_run = w.mfsctl(&argv, 900);
-        let needs_confirmation = first_run.code == Some(3) && first_run.stderr.contains("no terminal to ask on");
-        if needs_confirmation { w.mfsctl(&[&argv[..], &["--yes"]].concat(), 900) } else { first_run }.assert_exit(0);
+        let needs_confirmation =
+            first_run.code == Some(3) && first_run.stderr.contains("no terminal to ask on");
+        if needs_confirmation {
+            w.mfsctl(&[&argv[..], &["--yes"]].concat(), 900)
+        } else {
+            first_run
+        }
+        .assert_exit(0);
     }
 }

@@ -1,5 +1,6 @@
-//! Tests growing the metadata volume online while a client writes. It covers refusals, an interruption between the two masters' volumes,
-//! power cuts of the standby before and right after DRBD's resize, a new disk and enlarged disks.
+//! Tests growing the metadata volume online while a client writes. It covers refusals, an
+//! interruption between the two masters' volumes, power cuts of the standby before and right after
+//! DRBD's resize, a new disk and enlarged disks.
 
 use std::fs::OpenOptions;
 use std::time::Duration;
@@ -11,13 +12,15 @@ use crate::harness::{LabWorld, wait_for_exit};
 use crate::monitoring::remedies::apply_remedy;
 
 /// The inventory line of the chunkserver that joins later.
-pub const FOURTH_CHUNKSERVER: &str = "  cs4: {address: 172.16.6.46, roles: [chunkserver, metalogger]}\n";
+pub const FOURTH_CHUNKSERVER: &str =
+    "  cs4: {address: 172.16.6.46, roles: [chunkserver, metalogger]}\n";
 /// Writes files and keeps their checksums on the client's own disk. Failed writes are recorded too.
 const WRITER_SCRIPT: &str = r#"n=$(cat /root/sums /root/errors 2>/dev/null | wc -l); while [ ! -e /root/stop ]; do n=$((n + 1)); head -c 200000 /dev/urandom >/root/next
 s=$(sha256sum </root/next); if cp /root/next /mnt/mfs/f$n && sync -f /mnt/mfs/f$n; then echo "${s%% *} f$n" >>/root/sums; else echo "f$n" >>/root/errors; fi
 sleep 0.7; done"#;
 /// Shadows `lvextend` with a script that only sleeps.
-const INSTALL_SLOW_LVEXTEND: &str = "printf '#!/bin/sh\\nsleep 300\\n' >/usr/local/sbin/lvextend && chmod 755 /usr/local/sbin/lvextend";
+const INSTALL_SLOW_LVEXTEND: &str = "printf '#!/bin/sh\\nsleep 300\\n' >/usr/local/sbin/lvextend \
+                                     && chmod 755 /usr/local/sbin/lvextend";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("three_chunkservers_serve_a_writer", |w| {
@@ -30,10 +33,16 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("grow_is_refused_out_of_sync_for_a_smaller_size_or_without_space", |w| {
         let (_, standby) = active_and_standby(w);
-        w.mfsctl(&["grow", "--size", "400MiB", "--yes"], 120).assert_exit(3).assert_output(&["XFS cannot shrink"]);
-        w.mfsctl(&["grow", "--size", "4GiB", "--yes"], 120).assert_exit(3).assert_output(&["has space for", "--disk"]);
+        w.mfsctl(&["grow", "--size", "400MiB", "--yes"], 120)
+            .assert_exit(3)
+            .assert_output(&["XFS cannot shrink"]);
+        w.mfsctl(&["grow", "--size", "4GiB", "--yes"], 120)
+            .assert_exit(3)
+            .assert_output(&["has space for", "--disk"]);
         w.sh(standby, "drbdadm disconnect mfs");
-        w.mfsctl(&["grow", "--size", "640MiB", "--yes"], 120).assert_exit(3).assert_output(&["replication-in-sync", "nothing was changed"]);
+        w.mfsctl(&["grow", "--size", "640MiB", "--yes"], 120)
+            .assert_exit(3)
+            .assert_output(&["replication-in-sync", "nothing was changed"]);
         w.sh(standby, "drbdadm adjust mfs");
         wait_until_both_up_to_date(w);
         assert_eq!(volume_and_device_sizes(w, "m1"), volume_and_device_sizes(w, "m2"));
@@ -42,7 +51,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         let (active, standby) = active_and_standby(w);
         w.sh(active, INSTALL_SLOW_LVEXTEND);
         let mut child = w.spawn_mfsctl(&w.inventory_arg(), &["grow", "--size", "640MiB", "--yes"]);
-        w.wait_until(standby, "[ $(blockdev --getsize64 /dev/vgdrbr/mfs) -eq $((640 << 20)) ]", 180);
+        w.wait_until(
+            standby,
+            "[ $(blockdev --getsize64 /dev/vgdrbr/mfs) -eq $((640 << 20)) ]",
+            180,
+        );
         child.kill().unwrap();
         child.wait().unwrap();
         w.sh(active, "rm -f /usr/local/sbin/lvextend; pkill -x sleep || :");
@@ -54,7 +67,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_until_both_up_to_date(w);
         apply_remedy(w, "volume-sizes-differ");
         assert_volume_size(w, 640);
-        w.mfsctl(&["provision", "--dry-run"], 300).assert_exit(3).assert_output(&["masters.size is 512.0 MiB"]);
+        w.mfsctl(&["provision", "--dry-run"], 300)
+            .assert_exit(3)
+            .assert_output(&["masters.size is 512.0 MiB"]);
         w.edit_inventory("size: 512MiB", "size: 640MiB");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
         w.mfsctl(&["grow", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
@@ -65,7 +80,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         let before = volume_and_device_sizes(w, active).1;
         let args = ["grow", "--yes"];
         let child = w.spawn_mfsctl(&w.inventory_arg(), &args);
-        w.wait_until(active, &format!("read n </sys/class/block/drbd0/size && [ $((n * 512)) -gt {before} ]"), 180);
+        w.wait_until(
+            active,
+            &format!("read n </sys/class/block/drbd0/size && [ $((n * 512)) -gt {before} ]"),
+            180,
+        );
         w.lab().cut_power(standby).unwrap();
         println!("  the standby's power was cut, {}", w.sh(active, "drbd"));
         w.lab().boot(standby).unwrap();
@@ -86,15 +105,29 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("non_empty_disk_is_refused_and_empty_disk_is_added", |w| {
         let (active, _) = active_and_standby(w);
         w.sh("m2", "mkfs.ext4 -q /dev/ubdc");
-        w.mfsctl(&["grow", "--disk", "/dev/ubdc", "--yes"], 120).assert_exit(3).assert_output(&["m2", "not empty", "ext4"]);
+        w.mfsctl(&["grow", "--disk", "/dev/ubdc", "--yes"], 120).assert_exit(3).assert_output(&[
+            "m2",
+            "not empty",
+            "ext4",
+        ]);
         w.sh("m2", "wipefs -qa /dev/ubdc");
         let add = ["grow", "--disk", "/dev/ubdc", "--size", "1200MiB", "--yes"];
-        w.mfsctl(&add, 120).assert_exit(3).assert_output(&["data without a known signature", "--overwrite m2:/dev/ubdc"]);
-        w.mfsctl(&[&add[..], &["--overwrite", "m2:/dev/ubdc"]].concat(), 600).assert_exit(0).assert_output(&["size: 1200MiB"]);
+        w.mfsctl(&add, 120)
+            .assert_exit(3)
+            .assert_output(&["data without a known signature", "--overwrite m2:/dev/ubdc"]);
+        w.mfsctl(&[&add[..], &["--overwrite", "m2:/dev/ubdc"]].concat(), 600)
+            .assert_exit(0)
+            .assert_output(&["size: 1200MiB"]);
         assert_volume_size(w, 1200);
         w.edit_inventory("size: 832MiB", "size: 1200MiB");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
-        assert!(w.sh(active, "df -B1 --output=size /data/drbd | tail -n 1").trim().parse::<u64>().unwrap() > 1100 << 20);
+        assert!(
+            w.sh(active, "df -B1 --output=size /data/drbd | tail -n 1")
+                .trim()
+                .parse::<u64>()
+                .unwrap()
+                > 1100 << 20
+        );
     }),
     ("enlarged_disks_are_used_once_both_masters_have_them", |w| {
         let (active, standby) = active_and_standby(w);
@@ -107,14 +140,21 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         wait_until_both_up_to_date(w);
         enlarge_first_disk(w, active);
-        // Simulate an interruption after the partition table was written but before the kernel was informed.
+        // Simulate an interruption after the partition table was written but before the kernel was
+        // informed.
         w.sh(active, "echo size=4190208 | sfdisk -q --no-reread --no-tell-kernel -N 1 /dev/ubdb");
         let run = w.mfsctl(&["grow", "--size", "1600MiB", "--yes"], 600).assert_exit(0);
-        run.assert_output(&["enlarge partition /dev/ubdb1 from 1022.0 MiB to 2.0 GiB", "size: 1600MiB"]);
+        run.assert_output(&[
+            "enlarge partition /dev/ubdb1 from 1022.0 MiB to 2.0 GiB",
+            "size: 1600MiB",
+        ]);
         assert_volume_size(w, 1600);
         for node in ["m1", "m2"] {
             let table = w.sh(node, "sfdisk -d /dev/ubdb");
-            assert!(table.contains("last-lba: 4194270") && table.contains("4190208"), "{node}: {table}");
+            assert!(
+                table.contains("last-lba: 4194270") && table.contains("4190208"),
+                "{node}: {table}"
+            );
         }
         w.edit_inventory("size: 1200MiB", "size: 1600MiB");
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0).assert_nothing_to_do();
@@ -130,11 +170,15 @@ pub fn ensure_writer_runs(w: &LabWorld) {
     w.sh("cl", "rm -f /root/stop");
     let (code, text) = w.try_sh_with_input("cl", "cat >/root/writer", WRITER_SCRIPT.as_bytes(), 30);
     assert!(code == 0, "{text}");
-    w.sh("cl", "systemctl is-active -q writer || systemd-run -q --collect --unit=writer sh /root/writer");
+    w.sh(
+        "cl",
+        "systemctl is-active -q writer || systemd-run -q --collect --unit=writer sh /root/writer",
+    );
     w.wait_until("cl", "[ $(wc -l </root/sums) -ge 5 ]", 120);
 }
 
-/// Stops the writer, asserts that it saw no error and that every file matches its checksum, and restarts it. Returns the number of files.
+/// Stops the writer, asserts that it saw no error and that every file matches its checksum, and
+/// restarts it. Returns the number of files.
 pub fn verify_written_files(w: &LabWorld) -> u64 {
     let check = r#"touch /root/stop; while systemctl is-active -q writer; do sleep 1; done
 cat /root/errors 2>/dev/null; cd /mnt/mfs && sed 's/ / */' /root/sums | sha256sum -c --quiet && wc -l </root/sums"#;
@@ -151,8 +195,8 @@ fn active_and_standby(w: &LabWorld) -> (&'static str, &'static str) {
     if is_primary("m1") { ("m1", "m2") } else { ("m2", "m1") }
 }
 
-/// Enlarges the standby's first disk to 2 GiB and waits until it is healthy again. The node is power-cycled, because a machine reads the
-/// size only at boot.
+/// Enlarges the standby's first disk to 2 GiB and waits until it is healthy again. The node is
+/// power-cycled, because a machine reads the size only at boot.
 fn enlarge_first_disk(w: &LabWorld, standby: &str) {
     w.lab().cut_power(standby).unwrap();
     let disk = w.lab().dir().join("nodes").join(standby).join("disk1.img");
@@ -179,12 +223,17 @@ fn wait_until_both_up_to_date(w: &LabWorld) {
 
 /// Returns the sizes of a node's logical volume and of its DRBD device, in bytes.
 fn volume_and_device_sizes(w: &LabWorld, node: &str) -> (u64, u64) {
-    let text = w.sh(node, "blockdev --getsize64 /dev/vgdrbr/mfs; read n </sys/class/block/drbd0/size; echo $((n * 512))");
+    let text = w.sh(
+        node,
+        "blockdev --getsize64 /dev/vgdrbr/mfs; read n </sys/class/block/drbd0/size; echo $((n * \
+         512))",
+    );
     let mut numbers = text.split_whitespace().map(|n| n.parse().unwrap());
     (numbers.next().unwrap(), numbers.next().unwrap())
 }
 
-/// Asserts that the logical volume has `mib` MiB on both masters and that the DRBD device uses all of it.
+/// Asserts that the logical volume has `mib` MiB on both masters and that the DRBD device uses all
+/// of it.
 #[track_caller]
 fn assert_volume_size(w: &LabWorld, mib: u64) {
     let on_m1 = volume_and_device_sizes(w, "m1");

@@ -1,4 +1,5 @@
-//! Tests `mfsctl jobs` with a retention of one backup, so that every scheduled run would remove the previous one.
+//! Tests `mfsctl jobs` with a retention of one backup, so that every scheduled run would remove the
+//! previous one.
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -16,19 +17,29 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("clients:", &format!("{JOBS}clients:"));
         w.mfsctl(&["provision", "--yes"], 600).assert_exit(0);
         for node in BACKUP_NODES {
-            w.wait_until(node, "ls -d /var/backups/mfs/small-* && ! systemctl is-active mfs-job@backup", 120);
+            w.wait_until(
+                node,
+                "ls -d /var/backups/mfs/small-* && ! systemctl is-active mfs-job@backup",
+                120,
+            );
         }
         w.wait_until("cl", "ls -d /mnt/mfs/.snapshots/data-auto-*Z", 120);
 
-        w.mfsctl(&["jobs", "run", "backup"], 300).assert_exit(0).assert_output(&["cs: done in", "/var/backups/mfs/small-2"]);
-        w.mfsctl(&["jobs", "run", "/data"], 300).assert_exit(0).assert_output(&["/.snapshots/data-kept-2"]);
+        w.mfsctl(&["jobs", "run", "backup"], 300)
+            .assert_exit(0)
+            .assert_output(&["cs: done in", "/var/backups/mfs/small-2"]);
+        w.mfsctl(&["jobs", "run", "/data"], 300)
+            .assert_exit(0)
+            .assert_output(&["/.snapshots/data-kept-2"]);
         w.mfsctl(&["jobs", "run", "bakup"], 60).assert_exit(2);
         w.mfsctl(&["jobs", "list"], 60).assert_exit(0).assert_output(&["snapshot of /data"]);
         assert_eq!(count_backups_after_scheduled_run(w), [2; 3]);
     }),
     ("a_pause_survives_a_failover_and_reaches_a_node_that_was_cut_off", |w| {
         w.lab().disconnect("cs", &[]).unwrap();
-        w.mfsctl(&["jobs", "pause", "--reason", "it's ransomware"], 180).assert_exit(4).assert_output(&["m1, m2: no backup or snapshot"]);
+        w.mfsctl(&["jobs", "pause", "--reason", "it's ransomware"], 180)
+            .assert_exit(4)
+            .assert_output(&["m1, m2: no backup or snapshot"]);
         w.lab().reconnect(None).unwrap();
 
         w.lab().cut_power("m1").unwrap();
@@ -41,7 +52,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("backup_meta_prunes_nothing_during_the_pause", |w| {
         let directory = w.state_dir().join("backups");
         for _ in 0..2 {
-            w.mfsctl(&["backup-meta", "--to", directory.to_str().unwrap(), "--keep", "1"], 300).assert_output(&["--keep is ignored"]);
+            w.mfsctl(&["backup-meta", "--to", directory.to_str().unwrap(), "--keep", "1"], 300)
+                .assert_output(&["--keep is ignored"]);
         }
         assert_eq!(backup::list_backups(&directory, "small").unwrap().len(), 2);
     }),
@@ -54,5 +66,7 @@ pub const SCENARIOS: &[LabScenario] = &[
 ];
 
 fn count_backups_after_scheduled_run(w: &LabWorld) -> [usize; 3] {
-    BACKUP_NODES.map(|node| w.sh(node, "systemctl start --wait mfs-job@backup && ls /var/backups/mfs").lines().count())
+    BACKUP_NODES.map(|node| {
+        w.sh(node, "systemctl start --wait mfs-job@backup && ls /var/backups/mfs").lines().count()
+    })
 }

@@ -1,4 +1,5 @@
-//! Tests `mfsctl reboot` on the smallest cluster, in which the masters are also chunkservers and there is only one witness.
+//! Tests `mfsctl reboot` on the smallest cluster, in which the masters are also chunkservers and
+//! there is only one witness.
 
 use std::time::Duration;
 
@@ -18,7 +19,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         let boot_ids = read_boot_ids(w);
         let install_kernel = "mkdir -p /boot && touch /boot/vmlinuz-99.0";
         let update = ["reboot", &standby, "--yes", "--if-needed", "--before", install_kernel];
-        w.mfsctl(&update, TIMEOUT_SECS).assert_exit(4).assert_output(&["kernel 99.0, which has no DRBD module"]);
+        w.mfsctl(&update, TIMEOUT_SECS)
+            .assert_exit(4)
+            .assert_output(&["kernel 99.0, which has no DRBD module"]);
         apply_remedy(w, "reboot-unfinished");
         w.mfsctl(&["reboot", "--yes"], 120).assert_exit(3).assert_output(&["next-kernel"]);
         w.sh(&standby, "rm /boot/vmlinuz-99.0");
@@ -36,12 +39,20 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(&["maintenance", "show"], 120).assert_output(&["rolling reboot"]);
         kill_after_message(w, &update, &format!("{standby}: rebooting"));
         kill_after_message(w, &update, &format!("let {standby} take over"));
-        w.mfsctl(&update, TIMEOUT_SECS).assert_exit(0).assert_output(&["2 of 3 nodes finished", &format!("{active}: rebooting")]);
+        w.mfsctl(&update, TIMEOUT_SECS)
+            .assert_exit(0)
+            .assert_output(&["2 of 3 nodes finished", &format!("{active}: rebooting")]);
         client.finish_and_assert_no_loss("reboot");
         for ((node, old_id), new_id) in NODES.into_iter().zip(old_ids).zip(read_boot_ids(w)) {
             assert_eq!(old_id == new_id, node == "cl", "{node}");
             let expected_calls = if node == "cl" { Vec::new() } else { vec![old_id, new_id] };
-            assert_eq!(w.sh(node, "touch /root/hook-calls && cat /root/hook-calls").lines().collect::<Vec<_>>(), expected_calls, "{node}");
+            assert_eq!(
+                w.sh(node, "touch /root/hook-calls && cat /root/hook-calls")
+                    .lines()
+                    .collect::<Vec<_>>(),
+                expected_calls,
+                "{node}"
+            );
         }
         assert_eq!(active_master(w), standby);
         let status = w.mfsctl(&["status", "-v"], 120).assert_exit(0).stdout;
@@ -51,14 +62,16 @@ pub const SCENARIOS: &[LabScenario] = &[
         let old_ids = read_boot_ids(w);
         let command = ["reboot", "all", "--yes", "--if-needed"];
         w.sh("cl", "touch /run/reboot-required");
-        let open_in_container = "unshare -m sh -c 'mount --bind /mnt/mfs /srv && exec sleep 600 >/srv/in-use'";
+        let open_in_container = "unshare -m sh -c 'mount --bind /mnt/mfs /srv && exec sleep 600 \
+                                 >/srv/in-use'";
         w.sh("cl", &format!("systemd-run --unit container {open_in_container}"));
         w.wait_until("cl", "test -e /mnt/mfs/in-use", 30);
         w.mfsctl(&command, 120).assert_exit(3).assert_output(&["files open"]);
         // The master goes on counting that file, and those of the previous scenario.
         w.sh("cl", "systemctl stop container");
         w.mfsctl(&command, TIMEOUT_SECS).assert_exit(0);
-        let has_rebooted: Vec<bool> = old_ids.into_iter().zip(read_boot_ids(w)).map(|(old, new)| old != new).collect();
+        let has_rebooted: Vec<bool> =
+            old_ids.into_iter().zip(read_boot_ids(w)).map(|(old, new)| old != new).collect();
         assert_eq!(has_rebooted, NODES.map(|node| node == "cl"));
         w.mfsctl(&command, 120).assert_exit(0).assert_nothing_to_do();
     }),

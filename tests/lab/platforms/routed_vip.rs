@@ -1,4 +1,5 @@
-//! Tests `vip.command` on a network like that of a cloud: the virtual IP is outside the subnet, and only the router's API can move it.
+//! Tests `vip.command` on a network like that of a cloud: the virtual IP is outside the subnet, and
+//! only the router's API can move it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -31,16 +32,30 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.edit_inventory("vip: 172.16.31.47", SETTINGS);
         w.boot_lab();
         start_router(w);
-        ALERTS.get_or_init(|| WebhookServer::start_on(w.listen_at_gateway(2580), &["200 OK\r\n\r\nok"]));
+        ALERTS.get_or_init(|| {
+            WebhookServer::start_on(w.listen_at_gateway(2580), &["200 OK\r\n\r\nok"])
+        });
         for node in ["m1", "m2", "cs", "cl"] {
-            w.sh(node, "echo 'ip route add 10.99.0.0/24 via 172.16.31.254' | tee -a /usr/local/lib/lab-node | sh && sync");
+            w.sh(
+                node,
+                "echo 'ip route add 10.99.0.0/24 via 172.16.31.254' | tee -a \
+                 /usr/local/lib/lab-node | sh && sync",
+            );
         }
-        let run = w.mfsctl(&["provision", "--yes", "--diff", "-v"], 1200).assert_exit(0).assert_output(&["the failover test passed"]);
+        let run = w
+            .mfsctl(&["provision", "--yes", "--diff", "-v"], 1200)
+            .assert_exit(0)
+            .assert_output(&["the failover test passed"]);
         assert!(!(run.stdout + &run.stderr).contains("router-password"));
-        assert_eq!([w.sh("m1", "uniq /root/events"), w.sh("m2", "uniq /root/events")], ["gain\nlose\ngain\n", "gain\nlose\n"]);
+        assert_eq!(
+            [w.sh("m1", "uniq /root/events"), w.sh("m2", "uniq /root/events")],
+            ["gain\nlose\ngain\n", "gain\nlose\n"]
+        );
         w.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_nothing_to_do();
     }),
-    ("a_routed_virtual_ip_moves_after_a_power_cut", |w| assert_survives_power_cut(w, &active_master(w), &standby_master(w))),
+    ("a_routed_virtual_ip_moves_after_a_power_cut", |w| {
+        assert_survives_power_cut(w, &active_master(w), &standby_master(w))
+    }),
     ("a_failing_vip_command_is_reported_and_retried", |w| {
         let active = active_master(w);
         let standby = standby_master(w);
@@ -70,11 +85,19 @@ fn start_router(w: &LabWorld) {
     let namespace = w.lab().namespace_path();
     let listener = w.listen_at_gateway(2581);
     let no_redirects = ["net.ipv4.conf.all.send_redirects=0", "net.ipv4.conf.br0.send_redirects=0"];
-    run_on_router(&namespace, &[&["sysctl", "-q", "net.ipv4.ip_forward=1"], no_redirects.as_slice()].concat());
+    run_on_router(
+        &namespace,
+        &[&["sysctl", "-q", "net.ipv4.ip_forward=1"], no_redirects.as_slice()].concat(),
+    );
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let request: String = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-            if let ["GET", "", address, next_hop, ..] = request.split([' ', '/']).collect::<Vec<_>>()[..]
+            let request: String = BufReader::new(&stream)
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|line| !line.is_empty())
+                .collect();
+            if let ["GET", "", address, next_hop, ..] =
+                request.split([' ', '/']).collect::<Vec<_>>()[..]
                 && !IS_API_DOWN.load(Ordering::Relaxed)
             {
                 run_on_router(&namespace, &["ip", "route", "replace", address, "via", next_hop]);
@@ -85,15 +108,30 @@ fn start_router(w: &LabWorld) {
 }
 
 fn run_on_router(namespace: &Path, argv: &[&str]) {
-    assert!(Command::new("nsenter").arg(format!("--net={}", namespace.display())).args(argv).status().unwrap().success(), "{argv:?}");
+    assert!(
+        Command::new("nsenter")
+            .arg(format!("--net={}", namespace.display()))
+            .args(argv)
+            .status()
+            .unwrap()
+            .success(),
+        "{argv:?}"
+    );
 }
 
 #[track_caller]
 fn wait_for_one_alert(text: &str) {
     // The first line of a message is its subject, which repeats one of the alerts below it.
     let without_subject = |message: &str| message.split_once('\n').unwrap().1.to_owned();
-    let posts =
-        || ALERTS.get().unwrap().posts().iter().map(|post| without_subject(post.json()["text"].as_str().unwrap())).collect::<Vec<_>>();
+    let posts = || {
+        ALERTS
+            .get()
+            .unwrap()
+            .posts()
+            .iter()
+            .map(|post| without_subject(post.json()["text"].as_str().unwrap()))
+            .collect::<Vec<_>>()
+    };
     for _ in (0..180).take_while(|_| !posts().concat().contains(text)) {
         std::thread::sleep(Duration::from_secs(1));
     }

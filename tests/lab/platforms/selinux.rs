@@ -1,4 +1,5 @@
-//! Tests a cluster whose machines enforce SELinux: with Debian's policy, or with the archive that [`POLICY_ENV_VAR`] names.
+//! Tests a cluster whose machines enforce SELinux: with Debian's policy, or with the archive that
+//! [`POLICY_ENV_VAR`] names.
 
 use crate::LabScenario;
 use crate::failover::group_commit::assert_group_commit_active;
@@ -8,7 +9,8 @@ use crate::monitoring::doctor::{active_master, finding_ids, standby_master};
 
 const POLICY_ENV_VAR: &str = "MFSCTL_TEST_SELINUX_POLICY";
 const NODES: [&str; 4] = ["m1", "m2", "cs", "cl"];
-/// What Debian's policy denies to Debian's own programs: at every boot, and when a package adds a user while its output goes to a file.
+/// What Debian's policy denies to Debian's own programs: at every boot, and when a package adds a
+/// user while its output goes to a file.
 const DEBIAN_DENIALS: [(&str, &str); 5] = [
     ("{ relabelfrom }", "comm=\"systemd-tmpfile\""),
     (":sysctl_fs_t:", ":udev_t:"),
@@ -25,7 +27,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         };
     }),
     ("selinux_allows_provision_and_two_switchovers", |w| {
-        w.mfsctl(&["provision", "--yes"], 1800).assert_exit(0).assert_output(&["SELinux policy module", "the failover test passed"]);
+        w.mfsctl(&["provision", "--yes"], 1800)
+            .assert_exit(0)
+            .assert_output(&["SELinux policy module", "the failover test passed"]);
         w.mfsctl(&["provision", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         assert_nothing_denied(w);
     }),
@@ -48,7 +52,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         let standby = standby_master(w);
         assert_eq!(w.try_sh(&standby, "semodule -r mfsctl", 600).0, 0);
         w.sh(&standby, "mfs-ha prove | grep 'without the policy module'");
-        w.mfsctl(&["provision", "--dry-run", "-v"], 120).assert_exit(0).assert_output(&["load the SELinux policy module"]);
+        w.mfsctl(&["provision", "--dry-run", "-v"], 120)
+            .assert_exit(0)
+            .assert_output(&["load the SELinux policy module"]);
     }),
     ("remove_cluster_removes_the_selinux_module", |w| {
         w.mfsctl(&["remove-cluster", "--yes"], 900).assert_exit(0);
@@ -64,8 +70,13 @@ fn assert_nothing_denied(w: &LabWorld) {
     for node in NODES {
         assert_eq!(w.sh(node, "getenforce").trim(), "Enforcing");
         let log = w.sh(node, "cat /var/log/audit/audit.log && dmesg");
-        let is_debians = |line: &&str| DEBIAN_DENIALS.iter().any(|(access, program)| line.contains(access) && line.contains(program));
-        let denials: Vec<&str> = log.lines().filter(|line| line.contains("avc:  denied") && !is_debians(line)).collect();
+        let is_debians = |line: &&str| {
+            DEBIAN_DENIALS
+                .iter()
+                .any(|(access, program)| line.contains(access) && line.contains(program))
+        };
+        let denials: Vec<&str> =
+            log.lines().filter(|line| line.contains("avc:  denied") && !is_debians(line)).collect();
         assert!(denials.is_empty(), "{node}:\n{}", denials.join("\n"));
     }
     assert!(!finding_ids(w, "doctor").contains("selinux-denies"));

@@ -1,8 +1,8 @@
-//! Tests the adoption of an unmanaged cluster, built exactly as the runbook describes, while a client writes. Afterwards it must pass the
-//! same checks as a provisioned cluster.
+//! Tests the adoption of an unmanaged cluster, built exactly as the runbook describes, while a
+//! client writes. Afterwards it must pass the same checks as a provisioned cluster.
 //!
-//! In the group `adopt`, mfsctl is killed twice during the adoption. In `adopt-in-mount-point` it is not killed, and the metadata is
-//! stored directly in the mount point, as on many sites.
+//! In the group `adopt`, mfsctl is killed twice during the adoption. In `adopt-in-mount-point` it
+//! is not killed, and the metadata is stored directly in the mount point, as on many sites.
 
 use std::path::PathBuf;
 use std::process::Child;
@@ -37,22 +37,31 @@ const RUNBOOK_FILES: &[(&str, &str)] = runbook![
     "rc.local"
 ];
 const RUNBOOK_SCRIPT: &str = include_str!("../naive/runbook.sh");
-const MASTER_PACKAGES: &str =
-    "moosefs-master moosefs-cli moosefs-cgi moosefs-cgiserv moosefs-metalogger drbd-utils keepalived lvm2 xfsprogs fdisk";
+const MASTER_PACKAGES: &str = "moosefs-master moosefs-cli moosefs-cgi moosefs-cgiserv \
+                               moosefs-metalogger drbd-utils keepalived lvm2 xfsprogs fdisk";
 const NODES: [&str; 6] = ["node1", "node2", "node3", "node4", "node5", "node6"];
-const ADDRESSES: [&str; 6] = ["172.16.0.41", "172.16.0.42", "172.16.0.43", "172.16.0.44", "172.16.0.45", "172.16.0.11"];
+const ADDRESSES: [&str; 6] =
+    ["172.16.0.41", "172.16.0.42", "172.16.0.43", "172.16.0.44", "172.16.0.45", "172.16.0.11"];
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1500;
-/// Appends one number at a time and counts it as written only after syncing it. Also records the longest write, in hundredths of a second.
-const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ -e /root/longest ] || longest=0; read -r a _ </proc/uptime; \
-    if echo $n >>/data/upload/numbers && sync /data/upload/numbers; then echo $n >/root/written; else echo $n >>/root/errors; fi; \
-    read -r b _ </proc/uptime; took=$((${b%.*}${b#*.} - ${a%.*}${a#*.})); [ $took -le $longest ] || { longest=$took; echo $longest >/root/longest; }; \
-    [ $took -le 200 ] || echo \"$(date +%T) after $took\" >>/root/stalls; sleep 0.2; done";
+/// Appends one number at a time and counts it as written only after syncing it. Also records the
+/// longest write, in hundredths of a second.
+const WRITER_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); [ -e /root/longest ] \
+                             || longest=0; read -r a _ </proc/uptime; if echo $n \
+                             >>/data/upload/numbers && sync /data/upload/numbers; then echo $n \
+                             >/root/written; else echo $n >>/root/errors; fi; read -r b _ \
+                             </proc/uptime; took=$((${b%.*}${b#*.} - ${a%.*}${a#*.})); [ $took -le \
+                             $longest ] || { longest=$took; echo $longest >/root/longest; }; [ \
+                             $took -le 200 ] || echo \"$(date +%T) after $took\" >>/root/stalls; \
+                             sleep 0.2; done";
 
-/// Touches most of a machine's free memory. Memory that the host has yet to allocate is slow, and doubles the load time of mfsmaster's
-/// first start on that machine, which has nothing to do with the adoption.
-const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' /proc/meminfo) && \
-    head -c ${free}M /dev/zero >/run/used/all && umount /run/used && rmdir /run/used";
+/// Touches most of a machine's free memory. Memory that the host has yet to allocate is slow, and
+/// doubles the load time of mfsmaster's first start on that machine, which has nothing to do with
+/// the adoption.
+const PREFAULT_MEMORY: &str = "mkdir -p /run/used && mount -t tmpfs -o size=90% used /run/used && \
+                               free=$(awk '/^MemAvailable/ { print int($2 / 1280) }' \
+                               /proc/meminfo) && head -c ${free}M /dev/zero >/run/used/all && \
+                               umount /run/used && rmdir /run/used";
 
 /// The variant of the group whose cluster stores the metadata directly in the mount point.
 pub const METADATA_IN_MOUNT_POINT: &str = "metadata-in-mount-point";
@@ -75,52 +84,90 @@ pub const DISCOVERY_SCENARIOS: &[LabScenario] = &[
         on_nodes_in_parallel(&NODES[..2], |node| drop(w.sh(node, PREFAULT_MEMORY)));
     }),
     ("client_starts_writing", |w| {
-        w.sh("node6", "rm -f /root/stop /root/written /root/errors /root/longest /data/upload/numbers");
+        w.sh(
+            "node6",
+            "rm -f /root/stop /root/written /root/errors /root/longest /data/upload/numbers",
+        );
         w.sh("node6", &format!("setsid sh -c '{WRITER_SCRIPT}' >/dev/null 2>&1 </dev/null &"));
         w.wait_until("node6", "[ -s /root/written ]", 60);
     }),
     ("inventory_is_generated_from_addresses", |w| {
-        let before = w.sh("node1", "cat /etc/mfs/* /etc/drbd.d/* /etc/keepalived/keepalived.conf | sha256sum");
+        let before = w.sh(
+            "node1",
+            "cat /etc/mfs/* /etc/drbd.d/* /etc/keepalived/keepalived.conf | sha256sum",
+        );
         let _ = std::fs::remove_file(adopted_inventory_path(w));
         let output = adopted_inventory_path(w);
-        let run = run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output]].concat(), 180).assert_exit(0);
+        let run =
+            run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output]].concat(), 180)
+                .assert_exit(0);
         println!("{}{}", run.stdout, run.stderr);
-        let run = run.assert_output(&["only node2 has a failover script", "/mfs/drbd, but the volume is mounted at /data/drbd"]);
-        assert_eq!(run.stdout.contains("moves it to /data/drbd/mfs"), has_metadata_in_mount_point(w));
-        assert!(!run.stdout.contains("9WpV9odJ") && !run.stdout.contains("bqrPnf9"), "a secret is printed");
+        let run = run.assert_output(&[
+            "only node2 has a failover script",
+            "/mfs/drbd, but the volume is mounted at /data/drbd",
+        ]);
+        assert_eq!(
+            run.stdout.contains("moves it to /data/drbd/mfs"),
+            has_metadata_in_mount_point(w)
+        );
+        assert!(
+            !run.stdout.contains("9WpV9odJ") && !run.stdout.contains("bqrPnf9"),
+            "a secret is printed"
+        );
         run_as_operator(w, &["inventory", "check"], 60)
             .assert_exit(0)
             .assert_output(&["6 nodes (2 masters, 2 metaloggers, 3 chunkservers, 1 client)"]);
-        assert_eq!(w.sh("node1", "cat /etc/mfs/* /etc/drbd.d/* /etc/keepalived/keepalived.conf | sha256sum"), before);
+        assert_eq!(
+            w.sh(
+                "node1",
+                "cat /etc/mfs/* /etc/drbd.d/* /etc/keepalived/keepalived.conf | sha256sum"
+            ),
+            before
+        );
     }),
     ("dry_run_shows_the_outage_and_changes_nothing", |w| {
         // The file is not executable, so cron does not run it.
         w.sh("node2", "mkdir -p /etc/cron.hourly && echo 'mfsmaster start' >/etc/cron.hourly/mfs");
-        run_as_operator(w, &["adopt", "--dry-run"], 180).assert_exit(3).assert_output(&["node2: /etc/cron.hourly/mfs starts mfsmaster"]);
+        run_as_operator(w, &["adopt", "--dry-run"], 180)
+            .assert_exit(3)
+            .assert_output(&["node2: /etc/cron.hourly/mfs starts mfsmaster"]);
         w.sh("node2", "rm /etc/cron.hourly/mfs");
-        let run = run_as_operator(w, &["adopt", "--dry-run"], 180).assert_exit(0).assert_output(&["THE ONLY DOWNTIME"]);
+        let run = run_as_operator(w, &["adopt", "--dry-run"], 180)
+            .assert_exit(0)
+            .assert_output(&["THE ONLY DOWNTIME"]);
         println!("{}", run.stdout);
         w.sh("node2", "[ ! -e /var/lib/mfsctl/adopted ] && systemctl -q is-active keepalived");
     }),
 ];
 
-pub const VARIANT_SCENARIOS: &[LabScenario] = &[("traits_of_other_hand_built_clusters_are_reported", |w| {
-    let output = format!("{}.variant", adopted_inventory_path(w));
-    for variant in VARIANTS {
-        w.sh(variant.node, &format!("{SHELL_FUNCTIONS}{}", variant.change));
-        let _ = std::fs::remove_file(&output);
-        let discovery = run_as_operator(w, &[&["adopt"], &ADDRESSES[..], &["--output", &output, "--format", "json"]].concat(), 180);
-        let dry_run = run_as_operator(w, &["adopt", "--dry-run"], 180);
-        w.sh(variant.node, "sh -e /root/undo && rm /root/undo");
-        discovery.assert_output(&[variant.remark]);
-        dry_run.assert_exit(if variant.blocks { 3 } else { 0 }).assert_output(&[if variant.blocks { variant.remark } else { "DOWNTIME" }]);
-    }
-})];
+pub const VARIANT_SCENARIOS: &[LabScenario] =
+    &[("traits_of_other_hand_built_clusters_are_reported", |w| {
+        let output = format!("{}.variant", adopted_inventory_path(w));
+        for variant in VARIANTS {
+            w.sh(variant.node, &format!("{SHELL_FUNCTIONS}{}", variant.change));
+            let _ = std::fs::remove_file(&output);
+            let discovery = run_as_operator(
+                w,
+                &[&["adopt"], &ADDRESSES[..], &["--output", &output, "--format", "json"]].concat(),
+                180,
+            );
+            let dry_run = run_as_operator(w, &["adopt", "--dry-run"], 180);
+            w.sh(variant.node, "sh -e /root/undo && rm /root/undo");
+            discovery.assert_output(&[variant.remark]);
+            dry_run
+                .assert_exit(if variant.blocks { 3 } else { 0 })
+                .assert_output(&[if variant.blocks { variant.remark } else { "DOWNTIME" }]);
+        }
+    })];
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("interrupted_adoption_can_be_undone", |w| {
-        let old = |w: &LabWorld, node: &str| w.sh(node, &format!("{PRINT_ORIGINAL_CONFIG} | sha256sum"));
-        let chunkservers = || ["node3", "node4", "node5"].map(|node| w.sh(node, "sha256sum /etc/mfs/mfschunkserver.cfg"));
+        let old =
+            |w: &LabWorld, node: &str| w.sh(node, &format!("{PRINT_ORIGINAL_CONFIG} | sha256sum"));
+        let chunkservers = || {
+            ["node3", "node4", "node5"]
+                .map(|node| w.sh(node, "sha256sum /etc/mfs/mfschunkserver.cfg"))
+        };
         let before = (["node1", "node2"].map(|node| old(w, node)), chunkservers());
         let mut child = spawn_as_operator(w, &["adopt", "--yes"]);
         w.wait_until("node1", "systemctl -q is-active mfs-ha-agent", 300);
@@ -128,10 +175,16 @@ pub const SCENARIOS: &[LabScenario] = &[
         wait_for_exit(child, Duration::from_secs(10), &["adopt"]);
         w.sh("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/' && pgrep -x mfsmaster");
         w.wait_until_unlocked(["node1", "node2"]);
-        run_as_operator(w, &["adopt", "--undo", "--yes"], 300).assert_exit(0).assert_output(&["the old failover setup is restored"]);
+        run_as_operator(w, &["adopt", "--undo", "--yes"], 300)
+            .assert_exit(0)
+            .assert_output(&["the old failover setup is restored"]);
         assert_eq!((["node1", "node2"].map(|node| old(w, node)), chunkservers()), before);
         for node in ["node1", "node2"] {
-            w.sh(node, "systemctl -q is-active keepalived && ! systemctl -q is-active mfs-ha && [ ! -e /var/lib/mfsctl/adopted ]");
+            w.sh(
+                node,
+                "systemctl -q is-active keepalived && ! systemctl -q is-active mfs-ha && [ ! -e \
+                 /var/lib/mfsctl/adopted ]",
+            );
             w.sh(node, "[ ! -e /usr/local/lib/mfs-ha/program ]");
         }
         w.wait_until("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/32'", 30);
@@ -139,11 +192,15 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("cluster_is_adopted_while_the_client_writes", |w| {
         w.sh("node6", "rm -f /root/longest /root/stalls");
-        // The second kill comes while clients wait. The node polls by itself, because a login for each check would take CPU time from the
-        // start of mfsmaster.
+        // The second kill comes while clients wait. The node polls by itself, because a login for
+        // each check would take CPU time from the start of mfsmaster.
         let kills = [
             ("node1", "systemctl -q is-active mfs-ha-agent"),
-            ("node2", "n=0; until [ -e /data/drbd/mfs/metadata.mfs.back ]; do [ $((n += 1)) -lt 50 ] || exit 1; sleep 0.3; done"),
+            (
+                "node2",
+                "n=0; until [ -e /data/drbd/mfs/metadata.mfs.back ]; do [ $((n += 1)) -lt 50 ] || \
+                 exit 1; sleep 0.3; done",
+            ),
         ];
         for (node, sign) in kills.into_iter().filter(|_| !has_metadata_in_mount_point(w)) {
             let mut child = spawn_as_operator(w, &["adopt", "--yes"]);
@@ -158,18 +215,31 @@ pub const SCENARIOS: &[LabScenario] = &[
         let gap = longest_write_seconds(w);
         println!("  the longest write took {gap:.1} s");
         w.sh("node6", &format!("echo {gap} >/root/adopted"));
-        // The hand-built masters have no arping, but the other nodes must still learn that the virtual IP moved. Each message appears twice
-        // in the journal.
-        let lost = "journalctl -q --no-pager --since -15min | grep -c 'mfschunkserver.*connection timed out' || :";
+        // The hand-built masters have no arping, but the other nodes must still learn that the
+        // virtual IP moved. Each message appears twice in the journal.
+        let lost = "journalctl -q --no-pager --since -15min | grep -c 'mfschunkserver.*connection \
+                    timed out' || :";
         let lost: u32 = w.sh("node3", lost).trim().parse().unwrap();
         assert!(lost <= 8, "a chunkserver went on asking the old master: {lost}");
-        // A sequence number that is based on the time exceeds those of the adoption that was undone.
+        // A sequence number that is based on the time exceeds those of the adoption that was
+        // undone.
         for node in ["node1", "node2"] {
-            w.sh(node, "read -r sequence _ </var/lib/mfs-ha/checkpoint && [ \"$sequence\" -gt 1000000000000 ]");
+            w.sh(
+                node,
+                "read -r sequence _ </var/lib/mfs-ha/checkpoint && [ \"$sequence\" -gt \
+                 1000000000000 ]",
+            );
         }
         assert_all_writes_present(w);
-        w.sh("node2", "ip -o -4 addr | grep -q ' 172.16.0.47/' && systemctl -q is-active moosefs-master");
-        w.sh("node2", "[ -e /data/drbd/mfs/metadata.mfs.back ] && ! ls /data/drbd/metadata* /data/drbd/changelog* 2>/dev/null");
+        w.sh(
+            "node2",
+            "ip -o -4 addr | grep -q ' 172.16.0.47/' && systemctl -q is-active moosefs-master",
+        );
+        w.sh(
+            "node2",
+            "[ -e /data/drbd/mfs/metadata.mfs.back ] && ! ls /data/drbd/metadata* \
+             /data/drbd/changelog* 2>/dev/null",
+        );
         w.sh("node1", "! pgrep -x mfsmaster && ! ip -o -4 addr | grep -q ' 172.16.0.47/'");
     }),
     ("provision_and_adopt_have_nothing_left_to_do", |w| {
@@ -177,7 +247,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         run_as_operator(w, &["adopt", "--yes"], 300).assert_exit(0).assert_nothing_to_do();
         let status = run_as_operator(w, &["status", "--format", "json"], 180).json();
         let of = |severity: &str| -> Vec<String> {
-            let findings = status["findings"].as_array().unwrap().iter().filter(|f| f["severity"] == severity);
+            let findings =
+                status["findings"].as_array().unwrap().iter().filter(|f| f["severity"] == severity);
             findings.map(|f| format!("{} {}", f["id"], f["message"])).collect()
         };
         println!("  warnings that stay: {:#?}", of("warning"));
@@ -188,26 +259,36 @@ pub const SCENARIOS: &[LabScenario] = &[
         run_as_operator(w, &["failover", "--yes"], 600).assert_exit(0);
         let gap = longest_write_seconds(w);
         let adopted: f64 = w.sh("node6", "cat /root/adopted").trim().parse().unwrap();
-        println!("  failover: the longest write took {gap:.1} s, while it was adopted {adopted:.1} s");
+        println!(
+            "  failover: the longest write took {gap:.1} s, while it was adopted {adopted:.1} s"
+        );
         // On a busy host, one outage may be 50 % longer than another.
-        assert!(adopted <= gap * 1.5, "the adoption kept the client waiting longer than a failover");
+        assert!(
+            adopted <= gap * 1.5,
+            "the adoption kept the client waiting longer than a failover"
+        );
         w.sh("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/'");
         w.sh("node6", "touch /root/stop");
         assert_all_writes_present(w);
     }),
 ];
 
-/// Waits for the write in progress to finish, then returns the duration of the client's longest write.
+/// Waits for the write in progress to finish, then returns the duration of the client's longest
+/// write.
 fn longest_write_seconds(w: &LabWorld) -> f64 {
     w.sh("node6", "cp /root/written /root/before");
     w.wait_until("node6", "! cmp -s /root/written /root/before", 120);
-    println!("  slow writes, in hundredths of a second: {}", w.sh("node6", "cat /root/stalls 2>/dev/null; :").trim().replace('\n', ", "));
+    println!(
+        "  slow writes, in hundredths of a second: {}",
+        w.sh("node6", "cat /root/stalls 2>/dev/null; :").trim().replace('\n', ", ")
+    );
     w.sh("node6", "cat /root/longest").trim().parse::<f64>().unwrap() / 100.0
 }
 
 /// Prints the files and permissions that undoing an adoption must restore.
-const PRINT_ORIGINAL_CONFIG: &str =
-    "cat /etc/mfs/*.cfg /etc/drbd.d/* /etc/keepalived/keepalived.conf /etc/keepalived/script/*; stat -c '%a %n' / /etc /etc/mfs";
+const PRINT_ORIGINAL_CONFIG: &str = "cat /etc/mfs/*.cfg /etc/drbd.d/* \
+                                     /etc/keepalived/keepalived.conf /etc/keepalived/script/*; \
+                                     stat -c '%a %n' / /etc /etc/mfs";
 
 /// Returns whether this is the group that stores the metadata directly in the mount point.
 fn has_metadata_in_mount_point(w: &LabWorld) -> bool {
@@ -219,15 +300,23 @@ fn on_nodes_in_parallel(nodes: &[&str], work: impl Fn(&str) + Sync) {
     let work = &work;
     thread::scope(|scope| {
         let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || work(node))).collect();
-        threads.into_iter().for_each(|handle| handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        threads.into_iter().for_each(|handle| {
+            handle.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        });
     });
 }
 
-/// Configures the lab's repository on a node, installs the node's packages and copies the runbook's files to it.
+/// Configures the lab's repository on a node, installs the node's packages and copies the runbook's
+/// files to it.
 fn install_packages_and_files(w: &LabWorld, node: &str) {
     let lab = w.lab();
     let key = std::fs::read(lab.dir().join("repository.asc")).unwrap();
-    let (code, output) = w.try_sh_with_input(node, "mkdir -p /etc/apt/keyrings && cat >/etc/apt/keyrings/moosefs.asc", &key, 30);
+    let (code, output) = w.try_sh_with_input(
+        node,
+        "mkdir -p /etc/apt/keyrings && cat >/etc/apt/keyrings/moosefs.asc",
+        &key,
+        30,
+    );
     assert_eq!(code, 0, "{node}: {output}");
     let list = format!(
         "deb [signed-by=/etc/apt/keyrings/moosefs.asc] http://{}:{}/debian {} main",
@@ -244,19 +333,32 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
     run_runbook_part(w, node, &format!("packages {packages}"), 900);
     for (name, text) in RUNBOOK_FILES {
         if let Some(path) = runbook_file_path(node, name) {
-            let put = format!("mkdir -p {}; cat {}{path}", path.rsplit_once('/').unwrap().0, if *name == "fstab" { ">>" } else { ">" });
+            let put = format!(
+                "mkdir -p {}; cat {}{path}",
+                path.rsplit_once('/').unwrap().0,
+                if *name == "fstab" { ">>" } else { ">" }
+            );
             // The runbook names the network interface of the machine that it was written for.
-            let text = text.replace("ens160", "INTERFACE").replace("UUID=1f4c / ext4 errors=remount-ro 0 1\n", "");
-            let text =
-                if has_metadata_in_mount_point(w) { text.replace("DATA_PATH = /data/drbd/mfs", "DATA_PATH = /data/drbd") } else { text };
+            let text = text
+                .replace("ens160", "INTERFACE")
+                .replace("UUID=1f4c / ext4 errors=remount-ro 0 1\n", "");
+            let text = if has_metadata_in_mount_point(w) {
+                text.replace("DATA_PATH = /data/drbd/mfs", "DATA_PATH = /data/drbd")
+            } else {
+                text
+            };
             let (code, output) = w.try_sh_with_input(node, &put, text.as_bytes(), 30);
             assert_eq!(code, 0, "{node}: {path}: {output}");
         }
     }
-    let interface = "ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet 172.16.0.*/\\1/p' | head -n 1";
+    let interface = "ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet \
+                     172.16.0.*/\\1/p' | head -n 1";
     w.sh(
         node,
-        &format!("[ ! -e /etc/keepalived/keepalived.conf ] || sed -i \"s/INTERFACE/$({interface})/\" /etc/keepalived/keepalived.conf"),
+        &format!(
+            "[ ! -e /etc/keepalived/keepalived.conf ] || sed -i \"s/INTERFACE/$({interface})/\" \
+             /etc/keepalived/keepalived.conf"
+        ),
     );
 }
 
@@ -267,11 +369,19 @@ fn runbook_file_path(node: &str, name: &str) -> Option<String> {
     Some(match name {
         "hosts" => "/etc/hosts".to_owned(),
         "global_common.conf" | "mfs.res" if master => format!("/etc/drbd.d/{name}"),
-        "mfsmaster.cfg" | "mfsmetalogger.cfg" | "mfsexports.cfg" if master => format!("/etc/mfs/{name}"),
-        "mfschunkserver.cfg" | "mfshdd.cfg" if !master && node != "node6" => format!("/etc/mfs/{name}"),
-        _ if name.starts_with("keepalived.") && is_for_node => "/etc/keepalived/keepalived.conf".to_owned(),
+        "mfsmaster.cfg" | "mfsmetalogger.cfg" | "mfsexports.cfg" if master => {
+            format!("/etc/mfs/{name}")
+        }
+        "mfschunkserver.cfg" | "mfshdd.cfg" if !master && node != "node6" => {
+            format!("/etc/mfs/{name}")
+        }
+        _ if name.starts_with("keepalived.") && is_for_node => {
+            "/etc/keepalived/keepalived.conf".to_owned()
+        }
         "check_drbd.sh" if node == "node1" => format!("/etc/keepalived/script/{name}"),
-        _ if name.ends_with(".sh") && is_for_node => format!("/etc/keepalived/script/{}.sh", name.split('.').next()?),
+        _ if name.ends_with(".sh") && is_for_node => {
+            format!("/etc/keepalived/script/{}.sh", name.split('.').next()?)
+        }
         "fstab" | "rc.local" if node == "node6" => format!("/etc/{name}"),
         _ => return None,
     })
@@ -280,7 +390,8 @@ fn runbook_file_path(node: &str, name: &str) -> Option<String> {
 /// Runs one part of the runbook script on a node and asserts that it succeeds.
 #[track_caller]
 fn run_runbook_part(w: &LabWorld, node: &str, part: &str, seconds: u64) {
-    let (code, output) = w.try_sh_with_input(node, &format!("bash -s {part}"), RUNBOOK_SCRIPT.as_bytes(), seconds);
+    let (code, output) =
+        w.try_sh_with_input(node, &format!("bash -s {part}"), RUNBOOK_SCRIPT.as_bytes(), seconds);
     assert_eq!(code, 0, "{node}: {part}: {output}");
 }
 
@@ -301,13 +412,23 @@ fn run_as_operator(w: &LabWorld, args: &[&str], seconds: u64) -> MfsctlRun {
 
 /// Starts mfsctl on the adopted inventory from inside the lab's network.
 fn spawn_as_operator(w: &LabWorld, args: &[&str]) -> Child {
-    w.spawn_mfsctl_in_lab_network(&operator_home(w), "  User root\n", &adopted_inventory_path(w), args)
+    w.spawn_mfsctl_in_lab_network(
+        &operator_home(w),
+        "  User root\n",
+        &adopted_inventory_path(w),
+        args,
+    )
 }
 
 /// Asserts that the writer saw no error and that every number it counted as written is in the file.
 fn assert_all_writes_present(w: &LabWorld) {
     assert_eq!(w.try_sh("node6", "cat /root/errors", 20).0, 1, "the client saw an error");
     let written: u64 = w.sh("node6", "cat /root/written").trim().parse().unwrap();
-    let count = w.sh("node6", &format!("awk '$1 + 0 >= 1 && $1 + 0 <= {written}' /data/upload/numbers | sort -un | wc -l"));
+    let count = w.sh(
+        "node6",
+        &format!(
+            "awk '$1 + 0 >= 1 && $1 + 0 <= {written}' /data/upload/numbers | sort -un | wc -l"
+        ),
+    );
     assert_eq!(count.trim().parse::<u64>().unwrap(), written, "acknowledged numbers are missing");
 }

@@ -1,4 +1,5 @@
-//! Traits of hand-built clusters from public reports, and what `adopt` must say about them. See [`VARIANTS`].
+//! Traits of hand-built clusters from public reports, and what `adopt` must say about them. See
+//! [`VARIANTS`].
 
 /// One difference from the runbook's cluster.
 pub struct ClusterVariant {
@@ -11,7 +12,8 @@ pub struct ClusterVariant {
     pub blocks: bool,
 }
 
-/// Each function records in `/root/undo` how to reverse it. No daemon reads the edited files, and the units only sleep.
+/// Each function records in `/root/undo` how to reverse it. No daemon reads the edited files, and
+/// the units only sleep.
 pub const SHELL_FUNCTIONS: &str = r#"set -e
 keep() { if [ -e $1 ]; then cp -p $1 /root/kept; echo "cp -p /root/kept $1"; else echo "rm $1"; fi >>/root/undo; }
 append() { keep $1; printf '%b\n' "$2" >>$1; }
@@ -22,11 +24,26 @@ mounted() { mkdir -p $1; mfsmount "$@" >/root/mount.log 2>&1; echo "umount $1" >
 /// The numbers are issues of github.com/moosefs/moosefs.
 pub const VARIANTS: [ClusterVariant; 10] = [
     // 627: racks with names.
-    variant("node1", "append /etc/mfs/mfstopology.cfg '172.16.0.43 hall1|rack2'", "mfstopology.cfg has the line", true),
+    variant(
+        "node1",
+        "append /etc/mfs/mfstopology.cfg '172.16.0.43 hall1|rack2'",
+        "mfstopology.cfg has the line",
+        true,
+    ),
     // 721: a list of preferred labels, which an inventory cannot express.
-    variant("node6", "keep /etc/fstab; sed -i 's/mfsmaster=/mfspreflabels=N;S,&/' /etc/fstab", "mfspreflabels", false),
+    variant(
+        "node6",
+        "keep /etc/fstab; sed -i 's/mfsmaster=/mfspreflabels=N;S,&/' /etc/fstab",
+        "mfspreflabels",
+        false,
+    ),
     // moosefs-csi 14: a mount of Kubernetes.
-    variant("node6", "mounted /var/lib/kubelet/plugins/mfs -S /pro1 -o mfspassword=9WpV9odJ", "container platform", false),
+    variant(
+        "node6",
+        "mounted /var/lib/kubelet/plugins/mfs -S /pro1 -o mfspassword=9WpV9odJ",
+        "container platform",
+        false,
+    ),
     // bubuko.com/infodetail-2370264.html
     variant("node2", "unit pacemaker", "pacemaker.service runs on node2", true),
     // github.com/Mayse-55/MooseFS-High-Availability-Cluster-Keepalived
@@ -40,15 +57,40 @@ pub const VARIANTS: [ClusterVariant; 10] = [
     // github.com/mcsrainbow/salt-states-moosefs
     variant("node1", "unit salt-minion", "salt-minion.service is running", false),
     // 29: the trash, mounted by address.
-    variant("node6", "mounted /srv/trash -H 172.16.0.41 -o mfsmeta", "/srv/trash is the trash", true),
+    variant(
+        "node6",
+        "mounted /srv/trash -H 172.16.0.41 -o mfsmeta",
+        "/srv/trash is the trash",
+        true,
+    ),
     // 283: a chunkserver that runs as root.
-    variant("node3", "append /etc/mfs/mfschunkserver.cfg 'WORKING_USER = root'", "WORKING_USER = root", true),
+    variant(
+        "node3",
+        "append /etc/mfs/mfschunkserver.cfg 'WORKING_USER = root'",
+        "WORKING_USER = root",
+        true,
+    ),
     // 125: a master that listens on one of its networks.
-    variant("node1", "append /etc/mfs/mfsmaster.cfg 'MATOCL_LISTEN_HOST = 172.16.0.41'", "mfsmaster: MATOCL_LISTEN_HOST", true),
+    variant(
+        "node1",
+        "append /etc/mfs/mfsmaster.cfg 'MATOCL_LISTEN_HOST = 172.16.0.41'",
+        "mfsmaster: MATOCL_LISTEN_HOST",
+        true,
+    ),
     // github.com/z277381885/zdd-repository: keepalived also moves NFS.
-    variant("node1", "append /etc/exports '/data/drbd/share *(rw)'", "exports /data/drbd/share", true),
+    variant(
+        "node1",
+        "append /etc/exports '/data/drbd/share *(rw)'",
+        "exports /data/drbd/share",
+        true,
+    ),
 ];
 
-const fn variant(node: &'static str, change: &'static str, remark: &'static str, blocks: bool) -> ClusterVariant {
+const fn variant(
+    node: &'static str,
+    change: &'static str,
+    remark: &'static str,
+    blocks: bool,
+) -> ClusterVariant {
     ClusterVariant { node, change, remark, blocks }
 }

@@ -1,5 +1,6 @@
-//! Tests that manually started daemons return to their systemd units and that the virtual IP can change. Then the cluster is removed,
-//! provisioned again with its files, and finally removed with its data.
+//! Tests that manually started daemons return to their systemd units and that the virtual IP can
+//! change. Then the cluster is removed, provisioned again with its files, and finally removed with
+//! its data.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use crate::monitoring::remedies::apply_remedy;
 
 const NODES: [&str; 4] = ["m1", "m2", "cs", "cl"];
 /// Lists the files and links in the directories to which mfsctl or its packages may write.
-const LIST_FILES: &str = "find /etc /usr/local /usr/libexec /var/lib /root -xdev '(' -type f -o -type l ')' 2>/dev/null | sort";
+const LIST_FILES: &str = "find /etc /usr/local /usr/libexec /var/lib /root -xdev '(' -type f -o \
+                          -type l ')' 2>/dev/null | sort";
 const DAEMON_OUTSIDE_UNIT: &str = "daemon-outside-unit";
 
 pub const SCENARIOS: &[LabScenario] = &[
@@ -22,13 +24,21 @@ pub const SCENARIOS: &[LabScenario] = &[
         }
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.wait_until("m1", "drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
-        w.sh("cl", "mkdir /mnt/mfs/kept && seq 100000 >/mnt/mfs/kept/numbers && sync /mnt/mfs/kept/numbers");
+        w.sh(
+            "cl",
+            "mkdir /mnt/mfs/kept && seq 100000 >/mnt/mfs/kept/numbers && sync \
+             /mnt/mfs/kept/numbers",
+        );
     }),
     ("daemons_started_by_hand_come_back_into_their_units", |w| {
         w.sh("cs", "systemctl stop moosefs-chunkserver && mfschunkserver start");
         repair_stray_daemon(w, "cs", "mfschunkserver", "moosefs-chunkserver", "chunkservers");
         // systemd keeps retrying the unit next to the stray daemon.
-        w.sh("cs", "systemctl stop moosefs-chunkserver && mfschunkserver start; systemctl start --no-block moosefs-chunkserver");
+        w.sh(
+            "cs",
+            "systemctl stop moosefs-chunkserver && mfschunkserver start; systemctl start \
+             --no-block moosefs-chunkserver",
+        );
         repair_stray_daemon(w, "cs", "mfschunkserver", "moosefs-chunkserver", "chunkservers");
         let standby = standby_master(w);
         w.sh(&standby, "systemctl stop moosefs-metalogger && mfsmetalogger start");
@@ -38,8 +48,14 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("manually_started_master_is_restarted_and_the_outage_announced", |w| {
         let active = active_master(w);
-        w.sh(&active, "mfs-ha hold 300 test && systemctl stop moosefs-master && mfsmaster start; mfs-ha unhold");
-        let plan = w.mfsctl(&["provision", "--limit", &active, "--only", "serving", "--dry-run"], 120).assert_exit(0);
+        w.sh(
+            &active,
+            "mfs-ha hold 300 test && systemctl stop moosefs-master && mfsmaster start; mfs-ha \
+             unhold",
+        );
+        let plan = w
+            .mfsctl(&["provision", "--limit", &active, "--only", "serving", "--dry-run"], 120)
+            .assert_exit(0);
         plan.assert_output(&["restart mfsmaster", "started by hand", "clients wait about 5 s"]);
         repair_stray_daemon(w, &active, "mfsmaster", "moosefs-master", "serving");
         assert_eq!(self::active_master(w), active, "the service did not move");
@@ -49,11 +65,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         let tick = "while :; do date +%s%N >/mnt/mfs/tick && date +%s%N; sleep 0.1; done";
         w.sh("cl", &format!("(setsid sh -c '{tick}' >/root/ticks 2>/root/errors </dev/null &)"));
         w.edit_inventory("vip: 172.16.1.47", "vip: 172.16.1.48");
-        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0).assert_output(&["remove the old virtual IP 172.16.1.47"]);
+        w.mfsctl(&["provision", "--yes"], 900)
+            .assert_exit(0)
+            .assert_output(&["remove the old virtual IP 172.16.1.47"]);
         w.wait_until("cs", "ss -Htn dst 172.16.1.48 | grep -q ':9420'", 60);
         w.wait_until("cl", "ss -Htn dst 172.16.1.48 | grep -q ':9421'", 60);
         w.sh("cl", "sleep 2; pkill -f '[m]nt/mfs/tick'");
-        let gap = "awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print int(most / 1e6) }' /root/ticks";
+        let gap = "awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print \
+                   int(most / 1e6) }' /root/ticks";
         let longest: u32 = w.sh("cl", gap).trim().parse().unwrap();
         println!("  longest stall of a writer: {longest} ms");
         assert!(longest < 30_000);
@@ -63,15 +82,27 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert!(!finding_ids(w, "status").contains("vip-earlier"));
         w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_nothing_to_do();
         // Add the old address again by hand.
-        w.sh(&active, "ip addr add 172.16.1.47/32 dev $(ip -o -4 addr show | awk '$4 ~ /^172.16.1.48\\// { print $2 }')");
+        w.sh(
+            &active,
+            "ip addr add 172.16.1.47/32 dev $(ip -o -4 addr show | awk '$4 ~ /^172.16.1.48\\// { \
+             print $2 }')",
+        );
         apply_remedy(w, "vip-earlier");
         w.sh("cl", "rm /mnt/mfs/tick /root/ticks /root/errors");
     }),
     ("removal_is_refused_while_the_cluster_is_in_use", |w| {
         w.sh("cl", "cd /mnt/mfs && (setsid sleep 600 >/dev/null 2>&1 </dev/null &)");
         let ran = w.mfsctl(&["remove-cluster", "--yes"], 240).assert_exit(3);
-        ran.assert_output(&["refused, nothing was changed", "/mnt/mfs is in use: sleep", "`mfsctl remove-cluster --lazy`"]);
-        w.sh("cl", "pkill -x sleep; umount /mnt/mfs && mkdir -p /srv/own && mfsmount /srv/own -H mfsmaster -o mfsdelayedinit");
+        ran.assert_output(&[
+            "refused, nothing was changed",
+            "/mnt/mfs is in use: sleep",
+            "`mfsctl remove-cluster --lazy`",
+        ]);
+        w.sh(
+            "cl",
+            "pkill -x sleep; umount /mnt/mfs && mkdir -p /srv/own && mfsmount /srv/own -H \
+             mfsmaster -o mfsdelayedinit",
+        );
         w.wait_until("cl", "stat -f /srv/own", 60);
         let ran = w.mfsctl(&["remove-cluster", "--yes"], 240).assert_exit(3);
         ran.assert_output(&["cl has the file system mounted at /srv/own", "--unsafe small"]);
@@ -91,13 +122,21 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("cluster_is_removed_although_mfsctl_is_killed_three_times", |w| {
         let shown = w.mfsctl(&["remove-cluster", "--dry-run"], 240).assert_exit(0);
-        shown.assert_output(&["data that is kept:", "m1: metadata on /dev/", "cs: chunks on /dev/ubdb"]);
+        shown.assert_output(&[
+            "data that is kept:",
+            "m1: metadata on /dev/",
+            "cs: chunks on /dev/ubdb",
+        ]);
         for after in [3, 4, 4] {
             run_and_kill_when(w, &["remove-cluster", "--yes"], &|done| done.len() >= after);
         }
-        w.mfsctl(&["remove-cluster", "--yes"], 600).assert_exit(0).assert_output(&["data that is kept:", "mfsctl provision"]);
+        w.mfsctl(&["remove-cluster", "--yes"], 600)
+            .assert_exit(0)
+            .assert_output(&["data that is kept:", "mfsctl provision"]);
         assert_cluster_removed(w);
-        w.mfsctl(&["remove-cluster", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do: all 4 hosts are already cleaned up"]);
+        w.mfsctl(&["remove-cluster", "--yes"], 240)
+            .assert_exit(0)
+            .assert_output(&["nothing to do: all 4 hosts are already cleaned up"]);
     }),
     ("provision_brings_the_cluster_back_with_its_files", |w| {
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
@@ -106,13 +145,16 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("delete_data_removes_the_cluster_permanently", |w| {
         let words = ["remove-cluster", "--delete-data", "small", "--yes"];
-        run_and_kill_when(w, &words, &|done| done.iter().any(|line| line.contains("DELETE volume")));
+        run_and_kill_when(w, &words, &|done| {
+            done.iter().any(|line| line.contains("DELETE volume"))
+        });
         w.mfsctl(&words, 600).assert_exit(0).assert_output(&["no cluster data was found"]);
         assert_cluster_removed(w);
         for node in ["m1", "m2", "cs"] {
             let left = w.sh(
                 node,
-                "lvs --noheadings 2>/dev/null; blkid -p /dev/ubdb; wipefs /dev/ubdb; ls /var/lib/mfs | grep -E '_ml|chunkserverid'; :",
+                "lvs --noheadings 2>/dev/null; blkid -p /dev/ubdb; wipefs /dev/ubdb; ls \
+                 /var/lib/mfs | grep -E '_ml|chunkserverid'; :",
             );
             assert_eq!(left, "", "{node}: data stay");
         }
@@ -121,52 +163,91 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Asserts that `status` reports a manually started daemon with the expected command, runs that command, and checks that the daemon is back
-/// in its unit and the finding is gone.
+/// Asserts that `status` reports a manually started daemon with the expected command, runs that
+/// command, and checks that the daemon is back in its unit and the finding is gone.
 #[track_caller]
 fn repair_stray_daemon(w: &LabWorld, node: &str, process: &str, unit: &str, stage: &str) {
     wait_for_finding(w, DAEMON_OUTSIDE_UNIT, 60);
     let command = format!("mfsctl provision --limit {node} --only {stage}");
-    w.mfsctl(&["status"], 120).assert_output(&[&format!("{process} was started by hand"), &command]);
+    w.mfsctl(&["status"], 120)
+        .assert_output(&[&format!("{process} was started by hand"), &command]);
     let args: Vec<&str> = command.split(' ').skip(1).chain(["--yes"]).collect();
     w.mfsctl(&args, 600).assert_exit(0).assert_output(&["done: "]);
     w.sh(node, &format!("systemctl is-active {unit} && [ $(pgrep -cx {process}) -ge 1 ]"));
-    w.sh(node, &format!("for p in $(pgrep -x {process}); do grep -q /{unit}.service /proc/$p/cgroup || exit 1; done"));
+    w.sh(
+        node,
+        &format!(
+            "for p in $(pgrep -x {process}); do grep -q /{unit}.service /proc/$p/cgroup || exit 1; \
+             done"
+        ),
+    );
     let reported = finding_ids(w, "status");
     assert!(!reported.contains(DAEMON_OUTSIDE_UNIT), "{reported:?}");
 }
 
-/// Starts mfsctl and kills it as soon as `should_kill` accepts the output lines of its finished actions. Panics if mfsctl ends before that.
+/// Starts mfsctl and kills it as soon as `should_kill` accepts the output lines of its finished
+/// actions. Panics if mfsctl ends before that.
 pub fn run_and_kill_when(w: &LabWorld, args: &[&str], should_kill: &dyn Fn(&[String]) -> bool) {
     w.wait_until_unlocked(["m1", "m2"]);
     let mut child = w.spawn_mfsctl(&w.inventory_arg(), args);
     let lines = crate::provisioning::interrupted::collect_stderr_lines(&mut child);
-    let finished_actions =
-        || -> Vec<String> { lines.lock().unwrap().iter().filter(|line| line.trim_end().ends_with(" s)")).cloned().collect() };
+    let finished_actions = || -> Vec<String> {
+        lines
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|line| line.trim_end().ends_with(" s)"))
+            .cloned()
+            .collect()
+    };
     let begin = Instant::now();
     while !should_kill(&finished_actions()) {
-        assert!(child.try_wait().unwrap().is_none(), "it ended before it was killed: {:?}", lines.lock().unwrap());
-        assert!(begin.elapsed() < Duration::from_secs(300), "it does not come so far: {:?}", lines.lock().unwrap());
+        assert!(
+            child.try_wait().unwrap().is_none(),
+            "it ended before it was killed: {:?}",
+            lines.lock().unwrap()
+        );
+        assert!(
+            begin.elapsed() < Duration::from_secs(300),
+            "it does not come so far: {:?}",
+            lines.lock().unwrap()
+        );
         thread::sleep(Duration::from_millis(20));
     }
     let _ = child.kill();
     println!("  killed after {} actions: {:?}", finished_actions().len(), child.wait().unwrap());
 }
 
-/// Asserts that nothing of the cluster is left on any node, except for data and the files of packages.
+/// Asserts that nothing of the cluster is left on any node, except for data and the files of
+/// packages.
 #[track_caller]
 fn assert_cluster_removed(w: &LabWorld) {
-    let allowed = "/root/before|/var/lib/(mfs|dpkg|apt|systemd|ucf|pam|misc|logrotate|sgml-base|xml-core|private)/|\
-                /etc/(passwd|group|shadow|gshadow|subuid|subgid)-|/etc/(ld.so.cache|rc[0-9S].d/.*|systemd/.*\\.wants/.*|lvm/.*)";
+    let allowed = "/root/before|/var/lib/(mfs|dpkg|apt|systemd|ucf|pam|misc|logrotate|sgml-base|xml-core|private)/|/etc/(passwd|group|shadow|gshadow|subuid|subgid)-|/etc/(ld.so.cache|rc[0-9S].d/.*|systemd/.*\\.wants/.*|lvm/.*)";
     let packaged = "cat /var/lib/dpkg/info/*.list /var/lib/dpkg/info/*.conffiles | sort -u";
     let probes = [
         (
             "files",
-            format!("{LIST_FILES} | comm -13 /root/before - >/tmp/now; {packaged} | comm -13 - /tmp/now | grep -vE '^({allowed})' || :"),
+            format!(
+                "{LIST_FILES} | comm -13 /root/before - >/tmp/now; {packaged} | comm -13 - \
+                 /tmp/now | grep -vE '^({allowed})' || :"
+            ),
         ),
-        ("traces", "grep -rl mfsctl /etc /usr/local /var/lib --exclude-dir=dpkg --exclude-dir=apt || :".to_owned()),
-        ("units", "systemctl list-units --no-legend --plain 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :".to_owned()),
-        ("units at boot", "systemctl list-unit-files --no-legend --state=enabled 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :".to_owned()),
+        (
+            "traces",
+            "grep -rl mfsctl /etc /usr/local /var/lib --exclude-dir=dpkg --exclude-dir=apt || :"
+                .to_owned(),
+        ),
+        (
+            "units",
+            "systemctl list-units --no-legend --plain 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :"
+                .to_owned(),
+        ),
+        (
+            "units at boot",
+            "systemctl list-unit-files --no-legend --state=enabled 'moosefs*' 'mfs*' 'keepalived*' \
+             'drbd*' || :"
+                .to_owned(),
+        ),
         // An idle kernel worker keeps the name of its last work queue.
         ("processes", "pgrep -l 'mfs|keepalived' | grep -v ' kworker/' || :".to_owned()),
         ("mounts", "grep -E '[/#]mfs|drbd' /proc/mounts || :".to_owned()),

@@ -1,8 +1,11 @@
-//! Tests the trial start that checks mfsmaster's configuration. The main case is an export for a user who exists on only one master, which
-//! mfsmaster would drop after the next move of the service.
+//! Tests the trial start that checks mfsmaster's configuration. The main case is an export for a
+//! user who exists on only one master, which mfsmaster would drop after the next move of the
+//! service.
 
 use crate::LabScenario;
-use crate::monitoring::doctor::{PERMANENT_FINDINGS, active_master, standby_master, wait_for_finding, wait_until_only_findings};
+use crate::monitoring::doctor::{
+    PERMANENT_FINDINGS, active_master, standby_master, wait_for_finding, wait_until_only_findings,
+};
 use crate::monitoring::remedies::apply_remedy;
 
 const CREATE_USER: &str = "groupadd -g 1234 shop && useradd -M -u 1234 -g 1234 shop";
@@ -16,12 +19,14 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.boot_lab();
         w.edit_inventory(
             "nodes:\n",
-            "exports:\n  - {network: 172.16.1.0/24, path: /, options: [rw, alldirs, admin, maproot=0]}\n  \
-             - {network: 172.16.1.99, path: /, options: [rw, mapall=shop]}\nnodes:\n",
+            "exports:\n  - {network: 172.16.1.0/24, path: /, options: [rw, alldirs, admin, \
+             maproot=0]}\n  - {network: 172.16.1.99, path: /, options: [rw, mapall=shop]}\n\
+             nodes:\n",
         );
         w.sh("m1", CREATE_USER);
         // The missing user must be reported now, and not only after the service has moved.
-        w.mfsctl(&["provision", "--yes"], 900).assert_output(&["m2", "can't find user named 'shop'"]);
+        w.mfsctl(&["provision", "--yes"], 900)
+            .assert_output(&["m2", "can't find user named 'shop'"]);
         w.sh("m2", CREATE_USER);
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
         w.wait_until("m1", "drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
@@ -36,7 +41,12 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.sh(&node, "userdel shop");
         wait_for_finding(w, "configuration-refused", 60);
         let refused = w.mfsctl(&["failover", "--yes"], 240).assert_exit(3);
-        refused.assert_output(&["configuration-tried", &node, "can't find user named 'shop'", "--accept configuration-tried"]);
+        refused.assert_output(&[
+            "configuration-tried",
+            &node,
+            "can't find user named 'shop'",
+            "--accept configuration-tried",
+        ]);
         w.sh(&node, "! mfs-ha prove | grep -v '^settings '");
         apply_remedy(w, "configuration-refused");
         w.sh(&node, "id shop | grep -q uid=1234");

@@ -1,5 +1,5 @@
-//! Interrupts one provisioning ten times, by signals, power cuts and network faults. Each run must continue from the previous one, and the
-//! last must finish.
+//! Interrupts one provisioning ten times, by signals, power cuts and network faults. Each run must
+//! continue from the previous one, and the last must finish.
 
 use std::io::BufRead;
 use std::process::Child;
@@ -43,7 +43,11 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("ten_interruptions", |w| {
         for (number, (after, interruption)) in INTERRUPTIONS.iter().enumerate() {
             let ended = run_and_interrupt(w, *after, interruption);
-            println!("  interruption {}: after {after} actions: {} (exit {ended:?})", number + 1, interruption.description());
+            println!(
+                "  interruption {}: after {after} actions: {} (exit {ended:?})",
+                number + 1,
+                interruption.description()
+            );
         }
     }),
     ("the_next_run_finishes", |w| {
@@ -54,7 +58,8 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do: all 4 hosts"]);
     }),
     ("repeated_steps_left_no_duplicates_or_temporary_files", |w| {
-        // Expect one volume group, one logical volume, one block in /etc/hosts, and no markers or temporary files.
+        // Expect one volume group, one logical volume, one block in /etc/hosts, and no markers or
+        // temporary files.
         for node in ["m1", "m2"] {
             assert_eq!(w.sh(node, "vgs --noheadings -o vg_name | wc -l").trim(), "1");
             assert_eq!(w.sh(node, "lvs --noheadings -o lv_name | wc -l").trim(), "1");
@@ -64,32 +69,58 @@ pub const SCENARIOS: &[LabScenario] = &[
             assert_eq!(w.sh(node, "grep -c 'mfsctl begin' /etc/hosts").trim(), "1");
             assert_eq!(w.sh(node, "ls /usr/sbin/policy-rc.d 2>/dev/null | wc -l").trim(), "0");
         }
-        w.sh("cl", "echo whole >/mnt/mfs/file && sync /mnt/mfs/file && grep -q whole /mnt/mfs/file");
-        // One chunkserver cannot hold the two copies of the default goal, so a warning is acceptable.
-        let status = w.mfsctl(&["status"], 120).assert_output(&["Primary", "UpToDate", "missing 0"]);
-        assert!(matches!(status.code, Some(0 | 1)), "{:?}\n{}\n{}", status.code, status.stdout, status.stderr);
+        w.sh(
+            "cl",
+            "echo whole >/mnt/mfs/file && sync /mnt/mfs/file && grep -q whole /mnt/mfs/file",
+        );
+        // One chunkserver cannot hold the two copies of the default goal, so a warning is
+        // acceptable.
+        let status =
+            w.mfsctl(&["status"], 120).assert_output(&["Primary", "UpToDate", "missing 0"]);
+        assert!(
+            matches!(status.code, Some(0 | 1)),
+            "{:?}\n{}\n{}",
+            status.code,
+            status.stdout,
+            status.stderr
+        );
     }),
 ];
 
-/// Starts `provision`, interrupts it once it has finished `after_actions` actions, and waits for it to end. Returns its exit code, or
-/// `None` if a signal killed it.
-fn run_and_interrupt(w: &LabWorld, after_actions: usize, interruption: &ProvisionInterruption) -> Option<i32> {
+/// Starts `provision`, interrupts it once it has finished `after_actions` actions, and waits for it
+/// to end. Returns its exit code, or `None` if a signal killed it.
+fn run_and_interrupt(
+    w: &LabWorld,
+    after_actions: usize,
+    interruption: &ProvisionInterruption,
+) -> Option<i32> {
     w.wait_until_unlocked(["m1", "m2"]);
     let mut child = w.spawn_mfsctl(&w.inventory_arg(), PROVISION);
     let lines = collect_stderr_lines(&mut child);
-    let actions = || lines.lock().unwrap().iter().filter(|line| line.trim_end().ends_with(" s)")).count();
+    let actions =
+        || lines.lock().unwrap().iter().filter(|line| line.trim_end().ends_with(" s)")).count();
     let begin = Instant::now();
     while actions() < after_actions && begin.elapsed() < Duration::from_secs(240) {
         if let Some(status) = child.try_wait().unwrap() {
             println!("  it ended by itself, before the strike:");
-            lines.lock().unwrap().iter().rev().take(12).rev().for_each(|line| println!("    {line}"));
+            lines
+                .lock()
+                .unwrap()
+                .iter()
+                .rev()
+                .take(12)
+                .rev()
+                .for_each(|line| println!("    {line}"));
             return status.code();
         }
         thread::sleep(Duration::from_millis(20));
     }
     match interruption {
         ProvisionInterruption::Signal(signal) => {
-            let sent = std::process::Command::new("kill").args(["-s", signal, &child.id().to_string()]).status().unwrap();
+            let sent = std::process::Command::new("kill")
+                .args(["-s", signal, &child.id().to_string()])
+                .status()
+                .unwrap();
             assert!(sent.success());
             wait_for_exit(child, Duration::from_secs(400), PROVISION).code
         }

@@ -1,5 +1,5 @@
-//! Tests inventory changes while a client reads and writes: a new name for the virtual IP, and new ports for the witnesses, the
-//! chunkservers and DRBD.
+//! Tests inventory changes while a client reads and writes: a new name for the virtual IP, and new
+//! ports for the witnesses, the chunkservers and DRBD.
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -13,8 +13,8 @@ const WITNESS_PORTS: [u16; 2] = [9479, 9579];
 const CHUNKSERVER_PORTS: [u16; 2] = [9422, 9522];
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 600;
-/// Keeps the mount busy and reads from the chunkservers. It drops the page cache before each read (value 1), after turning off the log line
-/// for that (value 4).
+/// Keeps the mount busy and reads from the chunkservers. It drops the page cache before each read
+/// (value 1), after turning off the log line for that (value 4).
 const CLIENT_SCRIPT: &str = "exec >>/root/ticks 2>>/root/errors
 echo 4 >/proc/sys/vm/drop_caches
 cd /mnt/mfs && while sleep 0.5; do
@@ -26,7 +26,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_with_a_file", |w| {
         w.start_cluster();
         w.wait_until("m1", DRBD_UP_TO_DATE, 180);
-        let files = "cat >/root/client && seq 100000 >/root/numbers && cp /root/numbers /mnt/mfs/numbers && sync /mnt/mfs/numbers";
+        let files = "cat >/root/client && seq 100000 >/root/numbers && cp /root/numbers \
+                     /mnt/mfs/numbers && sync /mnt/mfs/numbers";
         let (code, text) = w.try_sh_with_input("cl", files, CLIENT_SCRIPT.as_bytes(), 60);
         assert!(code == 0, "{text}");
     }),
@@ -34,7 +35,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         ensure_client_progresses(w);
         w.edit_inventory("name: mfsmaster", "name: mfs");
         // The mount keeps the old name as long as it is in use.
-        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(4).assert_output(&["/mnt/mfs is in use"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS)
+            .assert_exit(4)
+            .assert_output(&["/mnt/mfs is in use"]);
         w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
         ensure_client_progresses(w);
         stop_client_and_assert_no_errors(w);
@@ -47,9 +50,12 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("witness_port_changes_and_a_power_cut_fails_over", |w| {
         ensure_client_progresses(w);
         w.edit_inventory("witness_port: 9479", "witness_port: 9579");
-        w.mfsctl(&["provision", "--limit", "masters", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do: all 2 hosts"]);
+        w.mfsctl(&["provision", "--limit", "masters", "--yes"], TIMEOUT_SECS)
+            .assert_exit(0)
+            .assert_output(&["nothing to do: all 2 hosts"]);
         // The masters still use the old port.
-        w.mfsctl(&["provision", "--limit", &WITNESSES.join(","), "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["provision", "--limit", &WITNESSES.join(","), "--yes"], TIMEOUT_SECS)
+            .assert_exit(0);
         for witness in WITNESSES {
             assert_eq!(listening_ports(w, witness, WITNESS_PORTS), WITNESS_PORTS, "{witness}");
         }
@@ -76,7 +82,11 @@ pub const SCENARIOS: &[LabScenario] = &[
         let turn = "reload moosefs-chunkserver, and wait until its chunks are available again";
         w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&[turn]);
         for server in ["cs1", "cs2"] {
-            assert_eq!(listening_ports(w, server, CHUNKSERVER_PORTS), [CHUNKSERVER_PORTS[1]], "{server}");
+            assert_eq!(
+                listening_ports(w, server, CHUNKSERVER_PORTS),
+                [CHUNKSERVER_PORTS[1]],
+                "{server}"
+            );
         }
         ensure_client_progresses(w);
         stop_client_and_assert_no_errors(w);
@@ -100,8 +110,16 @@ pub const SCENARIOS: &[LabScenario] = &[
 /// Starts the client unless it is running, and waits until it makes progress.
 #[track_caller]
 fn ensure_client_progresses(w: &LabWorld) {
-    w.sh("cl", "systemctl is-active -q client || systemd-run -q --collect --unit=client sh /root/client");
-    w.wait_until("cl", "n=$(wc -l </root/ticks); sleep 2; [ $(wc -l </root/ticks) -gt $n ] || { tail /root/errors; false; }", 120);
+    w.sh(
+        "cl",
+        "systemctl is-active -q client || systemd-run -q --collect --unit=client sh /root/client",
+    );
+    w.wait_until(
+        "cl",
+        "n=$(wc -l </root/ticks); sleep 2; [ $(wc -l </root/ticks) -gt $n ] || { tail \
+         /root/errors; false; }",
+        120,
+    );
 }
 
 /// Stops the client, prints its longest stall and asserts that it saw no error.
@@ -115,7 +133,9 @@ fn stop_client_and_assert_no_errors(w: &LabWorld) {
 /// Asserts that another `provision` has nothing to do and that the cluster becomes healthy.
 #[track_caller]
 fn assert_converged_and_healthy(w: &LabWorld) {
-    w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do: all 5 hosts"]);
+    w.mfsctl(&["provision", "--yes"], 240)
+        .assert_exit(0)
+        .assert_output(&["nothing to do: all 5 hosts"]);
     w.wait_until_healthy(300);
     w.mfsctl(&["status", "--check"], 120).assert_exit(0);
 }

@@ -21,14 +21,23 @@ pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w|
         let ran = w.run_in_terminal(&home, line, answers, 1800).assert_exit(0);
         println!("$ {line}\n{}", ran.stdout);
         if line.contains(" init ") {
-            // The machines can reach only the lab's repository, which has the MooseFS of their Debian release.
+            // The machines can reach only the lab's repository, which has the MooseFS of their
+            // Debian release.
             let overlay = fs::read_to_string(overlay_path(&w.name)).unwrap();
             let file = home.join("inventory.yaml");
             let written = fs::read_to_string(&file).unwrap();
-            let written = if w.variant == "trixie" { written.replace("version: \"3.0\"", "version: 4") } else { written };
+            let written = if w.variant == "trixie" {
+                written.replace("version: \"3.0\"", "version: 4")
+            } else {
+                written
+            };
             let (before, after) = written.split_once("repositories:\n").unwrap();
             let after = after.split_once("\n\n").unwrap().1;
-            fs::write(file, format!("{before}{}\n{after}", &overlay[overlay.find("repositories:").unwrap()..])).unwrap();
+            fs::write(
+                file,
+                format!("{before}{}\n{after}", &overlay[overlay.find("repositories:").unwrap()..]),
+            )
+            .unwrap();
         }
         count += 1;
     }

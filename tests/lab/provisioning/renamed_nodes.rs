@@ -1,5 +1,5 @@
-//! Tests changes of host names and addresses while a client writes: first of a chunkserver, then of a master, which is allowed only while
-//! it is the standby.
+//! Tests changes of host names and addresses while a client writes: first of a chunkserver, then of
+//! a master, which is allowed only while it is the standby.
 
 use crate::LabScenario;
 use crate::harness::LabWorld;
@@ -9,15 +9,18 @@ use crate::provisioning::cluster_removal::run_and_kill_when;
 
 const WRITER_SCRIPT: &str = "while :; do date +%s%N >/mnt/mfs/tick && date +%s%N; sleep 0.1; done";
 /// Prints the longest time between two writes, in milliseconds.
-pub const PRINT_LONGEST_STALL_MS: &str =
-    "awk 'NR > 1 && $1 - last > most { most = $1 - last } { last = $1 } END { print int(most / 1e6) }' /root/ticks";
+pub const PRINT_LONGEST_STALL_MS: &str = "awk 'NR > 1 && $1 - last > most { most = $1 - last } { \
+                                          last = $1 } END { print int(most / 1e6) }' /root/ticks";
 pub const DRBD_UP_TO_DATE: &str = "drbd | grep -q 'ds:UpToDate/UpToDate'";
 
 pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_serves_a_writer", |w| {
         w.start_cluster();
         w.wait_until("m1", DRBD_UP_TO_DATE, 180);
-        w.sh("cl", &format!("(setsid sh -c '{WRITER_SCRIPT}' >/root/ticks 2>/root/errors </dev/null &)"));
+        w.sh(
+            "cl",
+            &format!("(setsid sh -c '{WRITER_SCRIPT}' >/root/ticks 2>/root/errors </dev/null &)"),
+        );
     }),
     ("a_chunkserver_gets_another_address", |w| {
         change_address(w, "cs", "172.16.1.43", "172.16.1.53");
@@ -53,25 +56,38 @@ fn set_hostname(w: &LabWorld, node: &str, name: &str) {
     w.sh(node, &format!("echo {name} >/etc/hostname && hostname {name}"));
 }
 
-/// Gives a node a new IP address. The old one stays for the test's own SSH access, but the bridge drops its traffic to and from other
-/// machines.
+/// Gives a node a new IP address. The old one stays for the test's own SSH access, but the bridge
+/// drops its traffic to and from other machines.
 fn change_address(w: &LabWorld, node: &str, old: &str, new: &str) {
     let change = format!(
-        "dev=$(ip -o -4 addr show | awk '$4 ~ /^{old}\\// {{ print $2 }}'); ip addr del {old}/24 dev $dev; ip addr add {new}/24 brd + dev $dev; ip addr add {old}/32 dev $dev"
+        "dev=$(ip -o -4 addr show | awk '$4 ~ /^{old}\\// {{ print $2 }}'); ip addr del {old}/24 \
+         dev $dev; ip addr add {new}/24 brd + dev $dev; ip addr add {old}/32 dev $dev"
     );
-    w.sh(node, &format!("(setsid sh -c \"{}\" >/root/moved 2>&1 </dev/null &)", change.replace('$', "\\$").replace('"', "\\\"")));
-    w.wait_until(node, &format!("ip -o -4 addr | grep -q ' {new}/24' && ip -o -4 addr | grep -q ' {old}/32'"), 30);
+    w.sh(
+        node,
+        &format!(
+            "(setsid sh -c \"{}\" >/root/moved 2>&1 </dev/null &)",
+            change.replace('$', "\\$").replace('"', "\\\"")
+        ),
+    );
+    w.wait_until(
+        node,
+        &format!("ip -o -4 addr | grep -q ' {new}/24' && ip -o -4 addr | grep -q ' {old}/32'"),
+        30,
+    );
     let table = format!("moved_{node}");
     apply_nft_rules(
         w,
         &format!(
-            "add table bridge {table}; add chain bridge {table} forward {{ type filter hook forward priority 0; policy accept; }}; \
-             add rule bridge {table} forward ip saddr {old} drop; add rule bridge {table} forward ip daddr {old} drop"
+            "add table bridge {table}; add chain bridge {table} forward {{ type filter hook \
+             forward priority 0; policy accept; }}; add rule bridge {table} forward ip saddr {old} \
+             drop; add rule bridge {table} forward ip daddr {old} drop"
         ),
     );
 }
 
-/// Runs `provision`, kills it once and runs it again. Asserts that it succeeds and then has nothing more to do.
+/// Runs `provision`, kills it once and runs it again. Asserts that it succeeds and then has nothing
+/// more to do.
 fn provision_with_one_kill(w: &LabWorld) {
     w.mfsctl(&["status", "--accept-new-host-keys"], 240);
     run_and_kill_when(w, &["provision", "--yes"], &|done| done.len() >= 3);

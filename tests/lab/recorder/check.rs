@@ -1,5 +1,5 @@
-//! Implements `recorder check`, which reads everything back and compares it with what was acknowledged. The entry point is
-//! [`compare_with_log`].
+//! Implements `recorder check`, which reads everything back and compares it with what was
+//! acknowledged. The entry point is [`compare_with_log`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,19 +13,22 @@ use super::record;
 /// Outages and operations that are shorter than this are not reported.
 const MIN_REPORTED_MS: u64 = 500;
 
-/// The time to wait for files that exist but cannot be read. mfsmaster corrects a chunk's version only when its scan of all chunks reaches
-/// it, which takes at least 300 s (`CHUNKS_LOOP_MIN_TIME`).
+/// The time to wait for files that exist but cannot be read. mfsmaster corrects a chunk's version
+/// only when its scan of all chunks reaches it, which takes at least 300 s
+/// (`CHUNKS_LOOP_MIN_TIME`).
 const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(420);
 
-/// Reads a file, retrying until the deadline unless it does not exist. Returns the content and, if a retry was needed, the seconds for
-/// which the file was unreadable.
+/// Reads a file, retrying until the deadline unless it does not exist. Returns the content and, if
+/// a retry was needed, the seconds for which the file was unreadable.
 fn read_with_retries(path: &Path, deadline: Instant) -> io::Result<(Vec<u8>, Option<u64>)> {
     let begin = Instant::now();
     let mut failed = false;
     loop {
         match fs::read(path) {
             Ok(bytes) => return Ok((bytes, failed.then(|| begin.elapsed().as_secs()))),
-            Err(error) if error.kind() == io::ErrorKind::NotFound || Instant::now() >= deadline => return Err(error),
+            Err(error) if error.kind() == io::ErrorKind::NotFound || Instant::now() >= deadline => {
+                return Err(error);
+            }
             Err(_) => failed = true,
         }
         thread::sleep(Duration::from_secs(2));
@@ -66,7 +69,10 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
                 let end = number(4);
                 let took = number(5);
                 if kind == 'r' {
-                    log.records.entry(thread).and_modify(|n| *n = (*n).max(id + 1)).or_insert(id + 1);
+                    log.records
+                        .entry(thread)
+                        .and_modify(|n| *n = (*n).max(id + 1))
+                        .or_insert(id + 1);
                     log.times.push(end);
                 } else {
                     log.files.insert((thread, id), kind);
@@ -94,7 +100,8 @@ fn parse_write_log(text: &str) -> ParsedWriteLog {
     log
 }
 
-/// Lists the files of the load writers among `threads`, which are too many to open each. Files that cannot be listed count as lost.
+/// Lists the files of the load writers among `threads`, which are too many to open each. Files that
+/// cannot be listed count as lost.
 fn list_load_files(dir: &Path, threads: impl Iterator<Item = usize>) -> BTreeSet<PathBuf> {
     let listings = threads.flat_map(|thread| fs::read_dir(record::load_directory(dir, thread)));
     listings.flatten().flatten().map(|entry| entry.path()).collect()
@@ -106,8 +113,8 @@ pub fn run_check(dir: &Path, log: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Checks that `dir` contains every record and file that the log acknowledges. Returns `key=value` lines with the losses, outages, slow
-/// operations and errors.
+/// Checks that `dir` contains every record and file that the log acknowledges. Returns `key=value`
+/// lines with the losses, outages, slow operations and errors.
 pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
     let log = parse_write_log(&fs::read_to_string(log)?);
     let mut problems = Vec::new();
@@ -139,7 +146,8 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
                 Some(line) if record::decode_record(line) == Some((*thread, id)) => {}
                 Some(line) if line.iter().any(|b| *b != 0) => {
                     damaged += 1;
-                    problems.push(format!("record {id} of thread {thread} is damaged or out of order"));
+                    problems
+                        .push(format!("record {id} of thread {thread} is damaged or out of order"));
                 }
                 _ => {
                     lost += 1;
@@ -157,7 +165,9 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
         let (new, kept) = record::paths_before_and_after_rename(dir, *thread, *id);
         // `None` for a missing file, or else whether it is intact.
         let found = [new, kept].map(|path| match record::has_record(*thread, *id) {
-            true => read(&path).ok().map(|content| record::decode_record(&content) == Some((*thread, *id))),
+            true => read(&path)
+                .ok()
+                .map(|content| record::decode_record(&content) == Some((*thread, *id))),
             false => load_files.contains(&path).then_some(true),
         });
 
@@ -170,24 +180,50 @@ pub fn compare_with_log(dir: &Path, log: &Path) -> io::Result<String> {
         };
         if !is_consistent {
             let copies = found.iter().flatten().count();
-            problems.push(format!("file {id} of thread {thread}, acknowledged up to step {step}, is found {copies} times"));
+            problems.push(format!(
+                "file {id} of thread {thread}, acknowledged up to step {step}, is found {copies} \
+                 times"
+            ));
             if copies == 0 { files_lost += 1 } else { files_damaged += 1 }
         }
     }
     let mut times = log.times;
     times.sort_unstable();
-    let gaps = times.windows(2).map(|w| (w[1], w[1] - w[0])).filter(|(_, took)| *took >= MIN_REPORTED_MS).collect::<Vec<_>>();
-    let list = |spans: &[(u64, u64)]| spans.iter().map(|(end, took)| format!("{}:{took}", log.began + end)).collect::<Vec<_>>().join(",");
+    let gaps = times
+        .windows(2)
+        .map(|w| (w[1], w[1] - w[0]))
+        .filter(|(_, took)| *took >= MIN_REPORTED_MS)
+        .collect::<Vec<_>>();
+    let list = |spans: &[(u64, u64)]| {
+        spans
+            .iter()
+            .map(|(end, took)| format!("{}:{took}", log.began + end))
+            .collect::<Vec<_>>()
+            .join(",")
+    };
     let mut report = format!("records={total}\nlost={lost}\ndamaged={damaged}\n");
-    report += &format!("files={}\nfiles_lost={files_lost}\nfiles_damaged={files_damaged}\n", log.files.len());
+    report += &format!(
+        "files={}\nfiles_lost={files_lost}\nfiles_damaged={files_damaged}\n",
+        log.files.len()
+    );
     report += &format!("unreadable={}\n", unreadable.join(","));
     report += &format!("gaps={}\nlong={}\n", list(&gaps), list(&log.slow_operations));
-    let failed: Vec<String> = log.failed.iter().map(|(end, took, what)| format!("{}:{took}:{what}", log.began + end)).collect();
+    let failed: Vec<String> = log
+        .failed
+        .iter()
+        .map(|(end, took, what)| format!("{}:{took}:{what}", log.began + end))
+        .collect();
     report += &format!("failed={}\n", failed.join(","));
     let mut errors: BTreeMap<&str, u64> = BTreeMap::new();
     log.failed.iter().for_each(|(_, _, what)| *errors.entry(what).or_default() += 1);
     let errors: Vec<String> = errors.iter().map(|(k, n)| format!("{k}x{n}")).collect();
-    report += &format!("errors={}\nstalls={}\nhanging={}\nended={}\n", errors.join(","), log.stalls, log.hanging, log.ended);
+    report += &format!(
+        "errors={}\nstalls={}\nhanging={}\nended={}\n",
+        errors.join(","),
+        log.stalls,
+        log.hanging,
+        log.ended
+    );
     problems.iter().take(10).for_each(|fault| report += &format!("fault={fault}\n"));
     Ok(report)
 }

@@ -1,12 +1,19 @@
-//! The recorder: a test client that writes numbered records, logs which were acknowledged, and reads them back on another node.
+//! The recorder: a test client that writes numbered records, logs which were acknowledged, and
+//! reads them back on another node.
 //!
-//! It uses only the standard library, so that a single call of rustc links it statically for any node of the lab.
+//! It uses only the standard library, so that a single call of rustc links it statically for any
+//! node of the lab.
 //!
-//! - `recorder write DIR LOG THREADS PAUSE_MS LOAD_WRITERS` writes until `LOG.stop` exists. `LOG` acknowledges only what was fsynced.
-//! - `recorder check DIR LOG` compares `DIR` with `LOG`, on another client, and prints `key=value` lines.
-//! - `recorder probe DIR STOP` reads and writes until `STOP` exists, and prints the longest read and write.
-//! - `recorder throughput create|write|read SECONDS DIR...` runs `recorder work` in each `DIR`, and prints the files a second.
-//! - `recorder watch VIP` prints a master's state about twice a second to the console, which survives a power cut.
+//! - `recorder write DIR LOG THREADS PAUSE_MS LOAD_WRITERS` writes until `LOG.stop` exists. `LOG`
+//!   acknowledges only what was fsynced.
+//! - `recorder check DIR LOG` compares `DIR` with `LOG`, on another client, and prints `key=value`
+//!   lines.
+//! - `recorder probe DIR STOP` reads and writes until `STOP` exists, and prints the longest read
+//!   and write.
+//! - `recorder throughput create|write|read SECONDS DIR...` runs `recorder work` in each `DIR`, and
+//!   prints the files a second.
+//! - `recorder watch VIP` prints a master's state about twice a second to the console, which
+//!   survives a power cut.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -36,15 +43,25 @@ fn main() -> ExitCode {
 
 fn run_command(args: &[&str]) -> io::Result<()> {
     match args {
-        ["write", dir, log, threads, pause, load_writers] => {
-            write::run_write(Path::new(dir), Path::new(log), number(threads)?, number(pause)?, number(load_writers)?)
-        }
+        ["write", dir, log, threads, pause, load_writers] => write::run_write(
+            Path::new(dir),
+            Path::new(log),
+            number(threads)?,
+            number(pause)?,
+            number(load_writers)?,
+        ),
         ["check", dir, log] => check::run_check(Path::new(dir), Path::new(log)),
         ["probe", dir, stop] => probe::run_probe(Path::new(dir), Path::new(stop)),
-        ["throughput", workload, seconds, dirs @ ..] => throughput::run_throughput(workload, number(seconds)?, dirs),
-        ["work", workload, dir, begin, end] => throughput::run_worker(workload, Path::new(dir), number(begin)?, number(end)?),
+        ["throughput", workload, seconds, dirs @ ..] => {
+            throughput::run_throughput(workload, number(seconds)?, dirs)
+        }
+        ["work", workload, dir, begin, end] => {
+            throughput::run_worker(workload, Path::new(dir), number(begin)?, number(end)?)
+        }
         ["watch", vip] => watch::run_watch(vip),
-        _ => Err(io::Error::other("unknown command or wrong arguments: tests/lab/recorder/main.rs lists them")),
+        _ => Err(io::Error::other(
+            "unknown command or wrong arguments: tests/lab/recorder/main.rs lists them",
+        )),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Implements `recorder throughput`, which measures how many files a second several processes handle. The entry point is
-//! [`run_throughput`].
+//! Implements `recorder throughput`, which measures how many files a second several processes
+//! handle. The entry point is [`run_throughput`].
 
 use std::fs::{self, File};
 use std::io;
@@ -14,27 +14,38 @@ const CONTENT: [u8; 4096] = [b'x'; 4096];
 /// The time in which all processes start.
 const STARTUP_MS: u64 = 1000;
 
-/// Runs one process for each of `directories`, and prints the files a second of all together. `workload` is `create`, `write` or `read`.
+/// Runs one process for each of `directories`, and prints the files a second of all together.
+/// `workload` is `create`, `write` or `read`.
 pub fn run_throughput(workload: &str, seconds: u64, directories: &[&str]) -> io::Result<()> {
     directories.iter().try_for_each(fs::create_dir_all)?;
     let begin = now_ms() + STARTUP_MS;
     let period = [begin, begin + seconds * 1000].map(|time| time.to_string());
 
     let program = std::env::current_exe()?;
-    let spawn = |directory: &&str| Command::new(&program).args(["work", workload, directory]).args(&period).stdout(Stdio::piped()).spawn();
+    let spawn = |directory: &&str| {
+        Command::new(&program)
+            .args(["work", workload, directory])
+            .args(&period)
+            .stdout(Stdio::piped())
+            .spawn()
+    };
     let workers = directories.iter().map(spawn).collect::<io::Result<Vec<_>>>()?;
 
     let mut files = 0;
     for worker in workers {
         let output = worker.wait_with_output()?;
-        files += String::from_utf8_lossy(&output.stdout).trim().parse::<u64>().map_err(|_| io::Error::other("a worker has failed"))?;
+        files += String::from_utf8_lossy(&output.stdout)
+            .trim()
+            .parse::<u64>()
+            .map_err(|_| io::Error::other("a worker has failed"))?;
     }
     println!("{}", files * 1000 / (now_ms() - begin));
     Ok(())
 }
 
-/// Works on one file after another between two times in milliseconds since 1970, and prints their number. `read` ends early when it has
-/// read each file that `write` has made, because a second read would come from a cache.
+/// Works on one file after another between two times in milliseconds since 1970, and prints their
+/// number. `read` ends early when it has read each file that `write` has made, because a second
+/// read would come from a cache.
 pub fn run_worker(workload: &str, directory: &Path, begin: u64, end: u64) -> io::Result<()> {
     std::env::set_current_dir(directory)?;
     thread::sleep(Duration::from_millis(begin.saturating_sub(now_ms())));

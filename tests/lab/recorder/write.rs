@@ -1,4 +1,5 @@
-//! Implements `recorder write`, which writes numbered records and files until a stop file appears. The entry point is [`run_write`].
+//! Implements `recorder write`, which writes numbered records and files until a stop file appears.
+//! The entry point is [`run_write`].
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -16,8 +17,9 @@ const STALL_THRESHOLD_MS: u64 = 4000;
 /// The time that the threads get to finish. An operation on a mount fails after about 130 s.
 const SHUTDOWN_TIMEOUT_MS: u64 = 170_000;
 
-/// The factor by which the pause between two files exceeds that between two records. Ten times a second, mfschunkserver visits each chunk
-/// that changed in the last 100 s, which took more CPU time on a lab machine than everything else.
+/// The factor by which the pause between two files exceeds that between two records. Ten times a
+/// second, mfschunkserver visits each chunk that changed in the last 100 s, which took more CPU
+/// time on a lab machine than everything else.
 const FILE_PAUSE_FACTOR: u32 = 4;
 /// The pause between two files of a load writer.
 const LOAD_PAUSE: Duration = Duration::from_millis(20);
@@ -33,7 +35,9 @@ impl WriteLog {
 
     fn append(&self, line: &str, should_sync: bool) {
         if let Ok(mut file) = self.0.lock() {
-            let result = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| if should_sync { file.sync_data() } else { Ok(()) });
+            let result = file
+                .write_all(format!("{line}\n").as_bytes())
+                .and_then(|()| if should_sync { file.sync_data() } else { Ok(()) });
             if let Err(error) = result {
                 // Without its log the run proves nothing.
                 eprintln!("recorder: the log: {error}");
@@ -61,14 +65,21 @@ impl SharedWriterState {
 /// One thread that writes records or files.
 struct WriterThread {
     number: usize,
-    /// The start of the current operation, or 0 while the thread is idle. The main thread uses it to detect stalls.
+    /// The start of the current operation, or 0 while the thread is idle. The main thread uses it
+    /// to detect stalls.
     operation_started_ms: Arc<AtomicU64>,
     shared: Arc<SharedWriterState>,
 }
 
 impl WriterThread {
-    /// Retries an operation until it succeeds or the run is stopped, and logs each failure and the success. Returns whether it succeeded.
-    fn retry_until_acknowledged(&self, kind: &str, id: u64, mut operation: impl FnMut() -> io::Result<()>) -> bool {
+    /// Retries an operation until it succeeds or the run is stopped, and logs each failure and the
+    /// success. Returns whether it succeeded.
+    fn retry_until_acknowledged(
+        &self,
+        kind: &str,
+        id: u64,
+        mut operation: impl FnMut() -> io::Result<()>,
+    ) -> bool {
         let first = self.shared.elapsed_ms();
         loop {
             let begin = self.shared.elapsed_ms();
@@ -78,13 +89,21 @@ impl WriterThread {
             let end = self.shared.elapsed_ms();
             match result {
                 Ok(()) => {
-                    // Load writers would wait for each other's syncs. The next record syncs their lines too.
-                    self.shared.log.append(&format!("A {kind} {} {id} {end} {}", self.number, end - first), !self.is_load_writer());
+                    // Load writers would wait for each other's syncs. The next record syncs their
+                    // lines too.
+                    self.shared.log.append(
+                        &format!("A {kind} {} {id} {end} {}", self.number, end - first),
+                        !self.is_load_writer(),
+                    );
                     return true;
                 }
                 Err(error) => {
                     let code = error.raw_os_error().unwrap_or(0);
-                    self.shared.log.append_line(&format!("E {kind} {} {id} {end} {} {code}", self.number, end - begin));
+                    self.shared.log.append_line(&format!(
+                        "E {kind} {} {id} {end} {} {code}",
+                        self.number,
+                        end - begin
+                    ));
                 }
             }
             if self.shared.stop.load(Ordering::Relaxed) {
@@ -102,7 +121,8 @@ impl WriterThread {
         self.shared.stop.load(Ordering::Relaxed)
     }
 
-    /// Writes and syncs records until the run is stopped. Each record has a fixed offset, so a retry cannot duplicate it.
+    /// Writes and syncs records until the run is stopped. Each record has a fixed offset, so a
+    /// retry cannot duplicate it.
     fn write_records(&self) {
         let mut open: Option<(PathBuf, File)> = None;
         for id in 0.. {
@@ -113,7 +133,15 @@ impl WriterThread {
                     Some((name, file)) if *name == path => file,
                     other => {
                         &mut other
-                            .insert((path.clone(), OpenOptions::new().create(true).append(false).write(true).truncate(false).open(&path)?))
+                            .insert((
+                                path.clone(),
+                                OpenOptions::new()
+                                    .create(true)
+                                    .append(false)
+                                    .write(true)
+                                    .truncate(false)
+                                    .open(&path)?,
+                            ))
                             .1
                     }
                 };
@@ -131,11 +159,12 @@ impl WriterThread {
         }
     }
 
-    /// Creates, renames and deletes files until the run is stopped. After a failover, an operation may already have been applied although
-    /// its reply was lost.
+    /// Creates, renames and deletes files until the run is stopped. After a failover, an operation
+    /// may already have been applied although its reply was lost.
     fn churn_files(&self) {
         for id in 0.. {
-            let (new, renamed_path) = record::paths_before_and_after_rename(&self.shared.dir, self.number, id);
+            let (new, renamed_path) =
+                record::paths_before_and_after_rename(&self.shared.dir, self.number, id);
             let line = record::encode_record(self.number, id, record::now_ms());
             let created = self.retry_until_acknowledged("c", id, || {
                 let open = || OpenOptions::new().create(true).truncate(true).write(true).open(&new);
@@ -150,30 +179,51 @@ impl WriterThread {
                 file.sync_all()
             });
             let renamed = created
-                && self.retry_until_acknowledged("m", id, || match fs::rename(&new, &renamed_path) {
-                    Err(e) if e.kind() == ErrorKind::NotFound && renamed_path.try_exists()? => Ok(()),
-                    other => other,
+                && self.retry_until_acknowledged("m", id, || {
+                    match fs::rename(&new, &renamed_path) {
+                        Err(e)
+                            if e.kind() == ErrorKind::NotFound && renamed_path.try_exists()? =>
+                        {
+                            Ok(())
+                        }
+                        other => other,
+                    }
                 });
             let done = renamed
                 && (!record::is_deleted_after_rename(id)
-                    || self.retry_until_acknowledged("u", id, || match fs::remove_file(&renamed_path) {
-                        Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
-                        other => other,
+                    || self.retry_until_acknowledged("u", id, || {
+                        match fs::remove_file(&renamed_path) {
+                            Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+                            other => other,
+                        }
                     }));
             if !done || self.should_stop() {
                 return;
             }
-            thread::sleep(if self.is_load_writer() { LOAD_PAUSE } else { self.shared.pause * FILE_PAUSE_FACTOR });
+            thread::sleep(if self.is_load_writer() {
+                LOAD_PAUSE
+            } else {
+                self.shared.pause * FILE_PAUSE_FACTOR
+            });
         }
     }
 }
 
-/// Runs `threads` threads that write records, one that works on files, and `load_writers` more of those, until `LOG.stop` exists. `dir`
-/// must not exist yet. Exits with code 4 if threads still hang after the shutdown timeout.
-pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64, load_writers: usize) -> io::Result<()> {
+/// Runs `threads` threads that write records, one that works on files, and `load_writers` more of
+/// those, until `LOG.stop` exists. `dir` must not exist yet. Exits with code 4 if threads still
+/// hang after the shutdown timeout.
+pub fn run_write(
+    dir: &Path,
+    log: &Path,
+    threads: usize,
+    pause_ms: u64,
+    load_writers: usize,
+) -> io::Result<()> {
     let load_numbers = record::FIRST_LOAD_WRITER..record::FIRST_LOAD_WRITER + load_writers;
     fs::create_dir(dir)?;
-    load_numbers.clone().try_for_each(|number| fs::create_dir(record::load_directory(dir, number)))?;
+    load_numbers
+        .clone()
+        .try_for_each(|number| fs::create_dir(record::load_directory(dir, number)))?;
     fs::create_dir(dir.join("new"))?;
     (0..8).try_for_each(|n| fs::create_dir_all(dir.join(format!("kept/{n}"))))?;
     let file = OpenOptions::new().create_new(true).append(true).open(log)?;
@@ -188,9 +238,15 @@ pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64, load_wri
     shared.log.append_line(&format!("T {}", record::now_ms()));
     let mut running = Vec::new();
     for number in (0..=threads).chain(load_numbers) {
-        let worker = WriterThread { number, operation_started_ms: Arc::new(AtomicU64::new(0)), shared: Arc::clone(&shared) };
+        let worker = WriterThread {
+            number,
+            operation_started_ms: Arc::new(AtomicU64::new(0)),
+            shared: Arc::clone(&shared),
+        };
         let since = Arc::clone(&worker.operation_started_ms);
-        let handle = thread::spawn(move || if worker.number >= threads { worker.churn_files() } else { worker.write_records() });
+        let handle = thread::spawn(move || {
+            if worker.number >= threads { worker.churn_files() } else { worker.write_records() }
+        });
         running.push((number, since, handle, 0));
     }
     let mut deadline = None;
@@ -199,7 +255,10 @@ pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64, load_wri
         let now = shared.elapsed_ms();
         for (number, since, _, logged_stall) in &mut running {
             let began = since.load(Ordering::Relaxed);
-            if began != 0 && began != *logged_stall && now.saturating_sub(began) > STALL_THRESHOLD_MS {
+            if began != 0
+                && began != *logged_stall
+                && now.saturating_sub(began) > STALL_THRESHOLD_MS
+            {
                 shared.log.append_line(&format!("S {number} {began}"));
                 *logged_stall = began;
             }

@@ -1,4 +1,5 @@
-//! Tests metadata backups while a client writes: the real mfsmaster can restore them, and a damaged backup is refused.
+//! Tests metadata backups while a client writes: the real mfsmaster can restore them, and a damaged
+//! backup is refused.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,9 +13,11 @@ use crate::LabScenario;
 use crate::harness::LabWorld;
 use crate::recovery::restore::{self, live_metadata_version};
 
-/// Creates and removes files at a rate at which the nodes of a busy host stay responsive. Reading changelogs has the lowest priority on a
-/// node, so a client without pauses would starve it.
-const LOAD_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); echo $n >/mnt/mfs/load-$((n % 50)); [ $((n % 7)) -ne 0 ] || rm -f /mnt/mfs/load-$((n % 50)); sleep 0.1; done";
+/// Creates and removes files at a rate at which the nodes of a busy host stay responsive. Reading
+/// changelogs has the lowest priority on a node, so a client without pauses would starve it.
+const LOAD_SCRIPT: &str = "n=0; while [ ! -e /root/stop ]; do n=$((n + 1)); echo $n \
+                           >/mnt/mfs/load-$((n % 50)); [ $((n % 7)) -ne 0 ] || rm -f \
+                           /mnt/mfs/load-$((n % 50)); sleep 0.1; done";
 /// The time that a backup or its verification may take on a busy host.
 const BACKUP_TIMEOUT_SECS: u64 = 600;
 
@@ -28,19 +31,39 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_backup_under_load_restores", |w| {
         let served = active_master_and_start_time(w);
         let before = live_metadata_version(w);
-        let made = w.mfsctl(&["backup-meta", "--to", &backup_dir(w), "--format", "json"], BACKUP_TIMEOUT_SECS).assert_exit(0).json();
+        let made = w
+            .mfsctl(
+                &["backup-meta", "--to", &backup_dir(w), "--format", "json"],
+                BACKUP_TIMEOUT_SECS,
+            )
+            .assert_exit(0)
+            .json();
         let reached = made["version"].as_u64().unwrap();
         assert!(reached >= before, "{reached} is behind {before}: {made:#}");
-        assert_eq!((&made["degraded"], made["role"].as_str()), (&serde_json::json!([]), Some("master")));
+        assert_eq!(
+            (&made["degraded"], made["role"].as_str()),
+            (&serde_json::json!([]), Some("master"))
+        );
         println!("  version {reached}, {} bytes, {} s", made["bytes"], made["seconds"]);
         let path = made["backup"].as_str().unwrap();
-        assert!(Command::new("sha256sum").args(["--quiet", "-c", "SHA256SUMS"]).current_dir(path).status().unwrap().success());
+        assert!(
+            Command::new("sha256sum")
+                .args(["--quiet", "-c", "SHA256SUMS"])
+                .current_dir(path)
+                .status()
+                .unwrap()
+                .success()
+        );
 
-        let proved = w.mfsctl(&["backup-meta", "--verify", path, "--format", "json"], BACKUP_TIMEOUT_SECS).assert_exit(0).json();
+        let proved = w
+            .mfsctl(&["backup-meta", "--verify", path, "--format", "json"], BACKUP_TIMEOUT_SECS)
+            .assert_exit(0)
+            .json();
         assert_eq!(proved["restored"]["version"].as_u64(), Some(reached));
         assert_ne!(proved["restored"]["node"], served.0.as_str(), "the standby does it");
         // Verification also works on the active master's node and does not disturb it.
-        let there = w.mfsctl(&["backup-meta", "--verify", path, "--on", &served.0], BACKUP_TIMEOUT_SECS);
+        let there =
+            w.mfsctl(&["backup-meta", "--verify", path, "--on", &served.0], BACKUP_TIMEOUT_SECS);
         match there.code {
             Some(0) => there.assert_output(&["matching the manifest"]),
             // The machine is small and may have too little memory next to a running master.
@@ -48,21 +71,31 @@ pub const SCENARIOS: &[LabScenario] = &[
         };
         assert_eq!(active_master_and_start_time(w), served);
         for node in ["m1", "m2"] {
-            w.wait_until(node, "! ls -d /var/tmp/mfsctl-verify-* 2>/dev/null && ! ls -A /data/drbd/mfs 2>/dev/null | grep mfsctl", 20);
+            w.wait_until(
+                node,
+                "! ls -d /var/tmp/mfsctl-verify-* 2>/dev/null && ! ls -A /data/drbd/mfs \
+                 2>/dev/null | grep mfsctl",
+                20,
+            );
         }
         w.mfsctl(&["history"], 30).assert_exit(0).assert_output(&["backup-meta", "done"]);
     }),
     ("repeated_backups_under_load_are_all_complete", |w| {
         for _ in 0..8 {
             let before = live_metadata_version(w);
-            let run =
-                w.mfsctl(&["backup-meta", "--to", &backup_dir(w), "--keep", "3", "--format", "json"], BACKUP_TIMEOUT_SECS).assert_exit(0);
+            let run = w
+                .mfsctl(
+                    &["backup-meta", "--to", &backup_dir(w), "--keep", "3", "--format", "json"],
+                    BACKUP_TIMEOUT_SECS,
+                )
+                .assert_exit(0);
             let made = run.json();
             println!("  {:.1} s, {} bytes", run.elapsed.as_secs_f64(), made["bytes"]);
             assert!(made["version"].as_u64().unwrap() >= before);
         }
         assert_eq!(list_backups(w).len(), 4, "three, and the one that was proved");
-        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w), "--quiet"], BACKUP_TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w), "--quiet"], BACKUP_TIMEOUT_SECS)
+            .assert_exit(0);
     }),
     restore::QUICK_BACKUP_SCENARIOS[0],
     ("killed_and_concurrent_backups_leave_no_partial_backup", |w| {
@@ -75,39 +108,73 @@ pub const SCENARIOS: &[LabScenario] = &[
             let _ = child.wait();
         }
         for path in list_backups(w) {
-            assert!(before.contains(&path) || path.join("SHA256SUMS").is_file(), "{}", path.display());
+            assert!(
+                before.contains(&path) || path.join("SHA256SUMS").is_file(),
+                "{}",
+                path.display()
+            );
         }
         let other = BackupStore::open(Path::new(&to)).unwrap();
-        w.mfsctl(&["backup-meta", "--to", &to], 60).assert_exit(5).assert_output(&["another backup is being written to this directory"]);
+        w.mfsctl(&["backup-meta", "--to", &to], 60)
+            .assert_exit(5)
+            .assert_output(&["another backup is being written to this directory"]);
         drop(other);
         w.mfsctl(&["backup-meta", "--to", &to, "--quiet"], BACKUP_TIMEOUT_SECS).assert_exit(0);
-        let left = fs::read_dir(&to).unwrap().flatten().filter(|f| f.file_name().to_string_lossy().starts_with(".mfsctl-partial"));
+        let left = fs::read_dir(&to)
+            .unwrap()
+            .flatten()
+            .filter(|f| f.file_name().to_string_lossy().starts_with(".mfsctl-partial"));
         assert_eq!(left.count(), 0);
     }),
     ("a_metalogger_is_copied_too", |w| {
         let run = w
-            .mfsctl(&["backup-meta", "--to", &backup_dir(w), "--from", "metalogger", "--format", "json"], BACKUP_TIMEOUT_SECS)
+            .mfsctl(
+                &[
+                    "backup-meta",
+                    "--to",
+                    &backup_dir(w),
+                    "--from",
+                    "metalogger",
+                    "--format",
+                    "json",
+                ],
+                BACKUP_TIMEOUT_SECS,
+            )
             .assert_exit(0);
         assert_eq!(run.json()["role"], "metalogger");
-        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w)], BACKUP_TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w)], BACKUP_TIMEOUT_SECS)
+            .assert_exit(0);
     }),
     ("a_metalogger_is_copied_when_no_master_answers", |w| {
         let (node, _) = active_master_and_start_time(w);
-        w.mfsctl(&["ha", "hold", "--for", "10m", "--reason", "no master for a while"], BACKUP_TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(
+            &["ha", "hold", "--for", "10m", "--reason", "no master for a while"],
+            BACKUP_TIMEOUT_SECS,
+        )
+        .assert_exit(0);
         w.sh(&node, "pkill -9 -x mfsmaster");
         w.mfsctl(&["backup-meta", "--to", &backup_dir(w)], BACKUP_TIMEOUT_SECS)
             .assert_exit(1)
             .assert_output(&["no master to copy from", "--from metalogger"]);
-        let kept =
-            w.mfsctl(&["backup-meta", "--to", &backup_dir(w), "--from", "metalogger", "--quiet"], BACKUP_TIMEOUT_SECS).assert_exit(4);
+        let kept = w
+            .mfsctl(
+                &["backup-meta", "--to", &backup_dir(w), "--from", "metalogger", "--quiet"],
+                BACKUP_TIMEOUT_SECS,
+            )
+            .assert_exit(4);
         kept.assert_output(&["is kept, but", "no master could report its metadata version"]);
-        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w), "--quiet"], BACKUP_TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["backup-meta", "--verify", &newest_backup(w), "--quiet"], BACKUP_TIMEOUT_SECS)
+            .assert_exit(0);
         w.mfsctl(&["ha", "release", "--yes"], BACKUP_TIMEOUT_SECS).assert_exit(0);
     }),
     ("full_disk_or_unreachable_masters_leave_no_partial_backup", |w| {
         let small = w.state_dir().join("small");
         fs::create_dir_all(&small).unwrap();
-        let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"]).arg(&small).status().unwrap();
+        let mount = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"])
+            .arg(&small)
+            .status()
+            .unwrap();
         assert!(mount.success());
         let full = w.mfsctl(&["backup-meta", "--to", small.to_str().unwrap()], BACKUP_TIMEOUT_SECS);
         let left: Vec<_> = fs::read_dir(&small).unwrap().flatten().map(|f| f.file_name()).collect();
@@ -133,7 +200,8 @@ fn backup_dir(w: &LabWorld) -> String {
 
 /// Returns the finished backups, oldest first.
 fn list_backups(w: &LabWorld) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = fs::read_dir(backup_dir(w)).unwrap().flatten().map(|f| f.path()).collect();
+    let mut paths: Vec<PathBuf> =
+        fs::read_dir(backup_dir(w)).unwrap().flatten().map(|f| f.path()).collect();
     paths.retain(|p| !p.file_name().unwrap().to_string_lossy().starts_with('.'));
     paths.sort();
     paths
@@ -146,7 +214,9 @@ fn newest_backup(w: &LabWorld) -> String {
 /// Waits until a master serves, and returns its name and the start time of its mfsmaster.
 fn active_master_and_start_time(w: &LabWorld) -> (String, String) {
     let start_time_command = "cut -d' ' -f22 /proc/$(pgrep -xo mfsmaster)/stat";
-    let is_serving = |node: &str| w.try_sh(node, "ip -o -4 addr | grep -q '172.16.1.47/' && pgrep -x mfsmaster", 30).0 == 0;
+    let is_serving = |node: &str| {
+        w.try_sh(node, "ip -o -4 addr | grep -q '172.16.1.47/' && pgrep -x mfsmaster", 30).0 == 0
+    };
     // A node of a busy host may not answer at once.
     let begin = Instant::now();
     let node = loop {

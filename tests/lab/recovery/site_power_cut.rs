@@ -1,4 +1,5 @@
-//! Tests simultaneous power cuts of all machines while a client writes and syncs. The group's variant is the Debian release.
+//! Tests simultaneous power cuts of all machines while a client writes and syncs. The group's
+//! variant is the Debian release.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -23,13 +24,30 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_has_old_chunks", |w| {
         if w.variant == "trixie" {
             w.edit_inventory("moosefs:\n", "moosefs:\n  version: 4\n");
-            w.start_cluster_with(&ClusterOptions { lab_args: &["--suite", "trixie"], ..ClusterOptions::default() });
+            w.start_cluster_with(&ClusterOptions {
+                lab_args: &["--suite", "trixie"],
+                ..ClusterOptions::default()
+            });
         } else {
             w.start_cluster();
         }
 
-        assert_eq!(w.try_sh_with_input(CLIENT, "cat >/root/client", include_bytes!("site_power_cut.sh"), 60).0, 0);
-        w.sh(CLIENT, &format!("for round in $(seq {CUTS_WITH_SYNC_WRITES}); do echo >/mnt/mfs/old-$round; done"));
+        assert_eq!(
+            w.try_sh_with_input(
+                CLIENT,
+                "cat >/root/client",
+                include_bytes!("site_power_cut.sh"),
+                60
+            )
+            .0,
+            0
+        );
+        w.sh(
+            CLIENT,
+            &format!(
+                "for round in $(seq {CUTS_WITH_SYNC_WRITES}); do echo >/mnt/mfs/old-$round; done"
+            ),
+        );
         w.sh(CLIENT, "seq 3000000 >/root/pattern && sync");
     }),
     ("sync_writes_covers_the_old_chunks", |w| {
@@ -37,7 +55,9 @@ pub const SCENARIOS: &[LabScenario] = &[
         provision_and_assert_attribute(w, true);
     }),
     ("ten_power_cuts_lose_nothing_that_was_synced", |w| {
-        let synced: SyncedFiles = (1..=CUTS_WITH_SYNC_WRITES).flat_map(|round| cut_power_during_writes(w, round)).collect();
+        let synced: SyncedFiles = (1..=CUTS_WITH_SYNC_WRITES)
+            .flat_map(|round| cut_power_during_writes(w, round))
+            .collect();
 
         read_and_repair(w, &synced);
 
@@ -60,15 +80,27 @@ pub const SCENARIOS: &[LabScenario] = &[
         for node in CHUNKSERVERS {
             // Until the chunkserver closes the chunk, it answers from its cache.
             let replica = format!("$(echo /mnt/mfs1/??/chunk_{}.mfs)", chunk.trim());
-            w.wait_until(node, &format!("! ls -l /proc/$(pgrep -x mfschunkserver)/fd | grep {replica} && sleep 15"), TIMEOUT_SECS);
-            w.sh(node, &format!("echo torn | dd of={replica} bs=1 seek=10000 conv=notrunc status=none"));
+            w.wait_until(
+                node,
+                &format!(
+                    "! ls -l /proc/$(pgrep -x mfschunkserver)/fd | grep {replica} && sleep 15"
+                ),
+                TIMEOUT_SECS,
+            );
+            w.sh(
+                node,
+                &format!("echo torn | dd of={replica} bs=1 seek=10000 conv=notrunc status=none"),
+            );
             w.sh(node, "echo 'I/O error, dev vdb, sector 8' >/dev/kmsg");
         }
         assert_eq!(list_incomplete_files(w, &[("torn".to_owned(), 1000)].into()).trim(), "torn");
         thread::sleep(Duration::from_secs(5));
 
         let messages = repair_all(w);
-        assert!(messages.contains("disk errors remain") && messages.contains("dev vdb"), "{messages}");
+        assert!(
+            messages.contains("disk errors remain") && messages.contains("dev vdb"),
+            "{messages}"
+        );
 
         for node in CHUNKSERVERS {
             w.sh(node, "dmesg --clear");
@@ -94,13 +126,21 @@ fn provision_and_assert_attribute(w: &LabWorld, is_synchronous: bool) {
     w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_nothing_to_do();
 }
 
-/// Freezes all servers at one instant, collects what the client has synced, and then powers all machines off and on.
+/// Freezes all servers at one instant, collects what the client has synced, and then powers all
+/// machines off and on.
 fn cut_power_during_writes(w: &LabWorld, round: u32) -> SyncedFiles {
     w.sh(CLIENT, &format!("setsid bash /root/client write {round} >/root/errors 2>&1"));
-    w.wait_until(CLIENT, "for kind in old large small; do [ $(grep -c ^$kind /run/synced) -ge 10 ] || exit; done", TIMEOUT_SECS);
+    w.wait_until(
+        CLIENT,
+        "for kind in old large small; do [ $(grep -c ^$kind /run/synced) -ge 10 ] || exit; done",
+        TIMEOUT_SECS,
+    );
 
     let machines = w.lab().node_statuses();
-    let servers = machines.iter().filter(|machine| machine.name != CLIENT).map(|machine| format!("-{}", machine.pid.unwrap()));
+    let servers = machines
+        .iter()
+        .filter(|machine| machine.name != CLIENT)
+        .map(|machine| format!("-{}", machine.pid.unwrap()));
     assert!(Command::new("kill").args(["-STOP", "--"]).args(servers).status().unwrap().success());
     let synced = w.sh(CLIENT, "cat /run/synced");
 
@@ -113,17 +153,30 @@ fn cut_power_during_writes(w: &LabWorld, round: u32) -> SyncedFiles {
             scope.spawn(|| lab.boot(&machine.name).unwrap());
         }
     });
-    let has_two_replicas =
-        "cd /mnt/mfs && file=$(mktemp -p .) && echo >$file && timeout 15 sync $file && mfsfileinfo $file | grep 'copy 2'";
-    w.wait_until(CLIENT, &format!("sleep 2; mountpoint -q /mnt/mfs && {has_two_replicas}"), TIMEOUT_SECS);
+    let has_two_replicas = "cd /mnt/mfs && file=$(mktemp -p .) && echo >$file && timeout 15 sync \
+                            $file && mfsfileinfo $file | grep 'copy 2'";
+    w.wait_until(
+        CLIENT,
+        &format!("sleep 2; mountpoint -q /mnt/mfs && {has_two_replicas}"),
+        TIMEOUT_SECS,
+    );
 
     println!("  cut {round} came after {} synced writes", synced.lines().count());
-    synced.lines().map(|line| line.split_once(' ').unwrap()).map(|(file, bytes)| (file.to_owned(), bytes.parse().unwrap())).collect()
+    synced
+        .lines()
+        .map(|line| line.split_once(' ').unwrap())
+        .map(|(file, bytes)| (file.to_owned(), bytes.parse().unwrap()))
+        .collect()
 }
 
-/// Reads all files, which reveals their damaged chunks, and then runs the command that `status` names, if any.
+/// Reads all files, which reveals their damaged chunks, and then runs the command that `status`
+/// names, if any.
 fn read_and_repair(w: &LabWorld, synced: &SyncedFiles) {
-    println!("  incomplete before the repair, of {} files: {:?}", synced.len(), list_incomplete_files(w, synced));
+    println!(
+        "  incomplete before the repair, of {} files: {:?}",
+        synced.len(),
+        list_incomplete_files(w, synced)
+    );
     wait_until_finding_is_gone(w, "chunks-counting", TIMEOUT_SECS);
 
     if w.mfsctl(&["status", "--json"], 120).stdout.contains("`mfsctl file repair --all`") {
@@ -139,7 +192,8 @@ fn repair_all(w: &LabWorld) -> String {
 fn list_incomplete_files(w: &LabWorld, synced: &SyncedFiles) -> String {
     let lines: String = synced.iter().map(|(file, bytes)| format!("{file} {bytes}\n")).collect();
 
-    let (status, output) = w.try_sh_with_input(CLIENT, "bash /root/client check", lines.as_bytes(), TIMEOUT_SECS);
+    let (status, output) =
+        w.try_sh_with_input(CLIENT, "bash /root/client check", lines.as_bytes(), TIMEOUT_SECS);
     assert_eq!(status, 0, "{output}");
     output
 }

@@ -1,4 +1,5 @@
-//! Describes a group of scenarios, and divides it into tests that can run independently. See [`ScenarioGroup`].
+//! Describes a group of scenarios, and divides it into tests that can run independently. See
+//! [`ScenarioGroup`].
 
 use crate::LabScenario;
 
@@ -33,12 +34,27 @@ pub struct LabTest {
 }
 
 impl ScenarioGroup {
-    /// Creates a group whose scenarios share one lab. Each builds on the state that the previous ones left.
-    pub const fn new(name: &'static str, inventory: &'static str, sequence: &'static [&'static [LabScenario]]) -> Self {
-        Self { name, inventory, variant: "", is_timed: false, required_variable: None, is_in_every_command: false, sequence, isolated: &[] }
+    /// Creates a group whose scenarios share one lab. Each builds on the state that the previous
+    /// ones left.
+    pub const fn new(
+        name: &'static str,
+        inventory: &'static str,
+        sequence: &'static [&'static [LabScenario]],
+    ) -> Self {
+        Self {
+            name,
+            inventory,
+            variant: "",
+            is_timed: false,
+            required_variable: None,
+            is_in_every_command: false,
+            sequence,
+            isolated: &[],
+        }
     }
 
-    /// Makes each of these scenarios a test with its own lab. The group's sequence is the set-up of each.
+    /// Makes each of these scenarios a test with its own lab. The group's sequence is the set-up of
+    /// each.
     pub const fn isolated(self, isolated: &'static [LabScenario]) -> Self {
         Self { isolated, ..self }
     }
@@ -62,31 +78,47 @@ impl ScenarioGroup {
 
     pub fn tests(&'static self) -> Vec<LabTest> {
         let sequence = self.sequence.concat();
-        let test = |name, lab_name, scenarios| LabTest { name, lab_name, group: self, scenarios, is_partial: false };
+        let test = |name, lab_name, scenarios| LabTest {
+            name,
+            lab_name,
+            group: self,
+            scenarios,
+            is_partial: false,
+        };
         if self.isolated.is_empty() {
             return vec![test(self.name.to_owned(), self.name.to_owned(), sequence)];
         }
 
         let isolate = |(number, scenario): (u32, &LabScenario)| {
             let scenarios = [&sequence[..], &[*scenario]].concat();
-            test(format!("{}::{}", self.name, scenario.0), format!("{}-{number}", self.name), scenarios)
+            test(
+                format!("{}::{}", self.name, scenario.0),
+                format!("{}-{number}", self.name),
+                scenarios,
+            )
         };
         (1..).zip(self.isolated).map(isolate).collect()
     }
 
-    /// Returns whether `selector` names this group, a set that contains it, or the beginning of `GROUP::SCENARIO`.
+    /// Returns whether `selector` names this group, a set that contains it, or the beginning of
+    /// `GROUP::SCENARIO`.
     pub fn selects(&self, selector: &str, scenario: &str) -> bool {
         match selector.split_once("::") {
             Some((group, prefix)) => group == self.name && scenario.starts_with(prefix),
-            None => selector == self.name || (selector == EVERY_COMMAND && self.is_in_every_command),
+            None => {
+                selector == self.name || (selector == EVERY_COMMAND && self.is_in_every_command)
+            }
         }
     }
 }
 
 impl LabTest {
-    /// Reduces the test to the selected scenarios, or returns `None` if it has none. A new lab also needs the scenarios before them.
+    /// Reduces the test to the selected scenarios, or returns `None` if it has none. A new lab also
+    /// needs the scenarios before them.
     pub fn select(mut self, selectors: &[String], uses_existing_lab: bool) -> Option<Self> {
-        let is_selected = |(scenario, _): &LabScenario| selectors.iter().any(|selector| self.group.selects(selector, scenario));
+        let is_selected = |(scenario, _): &LabScenario| {
+            selectors.iter().any(|selector| self.group.selects(selector, scenario))
+        };
         let last = self.scenarios.iter().rposition(is_selected)?;
 
         self.is_partial = uses_existing_lab || last + 1 < self.scenarios.len();

@@ -1,5 +1,5 @@
-//! Keeps the latest result of each lab test in a file of the repository, so that a run can continue on another machine. See
-//! [`ResultsFile`].
+//! Keeps the latest result of each lab test in a file of the repository, so that a run can continue
+//! on another machine. See [`ResultsFile`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -10,7 +10,8 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 const RESULTS_FILE: &str = "tests/lab/results.csv";
-/// The files on which a result depends, as git pathspecs. `scripts/release-check` has the same list.
+/// The files on which a result depends, as git pathspecs. `scripts/release-check` has the same
+/// list.
 const CODE_PATHS: [&str; 4] = [".", ":!docs", ":(exclude,glob)*.md", ":!tests/lab/results.csv"];
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,10 +45,15 @@ pub struct ResultsFile {
 impl ResultsFile {
     /// Returns the latest result of every test, by name.
     pub fn read(&self) -> BTreeMap<String, TestResult> {
-        let not_run = |test: &String| (test.clone(), TestResult { test: test.clone(), ..TestResult::default() });
+        let not_run = |test: &String| {
+            (test.clone(), TestResult { test: test.clone(), ..TestResult::default() })
+        };
         let mut results: BTreeMap<String, TestResult> = self.tests.iter().map(not_run).collect();
 
-        for row in csv::Reader::from_path(self.checkout.join(RESULTS_FILE)).expect(RESULTS_FILE).deserialize() {
+        for row in csv::Reader::from_path(self.checkout.join(RESULTS_FILE))
+            .expect(RESULTS_FILE)
+            .deserialize()
+        {
             let row: TestResult = row.expect(RESULTS_FILE);
             if let Some(result) = results.get_mut(&row.test) {
                 *result = row;
@@ -75,7 +81,11 @@ impl ResultsFile {
     /// Returns the value for [`TestResult::commit`] that describes the checkout.
     pub fn current_commit(&self) -> String {
         let head = self.git(&["rev-parse", "--short=8", "HEAD"]);
-        assert!(head.status.success(), "results need a git checkout: {}", String::from_utf8_lossy(&head.stderr));
+        assert!(
+            head.status.success(),
+            "results need a git checkout: {}",
+            String::from_utf8_lossy(&head.stderr)
+        );
 
         let suffix = if self.has_code_of("HEAD") { "" } else { "-dirty" };
         format!("{}{suffix}", String::from_utf8_lossy(&head.stdout).trim())
@@ -85,7 +95,8 @@ impl ResultsFile {
         result.result == TestOutcome::Passed && self.has_code_of(&result.commit)
     }
 
-    /// Returns whether the checkout has the same code as `commit`. That is never true of a commit that git does not know.
+    /// Returns whether the checkout has the same code as `commit`. That is never true of a commit
+    /// that git does not know.
     fn has_code_of(&self, commit: &str) -> bool {
         self.git(&[&["diff", "--quiet", commit, "--"], &CODE_PATHS[..]].concat()).status.success()
     }

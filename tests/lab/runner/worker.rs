@@ -29,13 +29,18 @@ pub fn existing_lab() -> Option<String> {
 }
 
 pub fn is_past_deadline() -> bool {
-    let deadline = env_value("MFSCTL_TEST_UNTIL").map(|time| time.parse().expect("MFSCTL_TEST_UNTIL is in seconds since 1970"));
+    let deadline = env_value("MFSCTL_TEST_UNTIL")
+        .map(|time| time.parse().expect("MFSCTL_TEST_UNTIL is in seconds since 1970"));
     deadline.is_some_and(|deadline| jiff::Timestamp::now().as_second() > deadline)
 }
 
-/// Runs the scenarios in order until one fails, or with `MFSCTL_TEST_KEEP_GOING` until two in a row have failed.
+/// Runs the scenarios in order until one fails, or with `MFSCTL_TEST_KEEP_GOING` until two in a row
+/// have failed.
 pub fn run_scenarios(test: &LabTest) -> ExitCode {
-    let mut world = existing_lab().map_or_else(|| LabWorld::new(&test.lab_name, test.group.inventory), |lab| LabWorld::attach(&lab));
+    let mut world = existing_lab().map_or_else(
+        || LabWorld::new(&test.lab_name, test.group.inventory),
+        |lab| LabWorld::attach(&lab),
+    );
     world.variant = test.group.variant;
 
     let keeps_going = env_value("MFSCTL_TEST_KEEP_GOING").is_some();
@@ -48,7 +53,11 @@ pub fn run_scenarios(test: &LabTest) -> ExitCode {
 
         let begin = Instant::now();
         let has_passed = catch_unwind(AssertUnwindSafe(|| scenario(&mut world))).is_ok();
-        report_scenario(&format!("{}::{name}", test.group.name), has_passed, begin.elapsed().as_secs());
+        report_scenario(
+            &format!("{}::{name}", test.group.name),
+            has_passed,
+            begin.elapsed().as_secs(),
+        );
 
         if !has_passed {
             has_failed = true;
@@ -67,6 +76,7 @@ fn report_scenario(name: &str, has_passed: bool, seconds: u64) {
     let result = if has_passed { "passed" } else { "FAILED" };
     println!("scenario {name} {result} in {seconds} s");
 
-    let mut durations = OpenOptions::new().create(true).append(true).open(log_dir().join("durations.tsv")).unwrap();
+    let mut durations =
+        OpenOptions::new().create(true).append(true).open(log_dir().join("durations.tsv")).unwrap();
     durations.write_all(format!("{seconds}\t{result}\t{name}\n").as_bytes()).unwrap();
 }

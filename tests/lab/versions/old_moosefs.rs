@@ -1,5 +1,6 @@
-//! Tests a MooseFS that is older than the distribution's, installed from a directory of packages. It is provisioned, operated, restored,
-//! and upgraded to the distribution's version while a client writes.
+//! Tests a MooseFS that is older than the distribution's, installed from a directory of packages.
+//! It is provisioned, operated, restored, and upgraded to the distribution's version while a client
+//! writes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -19,11 +20,12 @@ pub const PACKAGES_ENV_VAR: &str = "MFSCTL_TEST_PACKAGES";
 const VIP: &str = "172.16.18.47";
 const NODES: [&str; 5] = ["m1", "m2", "cs1", "cs2", "cl"];
 /// Makes a node prefer the packages from that directory to any others.
-const PIN_OLD_PACKAGES: &str = "printf 'Package: moosefs-*\\nPin: release c=extra\\nPin-Priority: 1001\\n' >/etc/apt/preferences.d/older";
+const PIN_OLD_PACKAGES: &str = "printf 'Package: moosefs-*\\nPin: release c=extra\\nPin-Priority: \
+                                1001\\n' >/etc/apt/preferences.d/older";
 /// Long enough for a heavily loaded host.
 const TIMEOUT_SECS: u64 = 1500;
-/// The capabilities whose absence mfsctl must report for this inventory, in which cs1 has two disks. Group commit makes up for
-/// the missing flush.
+/// The capabilities whose absence mfsctl must report for this inventory, in which cs1 has two
+/// disks. Group commit makes up for the missing flush.
 const REPORTED_CAPABILITIES: [&Capability; 1] = [&capability::INVALID_DISKS];
 
 /// Returns the directory with the older packages, if the environment names one.
@@ -42,7 +44,10 @@ pub const SCENARIOS: &[LabScenario] = &[
         let lacks: Vec<&str> = lacks.iter().map(String::as_str).collect();
         println!("  lacks: {lacks:#?}");
         first.assert_output(&lacks);
-        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do().assert_output(&lacks);
+        w.mfsctl(&["provision", "--yes"], 400)
+            .assert_exit(0)
+            .assert_nothing_to_do()
+            .assert_output(&lacks);
         w.mfsctl(&["provision", "--dry-run"], 400).assert_exit(0).assert_output(&lacks);
     }),
     ("status_and_doctor_work_with_old_version", |w| {
@@ -53,12 +58,25 @@ pub const SCENARIOS: &[LabScenario] = &[
         for command in ["status", "doctor"] {
             let told = w.mfsctl(&[command, "--format", "json"], 300).json();
             let findings = told["findings"].as_array().unwrap();
-            let found = findings.iter().filter_map(|f| f["id"].as_str()).filter(|id| !PERMANENT_FINDINGS.contains(id));
+            let found = findings
+                .iter()
+                .filter_map(|f| f["id"].as_str())
+                .filter(|id| !PERMANENT_FINDINGS.contains(id));
             let found: BTreeSet<&str> = found.collect();
             assert!(found.is_empty(), "{command}: {findings:#?}");
         }
-        w.mfsctl(&["status", "-v"], 120).assert_output(&[&installed_version(w), "cs1", "cs2", "/mnt/mfs2"]);
-        w.sh("m1", &format!("curl -fsS http://{VIP}:9425/mfs.cgi?masterhost=mfsmaster | grep -q 'MooseFS'"));
+        w.mfsctl(&["status", "-v"], 120).assert_output(&[
+            &installed_version(w),
+            "cs1",
+            "cs2",
+            "/mnt/mfs2",
+        ]);
+        w.sh(
+            "m1",
+            &format!(
+                "curl -fsS http://{VIP}:9425/mfs.cgi?masterhost=mfsmaster | grep -q 'MooseFS'"
+            ),
+        );
     }),
     ("old_version_switches_over_while_a_client_writes", |w| {
         client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
@@ -85,35 +103,56 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
     ("old_version_verifies_backups_and_rehearses_a_restore", |w| {
         let shelf = w.state_dir().join("shelf");
-        let made = w.mfsctl(&["backup-meta", "--to", shelf.to_str().unwrap(), "--format", "json"], 300).assert_exit(0).json();
-        let proved =
-            w.mfsctl(&["backup-meta", "--verify", made["backup"].as_str().unwrap(), "--format", "json"], 600).assert_exit(0).json();
+        let made = w
+            .mfsctl(&["backup-meta", "--to", shelf.to_str().unwrap(), "--format", "json"], 300)
+            .assert_exit(0)
+            .json();
+        let proved = w
+            .mfsctl(
+                &["backup-meta", "--verify", made["backup"].as_str().unwrap(), "--format", "json"],
+                600,
+            )
+            .assert_exit(0)
+            .json();
         assert_eq!(proved["restored"]["version"], made["version"], "{proved:#}");
-        let rehearsed = w.mfsctl(&["restore-meta", "--rehearse", "--format", "json"], 600).assert_exit(0).json();
+        let rehearsed = w
+            .mfsctl(&["restore-meta", "--rehearse", "--format", "json"], 600)
+            .assert_exit(0)
+            .json();
         assert_eq!(rehearsed["as_live"], true, "{rehearsed:#}");
     }),
 ];
 
 /// Upgrades a cluster whose metadata was restored to the distribution's version.
-pub const UPGRADE_SCENARIOS: &[LabScenario] = &[("an_older_version_is_upgraded_while_a_client_writes", |w| {
-    let before = installed_version(w);
-    NODES.iter().for_each(|node| drop(w.sh(node, "rm -f /etc/apt/preferences.d/older")));
-    client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
-    let client = RecorderRun::start(w, "cl", "cl", "upgraded".to_owned());
-    let upgrade = ["upgrade", "all", "--yes"];
-    // The client's mount is in use, so every node except the client is upgraded.
-    let ran = w.mfsctl(&upgrade, 2 * TIMEOUT_SECS).assert_exit(4).assert_output(&["cl: ", "in use"]);
-    println!("  {:.0} s", ran.elapsed.as_secs_f64());
-    client.finish_and_assert_no_loss("the upgrade");
-    w.mfsctl(&upgrade, TIMEOUT_SECS).assert_exit(0);
-    assert_ne!(installed_version(w), before);
-    w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
-    let last = w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
-    assert!(expected_limitations(w).is_empty() && !last.stderr.contains("cannot"), "{}", last.stderr);
-    w.sh("cl", "grep -qx seen /mnt/mfs/seen && cd /mnt/mfs/told && sha256sum -c --quiet /root/sums.told");
-    w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
-    w.sh("cl", "grep -qx seen /mnt/mfs/seen");
-})];
+pub const UPGRADE_SCENARIOS: &[LabScenario] =
+    &[("an_older_version_is_upgraded_while_a_client_writes", |w| {
+        let before = installed_version(w);
+        NODES.iter().for_each(|node| drop(w.sh(node, "rm -f /etc/apt/preferences.d/older")));
+        client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
+        let client = RecorderRun::start(w, "cl", "cl", "upgraded".to_owned());
+        let upgrade = ["upgrade", "all", "--yes"];
+        // The client's mount is in use, so every node except the client is upgraded.
+        let ran =
+            w.mfsctl(&upgrade, 2 * TIMEOUT_SECS).assert_exit(4).assert_output(&["cl: ", "in use"]);
+        println!("  {:.0} s", ran.elapsed.as_secs_f64());
+        client.finish_and_assert_no_loss("the upgrade");
+        w.mfsctl(&upgrade, TIMEOUT_SECS).assert_exit(0);
+        assert_ne!(installed_version(w), before);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        let last = w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_nothing_to_do();
+        assert!(
+            expected_limitations(w).is_empty() && !last.stderr.contains("cannot"),
+            "{}",
+            last.stderr
+        );
+        w.sh(
+            "cl",
+            "grep -qx seen /mnt/mfs/seen && cd /mnt/mfs/told && sha256sum -c --quiet \
+             /root/sums.told",
+        );
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        w.sh("cl", "grep -qx seen /mnt/mfs/seen");
+    })];
 
 /// Returns the version of MooseFS that is installed on m1.
 fn installed_version(w: &LabWorld) -> String {
@@ -123,6 +162,13 @@ fn installed_version(w: &LabWorld) -> String {
 
 /// Returns the messages that mfsctl must print about what the installed version cannot do.
 fn expected_limitations(w: &LabWorld) -> Vec<String> {
-    let version = capability::parse_package_version(&w.sh("m1", "dpkg-query -W -f '${Version}' moosefs-master")).unwrap();
-    REPORTED_CAPABILITIES.iter().filter_map(|capability| capability.missing_in(version)).map(|lack| lack.to_string()).collect()
+    let version = capability::parse_package_version(
+        &w.sh("m1", "dpkg-query -W -f '${Version}' moosefs-master"),
+    )
+    .unwrap();
+    REPORTED_CAPABILITIES
+        .iter()
+        .filter_map(|capability| capability.missing_in(version))
+        .map(|lack| lack.to_string())
+        .collect()
 }

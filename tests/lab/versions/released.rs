@@ -1,5 +1,5 @@
-//! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current mfsctl takes it over while a client
-//! writes. The group's variant is the commit of that release.
+//! Tests compatibility with earlier releases. Such a release provisions a cluster, and the current
+//! mfsctl takes it over while a client writes. The group's variant is the commit of that release.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -34,11 +34,19 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.program = today;
         for node in ["m1", "m2"] {
             let program = if has_node_program(w.variant) { NODE_PROGRAM } else { "" };
-            w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha {program} /etc/systemd/system/mfs-ha*.service"));
+            w.sh(
+                node,
+                &format!(
+                    "tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha {program} \
+                     /etc/systemd/system/mfs-ha*.service"
+                ),
+            );
         }
     }),
     ("current_commands_work_before_any_provision", |w| {
-        w.mfsctl(&["status", "--format", "json"], 120).assert_exit(1).assert_output(&["scripts-old"]);
+        w.mfsctl(&["status", "--format", "json"], 120)
+            .assert_exit(1)
+            .assert_output(&["scripts-old"]);
         let serves = serving_master(w);
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         assert_ne!(serving_master(w), serves);
@@ -53,21 +61,32 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
         let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
-        assert_provision_without_outage(w, if w.variant == FIRST_RELEASE { &[] } else { &["--accept-older"] });
+        assert_provision_without_outage(
+            w,
+            if w.variant == FIRST_RELEASE { &[] } else { &["--accept-older"] },
+        );
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         w.program = today;
     }),
-    // The earlier release's HA agent is still running, while DRBD and keepalived already call the current node program.
+    // The earlier release's HA agent is still running, while DRBD and keepalived already call the
+    // current node program.
     ("partial_update_survives_the_loss_of_the_active_master", |w| {
-        w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS)
+            .assert_exit(0);
         let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
         let runs_earlier_agent = if has_node_program(w.variant) {
-            format!("! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && systemctl is-active mfs-ha")
+            format!(
+                "! cmp -s {NODE_PROGRAM} /proc/$(systemctl show -p MainPID --value mfs-ha)/exe && \
+                 systemctl is-active mfs-ha"
+            )
         } else {
             "pgrep -f 'sbin/mfs-ha [a]gent'".to_owned()
         };
-        w.sh(other, &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"));
+        w.sh(
+            other,
+            &format!("grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && {runs_earlier_agent}"),
+        );
         w.wait_until(other, "mfs-ha check", 120);
         w.lab().cut_power(&serves).unwrap();
         w.wait_until(other, "mfs-ha await serving 5", 120);
@@ -76,13 +95,19 @@ pub const SCENARIOS: &[LabScenario] = &[
         assert_provision_without_outage(w, &[]);
     }),
     ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
-        // One chunkserver cannot hold two copies, which causes a warning. The single witness and the missing `jobs` cause notices. So does
-        // group commit until the switchover, if the earlier HA agent has started mfsmaster.
+        // One chunkserver cannot hold two copies, which causes a warning. The single witness and
+        // the missing `jobs` cause notices. So does group commit until the switchover, if the
+        // earlier HA agent has started mfsmaster.
         let status = w.mfsctl(&["status"], 120).assert_exit(1);
-        let summary = if status.stdout.contains("group-commit-off") { "(1 warning, 3 notices)" } else { "(1 warning, 2 notices)" };
+        let summary = if status.stdout.contains("group-commit-off") {
+            "(1 warning, 3 notices)"
+        } else {
+            "(1 warning, 2 notices)"
+        };
         status.assert_output(&[summary, "witnesses-few", "jobs-unscheduled", "missing 0"]);
         w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
-        w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200).assert_exit(0);
+        w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200)
+            .assert_exit(0);
         let serves = serving_master(w);
         w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         assert_ne!(serving_master(w), serves);
@@ -92,7 +117,13 @@ pub const SCENARIOS: &[LabScenario] = &[
     ("the_service_moves_between_masters_of_both_versions", |w| {
         let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
-        w.sh(other, &format!("tar -xPf {SAVED_SCRIPTS_ARCHIVE} && systemctl daemon-reload && systemctl restart mfs-ha-agent mfs-ha"));
+        w.sh(
+            other,
+            &format!(
+                "tar -xPf {SAVED_SCRIPTS_ARCHIVE} && systemctl daemon-reload && systemctl restart \
+                 mfs-ha-agent mfs-ha"
+            ),
+        );
         for _ in 0..2 {
             w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         }
@@ -101,12 +132,18 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the service does not move, and that a second run
-/// has nothing to do.
+/// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the
+/// service does not move, and that a second run has nothing to do.
 fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
     let active = serving_master(w);
-    let client = RecorderRun::start(w, "cl", "cl", format!("released-{}", jiff::Timestamp::now().as_second()));
-    let run = w.mfsctl(&[&["provision", "--yes"], extra_args].concat(), TIMEOUT_SECS).assert_exit(0);
+    let client = RecorderRun::start(
+        w,
+        "cl",
+        "cl",
+        format!("released-{}", jiff::Timestamp::now().as_second()),
+    );
+    let run =
+        w.mfsctl(&[&["provision", "--yes"], extra_args].concat(), TIMEOUT_SECS).assert_exit(0);
     println!("  {:.0} s", run.elapsed.as_secs_f64());
     let stall = client.finish_and_assert_no_loss("provision");
     assert!(stall < MAX_STALL_SECS, "an operation took {stall:.1} s");
@@ -122,8 +159,9 @@ fn backup_dir(w: &LabWorld) -> PathBuf {
     w.state_dir().join("shelf")
 }
 
-/// Installs the group's release from the project's git history unless it is installed already, and returns the executable. The releases
-/// share their compiled dependencies with each other and with `scripts/try-cargo-install`.
+/// Installs the group's release from the project's git history unless it is installed already, and
+/// returns the executable. The releases share their compiled dependencies with each other and with
+/// `scripts/try-cargo-install`.
 fn build_earlier_release(w: &LabWorld) -> PathBuf {
     let checkout = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = checkout.join("target/releases").join(w.variant);
@@ -133,8 +171,27 @@ fn build_earlier_release(w: &LabWorld) -> PathBuf {
     }
 
     let mut cargo = Command::new("cargo");
-    cargo.args(["install", "-q", "--locked", "--debug", "--git", &format!("file://{}", checkout.display()), "--rev", w.variant, "mfsctl"]);
-    cargo.arg("--root").arg(&root).arg("--target-dir").arg(checkout.join("target/from-git")).env_remove("CFLAGS");
-    assert!(cargo.status().unwrap().success(), "{} does not build: is this a clone with its whole history?", w.variant);
+    cargo.args([
+        "install",
+        "-q",
+        "--locked",
+        "--debug",
+        "--git",
+        &format!("file://{}", checkout.display()),
+        "--rev",
+        w.variant,
+        "mfsctl",
+    ]);
+    cargo
+        .arg("--root")
+        .arg(&root)
+        .arg("--target-dir")
+        .arg(checkout.join("target/from-git"))
+        .env_remove("CFLAGS");
+    assert!(
+        cargo.status().unwrap().success(),
+        "{} does not build: is this a clone with its whole history?",
+        w.variant
+    );
     program
 }

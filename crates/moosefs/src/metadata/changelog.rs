@@ -1,4 +1,5 @@
-//! Reads a changelog of any length in one pass and in little memory. The entry point is [`ChangelogSummary::read`].
+//! Reads a changelog of any length in one pass and in little memory. The entry point is
+//! [`ChangelogSummary::read`].
 
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -8,13 +9,14 @@ use sha2::{Digest, Sha256};
 use super::line::{ChangelogLine, LineOffsets, MAX_LINE_LENGTH};
 use super::{ChangeRange, finalize_to_hex};
 
-/// The maximum number of gaps whose ranges are recorded for a changelog. Further gaps are only counted.
+/// The maximum number of gaps whose ranges are recorded for a changelog. Further gaps are only
+/// counted.
 pub const MAX_RECORDED_GAPS: usize = 16;
 /// The maximum number of blocks that are hashed in a changelog.
 pub const MAX_HASHED_BLOCKS: usize = 4_000;
 
-/// Returns how many changes one checksum block covers in a changelog of `file_size` bytes. Files of 256 MiB and more get fewer, longer
-/// blocks.
+/// Returns how many changes one checksum block covers in a changelog of `file_size` bytes. Files of
+/// 256 MiB and more get fewer, longer blocks.
 pub fn changes_per_block(file_size: u64) -> u64 {
     if file_size < 268_435_456 { 1_000 } else { 64_000 }
 }
@@ -39,17 +41,20 @@ pub enum ChangelogTail {
     Nul,
 }
 
-/// The checksum of one block of changelog lines, which allows comparing copies without transferring their content.
+/// The checksum of one block of changelog lines, which allows comparing copies without transferring
+/// their content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockChecksum {
     /// The first and the last change in the block.
     pub range: ChangeRange,
     pub lines: u64,
-    /// The hexadecimal SHA-256 of the lines and their newlines. Only [`ChangelogLine::comparable_part`] of each line is hashed.
+    /// The hexadecimal SHA-256 of the lines and their newlines. Only
+    /// [`ChangelogLine::comparable_part`] of each line is hashed.
     pub sha256: String,
 }
 
-/// The result of scanning a changelog: the changes that it holds, its defects and its block checksums.
+/// The result of scanning a changelog: the changes that it holds, its defects and its block
+/// checksums.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangelogSummary {
     /// The first complete line, or `None` if there is none.
@@ -66,7 +71,8 @@ pub struct ChangelogSummary {
     pub gaps: u64,
     /// The ranges of the first sixteen gaps.
     pub missing: Vec<ChangeRange>,
-    /// The offset in bytes of the end of the last complete line. A torn file must be truncated to this length.
+    /// The offset in bytes of the end of the last complete line. A torn file must be truncated to
+    /// this length.
     pub valid_length: u64,
     /// What follows the last complete line.
     pub tail: ChangelogTail,
@@ -77,17 +83,22 @@ pub struct ChangelogSummary {
 }
 
 impl ChangelogSummary {
-    /// Scans a changelog and summarizes it. Reads at most `size` bytes, the size of the file, because a live changelog may grow meanwhile.
+    /// Scans a changelog and summarizes it. Reads at most `size` bytes, the size of the file,
+    /// because a live changelog may grow meanwhile.
     pub fn read<R: Read>(source: R, size: u64) -> io::Result<Self> {
         let mut lines = ChangelogReader::new(source, size);
-        let mut scan = ChangelogScanner { block_length: changes_per_block(size), ..ChangelogScanner::default() };
+        let mut scan = ChangelogScanner {
+            block_length: changes_per_block(size),
+            ..ChangelogScanner::default()
+        };
         while let Some(extent) = lines.read_line()? {
             scan.add_line(&lines.line, extent);
         }
         Ok(scan.finish())
     }
 
-    /// Returns the gapless ranges of changes that the changelog holds: one range, or several if there are gaps.
+    /// Returns the gapless ranges of changes that the changelog holds: one range, or several if
+    /// there are gaps.
     ///
     /// If there are more than sixteen gaps, everything after the sixteenth is ignored.
     pub fn contiguous_ranges(&self) -> Vec<ChangeRange> {
@@ -105,21 +116,28 @@ impl ChangelogSummary {
         runs
     }
 
-    /// Returns whether no line is damaged or out of order. Gaps and an incomplete last line are not considered.
+    /// Returns whether no line is damaged or out of order. Gaps and an incomplete last line are not
+    /// considered.
     pub fn is_well_formed(&self) -> bool {
         self.damaged == 0 && self.disordered == 0
     }
 }
 
-/// Returns the hexadecimal SHA-256 of the complete changelog lines whose change ids are in `range`, or `None` if there are none.
+/// Returns the hexadecimal SHA-256 of the complete changelog lines whose change ids are in `range`,
+/// or `None` if there are none.
 ///
-/// Reads at most `size` bytes. Only [`ChangelogLine::comparable_part`] of each line is hashed, so that copies of one history have the same
-/// hash.
-pub fn hash_change_range<R: Read>(source: R, size: u64, range: ChangeRange) -> io::Result<Option<String>> {
+/// Reads at most `size` bytes. Only [`ChangelogLine::comparable_part`] of each line is hashed, so
+/// that copies of one history have the same hash.
+pub fn hash_change_range<R: Read>(
+    source: R,
+    size: u64,
+    range: ChangeRange,
+) -> io::Result<Option<String>> {
     let mut lines = ChangelogReader::new(source, size);
     let mut hash = None;
     while let Some(extent) = lines.read_line()? {
-        let line = ChangelogLine::parse(&lines.line).filter(|line| extent.has_newline && (range.from..=range.to).contains(&line.id));
+        let line = ChangelogLine::parse(&lines.line)
+            .filter(|line| extent.has_newline && (range.from..=range.to).contains(&line.id));
         if let Some(line) = line {
             let hash = hash.get_or_insert_with(Sha256::new);
             hash.update(line.comparable_part(&lines.line));
@@ -129,7 +147,8 @@ pub fn hash_change_range<R: Read>(source: R, size: u64, range: ChangeRange) -> i
     Ok(hash.map(finalize_to_hex))
 }
 
-/// Reads a changelog line by line and reports the size of each line. Only the beginning of an overlong line is retained.
+/// Reads a changelog line by line and reports the size of each line. Only the beginning of an
+/// overlong line is retained.
 pub struct ChangelogReader<R: Read> {
     source: BufReader<io::Take<R>>,
     /// The line that was read last, without its newline.
@@ -143,12 +162,17 @@ pub struct LineExtent {
 }
 
 impl<R: Read> ChangelogReader<R> {
-    /// Creates a reader that reads at most `size` bytes, because a live changelog may grow meanwhile.
+    /// Creates a reader that reads at most `size` bytes, because a live changelog may grow
+    /// meanwhile.
     pub fn new(source: R, size: u64) -> Self {
-        Self { source: BufReader::with_capacity(MAX_LINE_LENGTH + 1, source.take(size)), line: Vec::new() }
+        Self {
+            source: BufReader::with_capacity(MAX_LINE_LENGTH + 1, source.take(size)),
+            line: Vec::new(),
+        }
     }
 
-    /// Returns the next complete, well-formed change and skips all other lines. Returns `None` at the end of the input.
+    /// Returns the next complete, well-formed change and skips all other lines. Returns `None` at
+    /// the end of the input.
     pub fn next_change(&mut self) -> io::Result<Option<ChangelogLine<'_>>> {
         while let Some(extent) = self.read_line()? {
             if let Some(offsets) = LineOffsets::parse(&self.line).filter(|_| extent.has_newline) {
@@ -158,7 +182,8 @@ impl<R: Read> ChangelogReader<R> {
         Ok(None)
     }
 
-    /// Reads the next raw line into `self.line` and returns its extent in the file, or `None` at the end of the input.
+    /// Reads the next raw line into `self.line` and returns its extent in the file, or `None` at
+    /// the end of the input.
     pub fn read_line(&mut self) -> io::Result<Option<LineExtent>> {
         self.line.clear();
         let mut extent = LineExtent { bytes: 0, has_newline: false };
@@ -205,7 +230,8 @@ struct ChangelogScanner {
 }
 
 impl ChangelogScanner {
-    /// Accounts for one raw line: counts it as damaged, or records its change, any gap before it and its hash.
+    /// Accounts for one raw line: counts it as damaged, or records its change, any gap before it
+    /// and its hash.
     fn add_line(&mut self, text: &[u8], extent: LineExtent) {
         self.offset += extent.bytes;
         let Some(line) = ChangelogLine::parse(text).filter(|_| extent.has_newline) else {
@@ -232,15 +258,19 @@ impl ChangelogScanner {
         summary.last = Some(stamp);
         summary.lines += 1;
         if line.operation == "SETMETAID" {
-            summary.meta_id = std::str::from_utf8(line.arguments).ok().and_then(|id| id.parse().ok());
+            summary.meta_id =
+                std::str::from_utf8(line.arguments).ok().and_then(|id| id.parse().ok());
         }
         self.hash_line(line.id, last, line.comparable_part(text));
     }
 
-    /// Adds a line to the checksum of its block. A new block starts at a block boundary and wherever the change ids do not increase.
+    /// Adds a line to the checksum of its block. A new block starts at a block boundary and
+    /// wherever the change ids do not increase.
     fn hash_line(&mut self, id: u64, previous_id: Option<u64>, text: &[u8]) {
         let number = id / self.block_length;
-        if self.open_block.as_ref().is_some_and(|open| open.number != number || previous_id.is_some_and(|previous_id| id <= previous_id)) {
+        if self.open_block.as_ref().is_some_and(|open| {
+            open.number != number || previous_id.is_some_and(|previous_id| id <= previous_id)
+        }) {
             self.close_block();
         }
         if self.open_block.is_none() && self.summary.blocks.len() >= MAX_HASHED_BLOCKS {
@@ -261,7 +291,11 @@ impl ChangelogScanner {
     /// Finalizes the checksum of the open block, if there is one, and adds it to the summary.
     fn close_block(&mut self) {
         if let Some(open) = self.open_block.take() {
-            self.summary.blocks.push(BlockChecksum { range: open.range, lines: open.lines, sha256: finalize_to_hex(open.hash) });
+            self.summary.blocks.push(BlockChecksum {
+                range: open.range,
+                lines: open.lines,
+                sha256: finalize_to_hex(open.hash),
+            });
         }
     }
 

@@ -1,29 +1,35 @@
-//! Classifies the files of a metadata directory by their names. The entry point is [`MetadataFileKind::from_name`].
+//! Classifies the files of a metadata directory by their names. The entry point is
+//! [`MetadataFileKind::from_name`].
 //!
-//! The names come from mfsmaster(8), mfsmetalogger(8), and the directories of masters 3.0.117 and 4.59.2.
+//! The names come from mfsmaster(8), mfsmetalogger(8), and the directories of masters 3.0.117 and
+//! 4.59.2.
 
 /// The role of a file in a metadata directory, according to its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetadataFileKind {
     /// `metadata.mfs`: written by a master that stopped cleanly.
     Current,
-    /// `metadata.mfs.back` (0) and `metadata.mfs.back.N`: the latest and earlier saves of a running master.
+    /// `metadata.mfs.back` (0) and `metadata.mfs.back.N`: the latest and earlier saves of a running
+    /// master.
     Back(u32),
     /// `metadata_ml.mfs.back` (0) and `metadata_ml.mfs.back.N`: a metalogger's downloads.
     MetaloggerBack(u32),
     /// `metadata.mfs.emergency`: saved elsewhere because the directory was not writable.
     Emergency,
-    /// `metadata.mfs.empty` from the packages: an empty file system that mfsmaster accepts as metadata.
+    /// `metadata.mfs.empty` from the packages: an empty file system that mfsmaster accepts as
+    /// metadata.
     Empty,
     /// Any other `metadata*` file, such as a download in progress. mfsmaster examines these too.
     Stray,
     /// `metadata.crc`: checksums beside the metadata, not needed to read it.
     Checksums,
-    /// `changelog.N.mfs`: a master's changes. Number 0 is being written, and becomes number 1 at each full hour.
+    /// `changelog.N.mfs`: a master's changes. Number 0 is being written, and becomes number 1 at
+    /// each full hour.
     Changelog(u32),
     /// `changelog_ml.N.mfs`: the changes that a metalogger received.
     MetaloggerChangelog(u32),
-    /// `changelog_ml_back.N.mfs`: the master's own changelogs as they were when the metadata was downloaded.
+    /// `changelog_ml_back.N.mfs`: the master's own changelogs as they were when the metadata was
+    /// downloaded.
     MetaloggerChangelogBack(u32),
     Other,
 }
@@ -31,7 +37,9 @@ pub enum MetadataFileKind {
 impl MetadataFileKind {
     /// Classifies a file by its name, which must not include a directory.
     pub fn from_name(name: &str) -> Self {
-        let number = |text: &str| text.parse::<u32>().ok().filter(|_| text.bytes().all(|b| b.is_ascii_digit()));
+        let number = |text: &str| {
+            text.parse::<u32>().ok().filter(|_| text.bytes().all(|b| b.is_ascii_digit()))
+        };
         let log = |prefix: &str| name.strip_prefix(prefix)?.strip_suffix(".mfs").and_then(number);
         let back = |prefix: &str| match name.strip_prefix(prefix)? {
             "" => Some(0),
@@ -65,7 +73,10 @@ impl MetadataFileKind {
 
     /// Returns whether this is a changelog of a master or of a metalogger.
     pub fn is_changelog(self) -> bool {
-        matches!(self, Self::Changelog(_) | Self::MetaloggerChangelog(_) | Self::MetaloggerChangelogBack(_))
+        matches!(
+            self,
+            Self::Changelog(_) | Self::MetaloggerChangelog(_) | Self::MetaloggerChangelogBack(_)
+        )
     }
 }
 

@@ -1,10 +1,11 @@
-//! Parses one changelog line: `ID: EPOCH|OPERATION(…)`, followed by `:RESULT` for some operations. The entry point is
-//! [`ChangelogLine::parse`].
+//! Parses one changelog line: `ID: EPOCH|OPERATION(…)`, followed by `:RESULT` for some operations.
+//! The entry point is [`ChangelogLine::parse`].
 
-/// The length of the longest accepted line, without its newline: a change id plus the most that mfsmaster writes after it (changelog.c,
-/// `MAXLOGLINESIZE`).
+/// The length of the longest accepted line, without its newline: a change id plus the most that
+/// mfsmaster writes after it (changelog.c, `MAXLOGLINESIZE`).
 pub const MAX_LINE_LENGTH: usize = MAX_DIGITS + 2 + 199_999;
-/// The maximum number of digits in a number. No master reaches that value, and sums of such numbers do not overflow.
+/// The maximum number of digits in a number. No master reaches that value, and sums of such numbers
+/// do not overflow.
 const MAX_DIGITS: usize = 15;
 
 /// A complete, well-formed changelog line.
@@ -21,14 +22,16 @@ pub struct ChangelogLine<'a> {
 impl<'a> ChangelogLine<'a> {
     /// Parses a line without its newline.
     ///
-    /// Returns `None` if the line is torn: it has another format, contains the control byte 0 or 1, or contains the start of a second line.
-    /// File names are escaped, so the start of a line cannot occur in them.
+    /// Returns `None` if the line is torn: it has another format, contains the control byte 0 or 1,
+    /// or contains the start of a second line. File names are escaped, so the start of a line
+    /// cannot occur in them.
     pub fn parse(line: &'a [u8]) -> Option<Self> {
         LineOffsets::parse(line)?.into_line(line)
     }
 }
 
-/// A parsed line that does not borrow its text: the id, the time, and the offsets of the operation's name and of its parentheses.
+/// A parsed line that does not borrow its text: the id, the time, and the offsets of the
+/// operation's name and of its parentheses.
 pub(super) struct LineOffsets {
     id: u64,
     time: u64,
@@ -38,8 +41,8 @@ pub(super) struct LineOffsets {
 }
 
 impl LineOffsets {
-    /// Validates a line and locates its parts, or returns `None` if the line is torn. It takes a single pass, because clients wait while
-    /// millions of lines are read.
+    /// Validates a line and locates its parts, or returns `None` if the line is torn. It takes a
+    /// single pass, because clients wait while millions of lines are read.
     pub(super) fn parse(line: &[u8]) -> Option<Self> {
         let (id, rest) = split_number(line).filter(|_| line.len() <= MAX_LINE_LENGTH)?;
         let (time, rest) = split_number(rest.strip_prefix(b": ")?)?;
@@ -61,47 +64,68 @@ impl LineOffsets {
     /// Builds the [`ChangelogLine`] from these offsets and the text in which they were found.
     pub(super) fn into_line(self, line: &[u8]) -> Option<ChangelogLine<'_>> {
         let operation = std::str::from_utf8(line.get(self.name_start..self.open_paren)?).ok()?;
-        Some(ChangelogLine { id: self.id, time: self.time, operation, arguments: line.get(self.open_paren + 1..self.close_paren)? })
+        Some(ChangelogLine {
+            id: self.id,
+            time: self.time,
+            operation,
+            arguments: line.get(self.open_paren + 1..self.close_paren)?,
+        })
     }
 }
 
 impl ChangelogLine<'_> {
     /// Returns the part of this line's `text` that is identical in all copies of the same history.
     ///
-    /// For most operations that is the whole text. Some changes may be corrected or dropped when mfsmaster is started, on the volume only
-    /// (see `is_same_change` in the node program). For those it is only the id and the time, or nothing if the correction changes the time
-    /// as well.
+    /// For most operations that is the whole text. Some changes may be corrected or dropped when
+    /// mfsmaster is started, on the volume only (see `is_same_change` in the node program). For
+    /// those it is only the id and the time, or nothing if the correction changes the time as well.
     pub fn comparable_part<'t>(&self, text: &'t [u8]) -> &'t [u8] {
         let head = text.split_inclusive(|byte| *byte == b'|').next().unwrap_or_default();
         match self.operation {
             // A damaged chunk: version 0.
-            "CHUNKADD" if self.arguments.split(|byte| *byte == b',').nth(1) == Some(&b"0"[..]) => &[],
-            "ACCESS" | "ARCHCHG" | "AUTOARCH" | "CHUNKADD" | "CHUNKDEL" | "REPAIR" | "SETFILECHUNK" | "SNAPSHOT" => head,
+            "CHUNKADD" if self.arguments.split(|byte| *byte == b',').nth(1) == Some(&b"0"[..]) => {
+                &[]
+            }
+            "ACCESS" | "ARCHCHG" | "AUTOARCH" | "CHUNKADD" | "CHUNKDEL" | "REPAIR"
+            | "SETFILECHUNK" | "SNAPSHOT" => head,
             "FLOCK" | "POSIXLOCK" | "RELEASE" | "SESDEL" | "UNLOCK" => head,
             _ => text,
         }
     }
 }
 
-/// Splits a leading decimal number of 1 to 15 digits from `text`, and returns its value and the remainder.
+/// Splits a leading decimal number of 1 to 15 digits from `text`, and returns its value and the
+/// remainder.
 fn split_number(text: &[u8]) -> Option<(u64, &[u8])> {
     let digits = text.iter().take(MAX_DIGITS + 1).take_while(|b| b.is_ascii_digit());
-    let (count, sum) = digits.fold((0, 0), |(count, sum), digit| (count + 1, sum * 10 + u64::from(digit - b'0')));
+    let (count, sum) =
+        digits.fold((0, 0), |(count, sum), digit| (count + 1, sum * 10 + u64::from(digit - b'0')));
     (1..=MAX_DIGITS).contains(&count).then_some((sum, text.get(count..)?))
 }
 
-/// Returns the length of the operation name at the start of `text`, or `None` if there is no name or no `(` follows it.
+/// Returns the length of the operation name at the start of `text`, or `None` if there is no name
+/// or no `(` follows it.
 fn operation_name_length(text: &[u8]) -> Option<usize> {
-    let length = text.iter().take_while(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || **b == b'_').count();
+    let length = text
+        .iter()
+        .take_while(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || **b == b'_')
+        .count();
     (length > 0 && text.get(length) == Some(&b'(')).then_some(length)
 }
 
-/// Returns whether the space at `space_offset` belongs to a line prefix (`ID: EPOCH|OPERATION(`), which means that a second line starts
-/// inside this one.
+/// Returns whether the space at `space_offset` belongs to a line prefix (`ID: EPOCH|OPERATION(`),
+/// which means that a second line starts inside this one.
 fn starts_second_line(line: &[u8], space_offset: usize) -> bool {
-    let Some(([.., digit, b':'], [_, rest @ ..])) = line.split_at_checked(space_offset) else { return false };
+    let Some(([.., digit, b':'], [_, rest @ ..])) = line.split_at_checked(space_offset) else {
+        return false;
+    };
     let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
-    digit.is_ascii_digit() && digits > 0 && rest.get(digits..).and_then(|rest| operation_name_length(rest.strip_prefix(b"|")?)).is_some()
+    digit.is_ascii_digit()
+        && digits > 0
+        && rest
+            .get(digits..)
+            .and_then(|rest| operation_name_length(rest.strip_prefix(b"|")?))
+            .is_some()
 }
 
 #[cfg(test)]
@@ -110,7 +134,8 @@ mod tests {
 
     #[test]
     fn line_is_split_into_its_fields() {
-        let line = ChangelogLine::parse(b"125: 1795342930|CREATE(1,after,2,511,18,0,0,0):30").unwrap();
+        let line =
+            ChangelogLine::parse(b"125: 1795342930|CREATE(1,after,2,511,18,0,0,0):30").unwrap();
         assert_eq!((line.id, line.time, line.operation), (125, 1_795_342_930, "CREATE"));
         assert_eq!(line.arguments, b"1,after,2,511,18,0,0,0");
         assert_eq!(ChangelogLine::parse(b"1: 2|SETMETAID(77)").unwrap().arguments, b"77");
@@ -142,7 +167,8 @@ mod tests {
             let _ = ChangelogLine::parse(&bytes);
         }
 
-        /// Compares the parser with a regular expression for the format, on inputs that nearly form a valid line.
+        /// Compares the parser with a regular expression for the format, on inputs that nearly form
+        /// a valid line.
         #[test]
         fn only_complete_lines_are_accepted(head in "([0-9]{1,16}: [0-9]{1,2}\\|A\\()?", rest in "(7|: |:| |\\||A|a|\\(|\\)|\\x00|\\x01|7: 7\\|A\\(){0,8}") {
             let is = |form: &str, text: &str| regex::Regex::new(form).unwrap().is_match(text);

@@ -1,5 +1,5 @@
-//! Decodes `CHART_DATA`, the statistics that a master records about itself, at one value per day. The entry point is
-//! [`decode_memory_growth`].
+//! Decodes `CHART_DATA`, the statistics that a master records about itself, at one value per day.
+//! The entry point is [`decode_memory_growth`].
 
 use super::ProtocolError;
 use super::frame::ProtocolRequest;
@@ -8,25 +8,28 @@ use super::wire::PayloadReader;
 /// Requests the peak memory use on each of the last 90 days: chart 20, by days (3).
 pub(super) const MEMORY_REQUEST: ProtocolRequest =
     ProtocolRequest { name: "CHART_DATA", command: 506, payload: &[0, 0, 0, 203, 0, 0, 0, 90] };
-/// The minimum period in days: the two peaks must lie at least this long minus one peak window apart. A shorter period reflects the latest
-/// workload and not the trend.
+/// The minimum period in days: the two peaks must lie at least this long minus one peak window
+/// apart. A shorter period reflects the latest workload and not the trend.
 const MIN_DAYS: u64 = 14;
 /// The number of days over which the peak is taken, because a restart releases memory.
 const PEAK_WINDOW_DAYS: usize = 7;
 
-/// Computes by how many bytes per day the memory use grew, from the peak of the first week to that of the last. Returns `None` if too few
-/// days are recorded.
+/// Computes by how many bytes per day the memory use grew, from the peak of the first week to that
+/// of the last. Returns `None` if too few days are recorded.
 pub(super) fn decode_memory_growth(payload: &[u8]) -> Result<Option<u64>, ProtocolError> {
     let mut reader = PayloadReader::new(MEMORY_REQUEST.name, payload);
     reader.read_u32()?;
     let count = reader.read_u32()?;
     // Newest first; days without a master have no value.
     let days = (0..count).map(|_| reader.read_u64()).collect::<Result<Vec<u64>, _>>()?;
-    let recorded: Vec<(u64, u64)> = (0..).zip(days).filter(|(_, bytes)| !matches!(*bytes, 0 | u64::MAX)).collect();
+    let recorded: Vec<(u64, u64)> =
+        (0..).zip(days).filter(|(_, bytes)| !matches!(*bytes, 0 | u64::MAX)).collect();
     let peak = |week: &[(u64, u64)]| week.iter().max_by_key(|(_, bytes)| *bytes).copied();
     let last = peak(recorded.get(..PEAK_WINDOW_DAYS).unwrap_or_default());
     let first = recorded.len().checked_sub(PEAK_WINDOW_DAYS).and_then(|at| peak(&recorded[at..]));
-    let grown = last.zip(first).filter(|((now, _), (then, _))| then.saturating_sub(*now) >= MIN_DAYS - PEAK_WINDOW_DAYS as u64);
+    let grown = last.zip(first).filter(|((now, _), (then, _))| {
+        then.saturating_sub(*now) >= MIN_DAYS - PEAK_WINDOW_DAYS as u64
+    });
     Ok(grown.map(|((now, bytes), (then, before))| bytes.saturating_sub(before) / (then - now)))
 }
 
@@ -35,7 +38,8 @@ mod tests {
     use super::*;
 
     fn chart_response(days: &[u64]) -> Vec<u8> {
-        let head = [1_795_000_000_u32, u32::try_from(days.len()).unwrap()].map(u32::to_be_bytes).concat();
+        let head =
+            [1_795_000_000_u32, u32::try_from(days.len()).unwrap()].map(u32::to_be_bytes).concat();
         [head, days.iter().flat_map(|day| day.to_be_bytes()).collect()].concat()
     }
 

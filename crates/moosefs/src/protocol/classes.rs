@@ -1,7 +1,8 @@
 //! Decodes `SCLASS_INFO`, the list of storage classes. The entry point is [`decode_classes`].
 //!
-//! An empty request returns format 0 in every version, but 3.0 (since 3.0.75) and 4.x fill it differently. Since 4.57.0, format 0 ends with
-//! as many bytes of stale memory as the classes have descriptions. Those masters are asked for format 5, whose length is exact.
+//! An empty request returns format 0 in every version, but 3.0 (since 3.0.75) and 4.x fill it
+//! differently. Since 4.57.0, format 0 ends with as many bytes of stale memory as the classes have
+//! descriptions. Those masters are asked for format 5, whose length is exact.
 
 use serde::Serialize;
 
@@ -10,7 +11,8 @@ use super::labels::{ChunkPlacement, ErasureCode, LabelMode, PlacementFit};
 use super::wire::PayloadReader;
 use super::{ChunkserverInfo, ProtocolError, ReleaseVersion};
 
-const REQUEST: ProtocolRequest = ProtocolRequest { name: "SCLASS_INFO", command: 542, payload: &[] };
+const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "SCLASS_INFO", command: 542, payload: &[] };
 const DESCRIBED_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[5], ..REQUEST };
 
 /// One storage class. In 3.0 the first nine are the goals 1–9.
@@ -19,7 +21,8 @@ pub struct StorageClass {
     pub id: u8,
     pub name: String,
     pub admin_only: bool,
-    /// The label mode for each [`StoragePhase`], which decides what happens when chunkservers with the required labels are missing.
+    /// The label mode for each [`StoragePhase`], which decides what happens when chunkservers with
+    /// the required labels are missing.
     #[serde(skip)]
     pub modes: [LabelMode; 4],
     pub files: u32,
@@ -96,7 +99,8 @@ impl StorageClass {
         all.into_iter().zip(self.modes).filter_map(|((part, on), mode)| Some((part, on?, mode)))
     }
 
-    /// Returns, for each phase of this class, how many copies of a chunk can be placed on `servers`.
+    /// Returns, for each phase of this class, how many copies of a chunk can be placed on
+    /// `servers`.
     pub fn fit_by_phase(&self, servers: &[ChunkserverInfo]) -> Vec<(StoragePhase, PlacementFit)> {
         let keep = self.keep_on.fit(self.modes[0], servers);
         // With too few chunkservers for erasure coding, the full copies remain.
@@ -157,13 +161,22 @@ pub enum ClassFulfillment {
 }
 
 /// Returns the `SCLASS_INFO` request for a master of this version, or `None` before 3.0.75.
-pub(super) fn classes_request_for(master_version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
-    let request = if ClassInfoFormat::for_version(master_version) == ClassInfoFormat::Described { DESCRIBED_REQUEST } else { REQUEST };
+pub(super) fn classes_request_for(
+    master_version: ReleaseVersion,
+) -> Option<ProtocolRequest<'static>> {
+    let request = if ClassInfoFormat::for_version(master_version) == ClassInfoFormat::Described {
+        DESCRIBED_REQUEST
+    } else {
+        REQUEST
+    };
     (master_version >= ReleaseVersion::new(3, 0, 75)).then_some(request)
 }
 
 /// Decodes the `SCLASS_INFO` response of a master of this version.
-pub(super) fn decode_classes(master_version: ReleaseVersion, payload: &[u8]) -> Result<Vec<StorageClass>, ProtocolError> {
+pub(super) fn decode_classes(
+    master_version: ReleaseVersion,
+    payload: &[u8],
+) -> Result<Vec<StorageClass>, ProtocolError> {
     let format = ClassInfoFormat::for_version(master_version);
     let mut reader = PayloadReader::new(REQUEST.name, payload);
     reader.read_u16()?; // servers connected
@@ -187,7 +200,10 @@ impl PhaseHeader {
 }
 
 /// Reads one storage class in the given layout.
-fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<StorageClass, ProtocolError> {
+fn read_class(
+    format: ClassInfoFormat,
+    reader: &mut PayloadReader,
+) -> Result<StorageClass, ProtocolError> {
     let id = reader.read_u8()?;
     let name = reader.read_short_string()?;
     let described = format == ClassInfoFormat::Described;
@@ -202,7 +218,9 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
         ClassInfoFormat::V4 => 3,
         ClassInfoFormat::Described => 6,
     };
-    let sum = |reader: &mut PayloadReader| (0..states).try_fold(0_u64, |sum, _| reader.read_u64().map(|n| sum.saturating_add(n)));
+    let sum = |reader: &mut PayloadReader| {
+        (0..states).try_fold(0_u64, |sum, _| reader.read_u64().map(|n| sum.saturating_add(n)))
+    };
     let under = sum(reader)?;
     let exact = sum(reader)?;
     let over = sum(reader)?;
@@ -220,13 +238,18 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
         ClassInfoFormat::V4 => 2,
         ClassInfoFormat::Described => 10,
     })?;
-    // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels that must differ, and a label mode.
+    // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels
+    // that must differ, and a label mode.
     let state = |reader: &mut PayloadReader, coded: bool| -> Result<PhaseHeader, ProtocolError> {
         let fulfilled = reader.read_u8()?;
         let count = reader.read_u8()?;
         let code = if is_v4 && coded { ErasureCode::from_wire(reader.read_u8()?) } else { None };
         let apart = if is_v4 { reader.read_u32()? } else { 0 };
-        let own_mode = reader.read_bytes(usize::from(described))?.first().copied().and_then(LabelMode::from_wire);
+        let own_mode = reader
+            .read_bytes(usize::from(described))?
+            .first()
+            .copied()
+            .and_then(LabelMode::from_wire);
         Ok(PhaseHeader {
             fulfilled,
             count,
@@ -238,7 +261,13 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
     let create = state(reader, false)?;
     let keep = state(reader, false)?;
     let archive = state(reader, true)?;
-    let none = PhaseHeader { fulfilled: 0, count: 0, code: None, distinct_mask: 0, mode: LabelMode::Standard };
+    let none = PhaseHeader {
+        fulfilled: 0,
+        count: 0,
+        code: None,
+        distinct_mask: 0,
+        mode: LabelMode::Standard,
+    };
     let trash = if is_v4 { state(reader, true)? } else { none };
     let places = |reader: &mut PayloadReader, state: &PhaseHeader| {
         ChunkPlacement::read(reader, state.count, state.code, state.distinct_mask, !is_v4)
@@ -266,7 +295,8 @@ fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<Sto
             2 => ClassFulfillment::Overloaded,
             _ => ClassFulfillment::Yes,
         },
-        archive: archived.then_some(ArchiveRule { placement: archive_on, after_hours: delay * hours }),
+        archive: archived
+            .then_some(ArchiveRule { placement: archive_on, after_hours: delay * hours }),
         archive_ec: archive.code,
         trash_on: trash.is_set().then_some(trash_on),
         under,

@@ -1,4 +1,5 @@
-//! Decodes `HDD_LIST`, the disks of one chunkserver, which is queried on that chunkserver's own port. The entry point is [`decode_disks`].
+//! Decodes `HDD_LIST`, the disks of one chunkserver, which is queried on that chunkserver's own
+//! port. The entry point is [`decode_disks`].
 
 use serde::Serialize;
 
@@ -6,7 +7,8 @@ use super::ProtocolError;
 use super::frame::ProtocolRequest;
 use super::wire::PayloadReader;
 
-pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "HDD_LIST", command: 600, payload: &[] };
+pub(super) const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "HDD_LIST", command: 600, payload: &[] };
 
 /// One data directory of a chunkserver. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -41,7 +43,8 @@ pub struct ChunkserverDisk {
     pub earlier_reads: DiskReadStats,
 }
 
-/// The number and duration of reads of 64 KiB blocks from a disk, or from the cache of its file system.
+/// The number and duration of reads of 64 KiB blocks from a disk, or from the cache of its file
+/// system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskReadStats {
     pub count: u32,
@@ -52,7 +55,10 @@ pub struct DiskReadStats {
 impl DiskReadStats {
     /// Subtracts the reads in `other`, stopping at zero.
     fn saturating_sub(self, other: Self) -> Self {
-        Self { count: self.count.saturating_sub(other.count), micros: self.micros.saturating_sub(other.micros) }
+        Self {
+            count: self.count.saturating_sub(other.count),
+            micros: self.micros.saturating_sub(other.micros),
+        }
     }
 
     /// Returns the average duration of a read in milliseconds, or 0 if there were no reads.
@@ -89,8 +95,8 @@ impl LatencyStats {
 impl DiskIoStats {
     /// Reads the statistics of one period, or returns zeros if the payload is exhausted.
     ///
-    /// The layout is the bytes read and written, followed by the total microseconds, the counts and the longest durations, each for reads,
-    /// writes and syncs.
+    /// The layout is the bytes read and written, followed by the total microseconds, the counts and
+    /// the longest durations, each for reads, writes and syncs.
     fn decode(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
         if reader.is_empty() {
             return Ok(Self::default());
@@ -100,7 +106,11 @@ impl DiskIoStats {
         let sums = [reader.read_u64()?, reader.read_u64()?, reader.read_u64()?];
         let counts = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
         let longest = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
-        let [read, write, fsync] = [0, 1, 2].map(|at| LatencyStats { count: counts[at], sum: sums[at], longest: longest[at] });
+        let [read, write, fsync] = [0, 1, 2].map(|at| LatencyStats {
+            count: counts[at],
+            sum: sums[at],
+            longest: longest[at],
+        });
         Ok(Self { bytes_read, bytes_written, read, write, fsync })
     }
 
@@ -130,12 +140,14 @@ impl ChunkserverDisk {
         !self.damaged && !self.invalid && self.last_error.is_none()
     }
 
-    /// Returns whether the disk's space is known. A chunkserver reports it only after scanning the disk.
+    /// Returns whether the disk's space is known. A chunkserver reports it only after scanning the
+    /// disk.
     pub fn has_known_space(&self) -> bool {
         self.scanned_percent.is_none()
     }
 
-    /// Returns the disk's most significant condition as a short text for display, such as `damaged` or `ok`.
+    /// Returns the disk's most significant condition as a short text for display, such as `damaged`
+    /// or `ok`.
     pub fn state_label(&self) -> &'static str {
         match self {
             ChunkserverDisk { invalid: true, .. } => "invalid",
@@ -150,8 +162,8 @@ impl ChunkserverDisk {
 
 /// Decodes an `HDD_LIST` response.
 ///
-/// Each entry is preceded by its size, and ends with the I/O statistics of a minute, an hour and a day. While a disk is being scanned, the
-/// field for used space holds the progress.
+/// Each entry is preceded by its size, and ends with the I/O statistics of a minute, an hour and a
+/// day. While a disk is being scanned, the field for used space holds the progress.
 pub(super) fn decode_disks(payload: &[u8]) -> Result<Vec<ChunkserverDisk>, ProtocolError> {
     PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
         let size = usize::from(reader.read_u16()?);

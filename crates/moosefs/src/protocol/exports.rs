@@ -1,6 +1,8 @@
-//! Decodes `EXPORTS_INFO`, the lines of mfsexports.cfg that are in effect. The entry point is [`decode_exports`].
+//! Decodes `EXPORTS_INFO`, the lines of mfsexports.cfg that are in effect. The entry point is
+//! [`decode_exports`].
 //!
-//! Format 1 is the base. Format 2 (since 3.0.72) adds the umask, and format 3 (since 3.0.112 and 4.21) adds the disabled operations.
+//! Format 1 is the base. Format 2 (since 3.0.72) adds the umask, and format 3 (since 3.0.112 and
+//! 4.21) adds the disabled operations.
 
 use std::net::Ipv4Addr;
 
@@ -11,7 +13,8 @@ use super::sessions::ExportAccessOptions;
 use super::wire::PayloadReader;
 use super::{ProtocolError, ReleaseVersion};
 
-const REQUEST: ProtocolRequest = ProtocolRequest { name: "EXPORTS_INFO", command: 520, payload: &[3] };
+const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "EXPORTS_INFO", command: 520, payload: &[3] };
 const UMASK_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[2], ..REQUEST };
 const PLAIN_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[1], ..REQUEST };
 
@@ -20,7 +23,8 @@ const UMASK_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 72);
 /// The first version of the master with format 3.
 const DISABLE_OPTION_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 112);
 
-/// One line of mfsexports.cfg, as the master loaded it. The master reports only whether there is a password, never the password.
+/// One line of mfsexports.cfg, as the master loaded it. The master reports only whether there is a
+/// password, never the password.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ExportEntry {
     pub from: Ipv4Addr,
@@ -47,10 +51,17 @@ pub struct SessionRights {
     pub delete: bool,
 }
 
-/// Returns the `EXPORTS_INFO` request for a master of this version, or `None` for 4.0 to 4.20, which support none of these formats.
-pub(super) fn exports_request_for(master_version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
+/// Returns the `EXPORTS_INFO` request for a master of this version, or `None` for 4.0 to 4.20,
+/// which support none of these formats.
+pub(super) fn exports_request_for(
+    master_version: ReleaseVersion,
+) -> Option<ProtocolRequest<'static>> {
     match master_version {
-        _ if (ReleaseVersion::new(4, 0, 0)..ReleaseVersion::new(4, 21, 0)).contains(&master_version) => None,
+        _ if (ReleaseVersion::new(4, 0, 0)..ReleaseVersion::new(4, 21, 0))
+            .contains(&master_version) =>
+        {
+            None
+        }
         _ if master_version >= DISABLE_OPTION_SINCE => Some(REQUEST),
         _ if master_version >= UMASK_SINCE => Some(UMASK_REQUEST),
         _ => Some(PLAIN_REQUEST),
@@ -58,7 +69,10 @@ pub(super) fn exports_request_for(master_version: ReleaseVersion) -> Option<Prot
 }
 
 /// Decodes the `EXPORTS_INFO` response of a master of this version.
-pub(super) fn decode_exports(master_version: ReleaseVersion, payload: &[u8]) -> Result<Vec<ExportEntry>, ProtocolError> {
+pub(super) fn decode_exports(
+    master_version: ReleaseVersion,
+    payload: &[u8],
+) -> Result<Vec<ExportEntry>, ProtocolError> {
     PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
         let from = reader.read_ipv4()?;
         let to = reader.read_ipv4()?;
@@ -69,6 +83,13 @@ pub(super) fn decode_exports(master_version: ReleaseVersion, payload: &[u8]) -> 
         reader.read_bytes(if master_version >= UMASK_SINCE { 2 } else { 0 })?; // umask
         let allowed = allowed.read_user_mappings(reader)?;
         reader.read_bytes(if master_version >= DISABLE_OPTION_SINCE { 14 } else { 10 })?; // bounds of goals and trash times, disabled operations
-        Ok(ExportEntry { from, to, path, all_dirs: export & 1 != 0, password: export & 2 != 0, options: allowed })
+        Ok(ExportEntry {
+            from,
+            to,
+            path,
+            all_dirs: export & 1 != 0,
+            password: export & 2 != 0,
+            options: allowed,
+        })
     })
 }

@@ -1,13 +1,16 @@
-//! A client session with the master, which sends the requests of `mfsmount` and the `mfs…` tools directly. The entry point is
-//! [`FileSystemSession::open`].
+//! A client session with the master, which sends the requests of `mfsmount` and the `mfs…` tools
+//! directly. The entry point is [`FileSystemSession::open`].
 //!
-//! A master registers any connection from an address that an export allows. Paths, trash, goals, quotas and the like are therefore reached
-//! over the SSH connection that is already open, and nothing is mounted. If mfsctl or a node dies, it leaves no mount behind, only a
-//! session without open files, which the master forgets. Names are handled as bytes throughout, and no tool's output is parsed. The trash
-//! needs a session of the meta file system, and everything else a session of `/`.
+//! A master registers any connection from an address that an export allows. Paths, trash, goals,
+//! quotas and the like are therefore reached over the SSH connection that is already open, and
+//! nothing is mounted. If mfsctl or a node dies, it leaves no mount behind, only a session without
+//! open files, which the master forgets. Names are handled as bytes throughout, and no tool's
+//! output is parsed. The trash needs a session of the meta file system, and everything else a
+//! session of `/`.
 //!
-//! The message layouts come from the comments of `mfscommon/MFSCommunication.h` and the checks in `mfsmaster/matoclserv.c`, from 3.0.97 to
-//! 4.59.2. The session registers with the master's own version, so responses have the layout of that version.
+//! The message layouts come from the comments of `mfscommon/MFSCommunication.h` and the checks in
+//! `mfsmaster/matoclserv.c`, from 3.0.97 to 4.59.2. The session registers with the master's own
+//! version, so responses have the layout of that version.
 
 mod chunks;
 mod settings;
@@ -18,19 +21,28 @@ mod tree;
 use std::io::{self, BufReader, Read, Write};
 use std::time::{Duration, Instant};
 
-pub use chunks::{CHUNK_SIZE, ChunkCopies, ChunkCopy, CopyHistogram, CopyState, RepairCounts, WRITE_QUOTA_RESERVE};
+pub use chunks::{
+    CHUNK_SIZE, ChunkCopies, ChunkCopy, CopyHistogram, CopyState, RepairCounts, WRITE_QUOTA_RESERVE,
+};
 use md5::{Digest, Md5};
 pub use settings::{
-    EATTR_NAMES, NewStorageClass, PROTECTION_EATTRS, QuotaLimits, SNAPSHOT_EATTR, SetMode, SetOutcome, SettingCount, StoragePolicy,
+    EATTR_NAMES, NewStorageClass, PROTECTION_EATTRS, QuotaLimits, SNAPSHOT_EATTR, SetMode,
+    SetOutcome, SettingCount, StoragePolicy,
 };
 pub use status::MasterStatus;
 pub use trash::{TrashEntry, TrashFile};
-pub use tree::{DirStats, DirectoryEntry, Inode, InodeAttributes, InodeKind, MAX_NAME_LENGTH, MAX_TRASH_PATH_LENGTH, ROOT_INODE};
+pub use tree::{
+    DirStats, DirectoryEntry, Inode, InodeAttributes, InodeKind, MAX_NAME_LENGTH,
+    MAX_TRASH_PATH_LENGTH, ROOT_INODE,
+};
 
 pub use super::QuotaState;
 use super::sessions::ExportAccessOptions;
 use super::wire::PayloadReader;
-use super::{MasterClient, MasterReport, ProtocolError, ProtocolStream, ReleaseVersion, SessionRights, frame, version};
+use super::{
+    MasterClient, MasterReport, ProtocolError, ProtocolStream, ReleaseVersion, SessionRights,
+    frame, version,
+};
 
 const REGISTER: SessionMessage = SessionMessage { name: "FUSE_REGISTER", command: 400 };
 /// The fixed string that starts every registration request.
@@ -44,12 +56,14 @@ const CLOSE_SESSION: u8 = 6;
 const OLDEST_SUPPORTED_VERSION: ReleaseVersion = ReleaseVersion::new(3, 0, 75);
 /// The first version of the master that accepts clients immediately after its start.
 const ACCEPTS_CLIENTS_AT_START_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 112);
-/// The maximum number of pipelined requests. It is large enough to make the network latency irrelevant.
+/// The maximum number of pipelined requests. It is large enough to make the network latency
+/// irrelevant.
 const MAX_REQUESTS_IN_FLIGHT: usize = 16 << 10;
 /// The maximum total size of pipelined requests, in bytes.
 const MAX_BYTES_IN_FLIGHT: usize = 512 << 10;
 
-/// The idle time after which a NOP is sent. A master disconnects a client that has sent nothing for ten seconds (matoclserv.c, `timeout`).
+/// The idle time after which a NOP is sent. A master disconnects a client that has sent nothing for
+/// ten seconds (matoclserv.c, `timeout`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason why an operation of a [`FileSystemSession`] failed.
@@ -67,8 +81,8 @@ pub enum FilesError {
     /// The name is not valid for a file.
     #[error("{:?} is not a valid file name", String::from_utf8_lossy(.0))]
     InvalidName(Vec<u8>),
-    /// The operation is not possible with this version of MooseFS, in the master's current state, or with these arguments. Holds the
-    /// explanation.
+    /// The operation is not possible with this version of MooseFS, in the master's current state,
+    /// or with these arguments. Holds the explanation.
     #[error("{0}")]
     Impossible(String),
     /// The master is older than the oldest supported version.
@@ -77,7 +91,8 @@ pub enum FilesError {
 }
 
 impl FilesError {
-    /// Returns the master's status code, or `None` for other kinds of errors. A disabled operation counts as `EPERM`.
+    /// Returns the master's status code, or `None` for other kinds of errors. A disabled operation
+    /// counts as `EPERM`.
     pub fn status(&self) -> Option<MasterStatus> {
         match self {
             Self::Status(status) => Some(*status),
@@ -103,8 +118,8 @@ struct SessionMessage {
     command: u32,
 }
 
-/// An operation that an export can disable: its bit, and its name in the `disable=` option. The master itself only answers "not permitted"
-/// for a disabled operation.
+/// An operation that an export can disable: its bit, and its name in the `disable=` option. The
+/// master itself only answers "not permitted" for a disabled operation.
 #[derive(Debug, Clone, Copy)]
 struct DisableFlag(u32, &'static str);
 
@@ -122,8 +137,8 @@ impl DisableFlag {
 /// The master's response to one request: the payload, or an error status.
 type SessionResponse = Result<Vec<u8>, MasterStatus>;
 
-/// A connection that buffers reads and sends keepalives. Buffering matters because responses are small and every read from an SSH channel
-/// is expensive.
+/// A connection that buffers reads and sends keepalives. Buffering matters because responses are
+/// small and every read from an SSH channel is expensive.
 struct KeepaliveStream<'a> {
     stream: BufReader<Box<dyn ProtocolStream + 'a>>,
     /// The time of the last write.
@@ -137,8 +152,8 @@ impl<'a> KeepaliveStream<'a> {
 }
 
 impl Read for KeepaliveStream<'_> {
-    /// Reads from the buffer, and first sends a NOP if one is due. Waiting for many responses can take long, because the master writes each
-    /// change to its disk first.
+    /// Reads from the buffer, and first sends a NOP if one is due. Waiting for many responses can
+    /// take long, because the master writes each change to its disk first.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.stream.buffer().is_empty() && self.last_write.elapsed() > KEEPALIVE_INTERVAL {
             self.write_all(frame::NOP_FRAME)?;
@@ -159,7 +174,8 @@ impl Write for KeepaliveStream<'_> {
     }
 }
 
-/// A registered client session with a master, through which files, directories and the trash are inspected and changed.
+/// A registered client session with a master, through which files, directories and the trash are
+/// inspected and changed.
 pub struct FileSystemSession<'a> {
     stream: KeepaliveStream<'a>,
     version: ReleaseVersion,
@@ -172,11 +188,12 @@ pub struct FileSystemSession<'a> {
 }
 
 impl<'a> FileSystemSession<'a> {
-    /// Registers a session on a new connection to the master's client port. `mount_point` is only a label, which the master shows in its
-    /// list of sessions.
+    /// Registers a session on a new connection to the master's client port. `mount_point` is only a
+    /// label, which the master shows in its list of sessions.
     ///
     /// # Errors
-    /// A [`MasterStatus`] names the missing permission: there is no export for this address, or a password is required or wrong.
+    /// A [`MasterStatus`] names the missing permission: there is no export for this address, or a
+    /// password is required or wrong.
     pub fn open(
         stream: impl ProtocolStream + 'a,
         kind: SessionKind,
@@ -188,8 +205,15 @@ impl<'a> FileSystemSession<'a> {
         if version < OLDEST_SUPPORTED_VERSION {
             return Err(FilesError::TooOld(version));
         }
-        let mut session =
-            Self { stream, version, id: 0, meta_id: 0, export_options: ExportAccessOptions::default(), disabled: 0, next_request_id: 0 };
+        let mut session = Self {
+            stream,
+            version,
+            id: 0,
+            meta_id: 0,
+            export_options: ExportAccessOptions::default(),
+            disabled: 0,
+            next_request_id: 0,
+        };
         let proof = match password {
             None => Vec::new(),
             Some(password) => {
@@ -197,20 +221,21 @@ impl<'a> FileSystemSession<'a> {
                 compute_password_proof(&random, password)
             }
         };
-        let mut request = vec![if kind == SessionKind::Root { NEW_SESSION } else { NEW_META_SESSION }];
+        let mut request =
+            vec![if kind == SessionKind::Root { NEW_SESSION } else { NEW_META_SESSION }];
         request.extend(version.to_wire());
         append_with_u32_length(&mut request, format!("{mount_point}\0").as_bytes());
         if kind == SessionKind::Root {
             append_with_u32_length(&mut request, b"/\0");
         }
-        // The id of a previous session is sent as zero. Otherwise a master may mistake this for a reconnecting client from the same
-        // address.
+        // The id of a previous session is sent as zero. Otherwise a master may mistake this for a
+        // reconnecting client from the same address.
         request.extend([0; 12]);
         request.extend(proof);
         let response = session.send_register_request(&request).map_err(|error| match error {
             FilesError::Protocol(ProtocolError::Closed { .. }) if version < ACCEPTS_CLIENTS_AT_START_SINCE => FilesError::Impossible(
-                "the master closed the connection: it refuses clients for a few seconds after it starts, and for two \
-                 minutes if 100 or more chunks are missing"
+                "the master closed the connection: it refuses clients for a few seconds after it \
+                 starts, and for two minutes if 100 or more chunks are missing"
                     .to_owned(),
             ),
             other => other,
@@ -224,7 +249,10 @@ impl<'a> FileSystemSession<'a> {
             reader.read_u16()?; // umask
             session.export_options = session.export_options.read_user_mappings(&mut reader)?;
             // The mask is sent since 3.0.112 and 4.21, which introduced the option.
-            session.disabled = response.get(45..49).and_then(|four| four.try_into().ok()).map_or(0, u32::from_be_bytes);
+            session.disabled = response
+                .get(45..49)
+                .and_then(|four| four.try_into().ok())
+                .map_or(0, u32::from_be_bytes);
         }
         Ok(session)
     }
@@ -241,13 +269,20 @@ impl<'a> FileSystemSession<'a> {
             root: self.export_options.root.0 == 0,
             admin: self.export_options.admin,
             // A master requires both to remove a snapshot.
-            delete: self.ensure_enabled(DisableFlag::UNLINK).and(self.ensure_enabled(DisableFlag::RMDIR)).is_ok(),
+            delete: self
+                .ensure_enabled(DisableFlag::UNLINK)
+                .and(self.ensure_enabled(DisableFlag::RMDIR))
+                .is_ok(),
         }
     }
 
     /// Fails with [`FilesError::DisabledByExport`] if the export disables this operation.
     fn ensure_enabled(&self, DisableFlag(bit, option_name): DisableFlag) -> Result<(), FilesError> {
-        if self.disabled >> bit & 1 == 0 { Ok(()) } else { Err(FilesError::DisabledByExport(option_name)) }
+        if self.disabled >> bit & 1 == 0 {
+            Ok(())
+        } else {
+            Err(FilesError::DisabledByExport(option_name))
+        }
     }
 
     /// Queries the master's complete report on its cluster over this session's connection.
@@ -264,7 +299,8 @@ impl<'a> FileSystemSession<'a> {
         let _ = self.send_register_request(&request);
     }
 
-    /// Sends a `FUSE_REGISTER` subcommand and returns the payload of the response, which is empty for a plain success status.
+    /// Sends a `FUSE_REGISTER` subcommand and returns the payload of the response, which is empty
+    /// for a plain success status.
     fn send_register_request(&mut self, request: &[u8]) -> Result<Vec<u8>, FilesError> {
         let payload = [REGISTER_BLOB, request].concat();
         frame::send_frames(&mut self.stream, REGISTER.name, &encode_frame(REGISTER, &payload))?;
@@ -276,8 +312,8 @@ impl<'a> FileSystemSession<'a> {
         }
     }
 
-    /// Receives the payload of the next response to `message`. Other frames are skipped: a master also notifies clients of changed files,
-    /// which this session does not cache.
+    /// Receives the payload of the next response to `message`. Other frames are skipped: a master
+    /// also notifies clients of changed files, which this session does not cache.
     fn receive_payload(&mut self, message: SessionMessage) -> Result<Vec<u8>, ProtocolError> {
         loop {
             let (command, payload) = frame::receive_frame(&mut self.stream, message.name)?;
@@ -287,13 +323,22 @@ impl<'a> FileSystemSession<'a> {
         }
     }
 
-    /// Sends one request and returns the payload of its response. An error status becomes [`FilesError::Status`].
-    fn send_request(&mut self, message: SessionMessage, payload: &[u8]) -> Result<Vec<u8>, FilesError> {
+    /// Sends one request and returns the payload of its response. An error status becomes
+    /// [`FilesError::Status`].
+    fn send_request(
+        &mut self,
+        message: SessionMessage,
+        payload: &[u8],
+    ) -> Result<Vec<u8>, FilesError> {
         self.send_batch(vec![(message, payload.to_vec())])?.remove(0).map_err(FilesError::Status)
     }
 
-    /// Sends many requests, pipelined in windows of bounded size, and returns the responses in the order of the requests.
-    fn send_batch(&mut self, requests: Vec<(SessionMessage, Vec<u8>)>) -> Result<Vec<SessionResponse>, FilesError> {
+    /// Sends many requests, pipelined in windows of bounded size, and returns the responses in the
+    /// order of the requests.
+    fn send_batch(
+        &mut self,
+        requests: Vec<(SessionMessage, Vec<u8>)>,
+    ) -> Result<Vec<SessionResponse>, FilesError> {
         let mut responses = Vec::with_capacity(requests.len());
         let mut rest = requests.as_slice();
         while !rest.is_empty() {
@@ -305,7 +350,8 @@ impl<'a> FileSystemSession<'a> {
                     break;
                 }
                 let number = first.wrapping_add(count as u32);
-                batch.extend(encode_frame(*message, &[&number.to_be_bytes()[..], payload].concat()));
+                batch
+                    .extend(encode_frame(*message, &[&number.to_be_bytes()[..], payload].concat()));
                 count += 1;
             }
             let (window, remaining) = rest.split_at(count);
@@ -319,13 +365,20 @@ impl<'a> FileSystemSession<'a> {
         Ok(responses)
     }
 
-    /// Receives the response to the request `request_id`. It holds either a payload or a single status byte, where 0 means success.
-    fn receive_response(&mut self, message: SessionMessage, request_id: u32) -> Result<SessionResponse, ProtocolError> {
+    /// Receives the response to the request `request_id`. It holds either a payload or a single
+    /// status byte, where 0 means success.
+    fn receive_response(
+        &mut self,
+        message: SessionMessage,
+        request_id: u32,
+    ) -> Result<SessionResponse, ProtocolError> {
         let mut payload = self.receive_payload(message)?;
         let mut reader = PayloadReader::new(message.name, &payload);
         let received_id = reader.read_u32()?;
         if received_id != request_id {
-            return Err(reader.malformed_error(format!("unexpected answer to request {received_id} instead of {request_id}")));
+            return Err(reader.malformed_error(format!(
+                "unexpected answer to request {received_id} instead of {request_id}"
+            )));
         }
         Ok(match payload.as_slice() {
             [_, _, _, _, 0] => Ok(Vec::new()),
@@ -338,7 +391,8 @@ impl<'a> FileSystemSession<'a> {
 /// Builds the frame for a request: the command number, the length and the payload.
 fn encode_frame(message: SessionMessage, payload: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(payload.len() + 8);
-    frame::ProtocolRequest { name: message.name, command: message.command, payload }.encode(&mut frame);
+    frame::ProtocolRequest { name: message.name, command: message.command, payload }
+        .encode(&mut frame);
     frame
 }
 
@@ -348,7 +402,8 @@ fn append_with_u32_length(out: &mut Vec<u8>, text: &[u8]) {
     out.extend(text);
 }
 
-/// Appends `name` to `out`, preceded by its length in one byte. The caller must have checked that the name has at most 255 bytes.
+/// Appends `name` to `out`, preceded by its length in one byte. The caller must have checked that
+/// the name has at most 255 bytes.
 fn append_name(out: &mut Vec<u8>, name: &[u8]) {
     out.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
     out.extend(name);
@@ -359,7 +414,8 @@ fn append_root_credentials(out: &mut Vec<u8>) {
     out.extend([0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0]);
 }
 
-/// Computes the response to the master's password challenge: the MD5 of the challenge's first half, the password's MD5 and the second half.
+/// Computes the response to the master's password challenge: the MD5 of the challenge's first half,
+/// the password's MD5 and the second half.
 fn compute_password_proof(challenge: &[u8], password: &str) -> Vec<u8> {
     let (before, after) = challenge.split_at(challenge.len() / 2);
     let secret = Md5::digest(password.as_bytes());
@@ -378,9 +434,11 @@ mod tests {
 
     const VERSION: (u32, &[u8]) = (11, &[0, 3, 0, 234, b'3', 0]);
 
-    /// Builds the response to a successful registration with these session flags and this mapping of root.
+    /// Builds the response to a successful registration with these session flags and this mapping
+    /// of root.
     fn registration_response(flags: u8, root_uid: u8) -> Vec<u8> {
-        let mut answer = vec![0, 3, 0, 234, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, flags, 0, 0, 0, 0, 0, root_uid];
+        let mut answer =
+            vec![0, 3, 0, 234, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, flags, 0, 0, 0, 0, 0, root_uid];
         answer.extend([0; 20]);
         answer
     }
@@ -389,22 +447,34 @@ mod tests {
     fn session_with_responses(responses: &[(u32, &[u8])]) -> FileSystemSession<'static> {
         let registered = registration_response(0, 0);
         let frames = [&[VERSION, (401, registered.as_slice())][..], responses].concat();
-        FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap()
+        FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None)
+            .unwrap()
     }
 
     #[test]
     fn new_class_is_encoded_for_each_master_version() {
         let places = |text: &str| ChunkPlacement::parse(text).unwrap();
-        let mut class = NewStorageClass { name: "x".into(), create_on: None, keep_on: places("A"), archive: None };
+        let mut class = NewStorageClass {
+            name: "x".into(),
+            create_on: None,
+            keep_on: places("A"),
+            archive: None,
+        };
         let three = ReleaseVersion::new(3, 0, 97);
         let four = ReleaseVersion::new(4, 57, 5);
         let a = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-        assert_eq!(class.encode_request(three).unwrap(), [&[1, b'x', 0, 0, 1, 0, 0, 1, 1, 1][..], &a, &a, &a].concat());
+        assert_eq!(
+            class.encode_request(three).unwrap(),
+            [&[1, b'x', 0, 0, 1, 0, 0, 1, 1, 1][..], &a, &a, &a].concat()
+        );
         class.archive = Some(ArchiveRule { placement: places("EC4+1"), after_hours: 48 });
         assert!(class.encode_request(three).unwrap_err().contains("needs MooseFS 4"));
         let request = class.encode_request(four).unwrap();
         let (head, expressions) = request.split_at(request.len() - 2 * 128);
-        assert_eq!(head, [&[1, b'x', 1, 0, 1, 0, 48, 0, 0, 0x41, 0][..], &[0; 16], &[0, 1, 1, 0]].concat());
+        assert_eq!(
+            head,
+            [&[1, b'x', 1, 0, 1, 0, 48, 0, 0, 0x41, 0][..], &[0; 16], &[0, 1, 1, 0]].concat()
+        );
         assert_eq!((expressions[0], expressions[1..].iter().all(|b| *b == 0)), (0xC0, true));
         class.archive = Some(ArchiveRule { placement: places("B"), after_hours: 36 });
         assert!(class.encode_request(three).unwrap_err().contains("whole days"));
@@ -424,7 +494,8 @@ mod tests {
     #[test]
     fn a_password_is_proved_without_sending_it() {
         let random: Vec<u8> = (0..32).collect();
-        let hex: String = compute_password_proof(&random, "secret").iter().map(|b| format!("{b:02x}")).collect();
+        let hex: String =
+            compute_password_proof(&random, "secret").iter().map(|b| format!("{b:02x}")).collect();
         assert_eq!(hex, "52e26806aa4187d43d08d5bc6b284a96");
     }
 
@@ -454,24 +525,51 @@ mod tests {
             .unwrap()
             .rights()
         };
-        assert_eq!(rights(8, 0), SessionRights { write: true, root: true, admin: true, delete: true });
-        assert_eq!(rights(1, 99), SessionRights { write: false, root: false, admin: false, delete: true });
-        let refused =
-            FileSystemSession::open(ScriptedPeer::from_frames(&[VERSION, (401, &[36])]), SessionKind::Meta, "/x", None).err().unwrap();
+        assert_eq!(
+            rights(8, 0),
+            SessionRights { write: true, root: true, admin: true, delete: true }
+        );
+        assert_eq!(
+            rights(1, 99),
+            SessionRights { write: false, root: false, admin: false, delete: true }
+        );
+        let refused = FileSystemSession::open(
+            ScriptedPeer::from_frames(&[VERSION, (401, &[36])]),
+            SessionKind::Meta,
+            "/x",
+            None,
+        )
+        .err()
+        .unwrap();
         assert_eq!(refused.to_string(), "a password is needed");
-        let old = FileSystemSession::open(ScriptedPeer::from_frames(&[(11, &[0, 2, 0, 20])]), SessionKind::Root, "/x", None).err().unwrap();
+        let old = FileSystemSession::open(
+            ScriptedPeer::from_frames(&[(11, &[0, 2, 0, 20])]),
+            SessionKind::Root,
+            "/x",
+            None,
+        )
+        .err()
+        .unwrap();
         assert!(matches!(old, FilesError::TooOld(_)));
     }
 
     #[test]
     fn disconnect_by_starting_old_master_is_explained() {
         let error_message = |last: u8| {
-            FileSystemSession::open(ScriptedPeer::from_frames(&[(11, &[0, 3, 0, last])]), SessionKind::Root, "/x", None)
-                .err()
-                .unwrap()
-                .to_string()
+            FileSystemSession::open(
+                ScriptedPeer::from_frames(&[(11, &[0, 3, 0, last])]),
+                SessionKind::Root,
+                "/x",
+                None,
+            )
+            .err()
+            .unwrap()
+            .to_string()
         };
-        assert!(error_message(194).contains("after it starts") && error_message(234).contains("before the answer was complete"));
+        assert!(
+            error_message(194).contains("after it starts")
+                && error_message(234).contains("before the answer was complete")
+        );
     }
 
     #[test]
@@ -512,9 +610,16 @@ mod tests {
 
     #[test]
     fn large_tree_is_queried_in_several_requests() {
-        let list = [vec![0, 0, 0, 1], vec![0; 8], encode_directory_entry(5, 2), encode_directory_entry(6, 1), encode_directory_entry(7, 3)]
-            .concat();
-        let encode = |numbers: &[u32]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
+        let list = [
+            vec![0, 0, 0, 1],
+            vec![0; 8],
+            encode_directory_entry(5, 2),
+            encode_directory_entry(6, 1),
+            encode_directory_entry(7, 3),
+        ]
+        .concat();
+        let encode =
+            |numbers: &[u32]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
         let mut files = session_with_responses(&[
             (463, &dir_stats_response(0, 0x20)), // two million
             (429, &list),
@@ -525,14 +630,24 @@ mod tests {
             (443, &[0, 0, 0, 6, 1]), // a link
         ]);
         let settings = |value, files, folders| SettingCount { value, files, directories: folders };
-        assert_eq!(files.query_trash_times(ROOT_INODE, true).unwrap(), [settings(3600, 10, 3), settings(7200, 1, 0)]);
+        assert_eq!(
+            files.query_trash_times(ROOT_INODE, true).unwrap(),
+            [settings(3600, 10, 3), settings(7200, 1, 0)]
+        );
     }
 
     #[test]
     fn large_tree_is_changed_in_several_requests() {
-        let changed = |number: u8, changed: u8| [&[0, 0, 0, number, 0, 0, 0, changed][..], &[0; 8]].concat();
-        let list = [vec![0, 0, 0, 2], vec![0; 8], encode_directory_entry(5, 2), encode_directory_entry(6, 1), encode_directory_entry(7, 3)]
-            .concat();
+        let changed =
+            |number: u8, changed: u8| [&[0, 0, 0, number, 0, 0, 0, changed][..], &[0; 8]].concat();
+        let list = [
+            vec![0, 0, 0, 2],
+            vec![0; 8],
+            encode_directory_entry(5, 2),
+            encode_directory_entry(6, 1),
+            encode_directory_entry(7, 3),
+        ]
+        .concat();
         let mut files = session_with_responses(&[
             (463, &dir_stats_response(0, 0x20)), // two million
             (445, &changed(1, 1)),
@@ -554,12 +669,17 @@ mod tests {
             (445, &[0, 0, 0, 5, 1]),
             (445, &[0, 0, 0, 6, 1]),
         ]);
-        assert!(matches!(files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, true), Err(FilesError::Status(MasterStatus::EPERM))));
+        assert!(matches!(
+            files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, true),
+            Err(FilesError::Status(MasterStatus::EPERM))
+        ));
     }
 
     #[test]
     fn huge_directories_are_listed_one_at_a_time() {
-        let list = |number: u8, entries: &[Vec<u8>]| [&[0, 0, 0, number][..], &[0; 8], entries.concat().as_slice()].concat();
+        let list = |number: u8, entries: &[Vec<u8>]| {
+            [&[0, 0, 0, number][..], &[0; 8], entries.concat().as_slice()].concat()
+        };
         let mut files = session_with_responses(&[
             (463, &dir_stats_response(0, 0x40)),
             (
@@ -594,8 +714,15 @@ mod tests {
 
     #[test]
     fn responses_are_matched_to_requests_and_other_frames_are_skipped() {
-        let mut files = session_with_responses(&[(0, &[0; 4]), (461, &[0, 0, 0, 0, 0]), (461, &[0, 0, 0, 1, 3])]);
-        assert_eq!(files.purge_from_trash(&[Inode(5), Inode(6)]).unwrap(), [Ok(()), Err(MasterStatus::ENOENT)]);
+        let mut files = session_with_responses(&[
+            (0, &[0; 4]),
+            (461, &[0, 0, 0, 0, 0]),
+            (461, &[0, 0, 0, 1, 3]),
+        ]);
+        assert_eq!(
+            files.purge_from_trash(&[Inode(5), Inode(6)]).unwrap(),
+            [Ok(()), Err(MasterStatus::ENOENT)]
+        );
         let mut files = session_with_responses(&[(461, &[0, 0, 0, 9, 0])]);
         assert!(files.purge_from_trash(&[Inode(5)]).is_err(), "an answer to another request");
     }
@@ -603,7 +730,10 @@ mod tests {
     #[test]
     fn file_with_truncated_path_is_not_undeleted() {
         let path = b"/folder".repeat(150);
-        assert_eq!(session_with_responses(&[]).undelete(&[(Inode(5), &path, &path)]).unwrap(), [Err(MasterStatus::ENAMETOOLONG)]);
+        assert_eq!(
+            session_with_responses(&[]).undelete(&[(Inode(5), &path, &path)]).unwrap(),
+            [Err(MasterStatus::ENAMETOOLONG)]
+        );
     }
 
     #[test]
@@ -615,9 +745,14 @@ mod tests {
 
     #[test]
     fn frame_limit_accepts_long_responses_and_rejects_other_services() {
-        let end = |head: [u8; 8]| frame::receive_frame(&mut ScriptedPeer::from_bytes(head), "x").unwrap_err();
+        let end = |head: [u8; 8]| {
+            frame::receive_frame(&mut ScriptedPeer::from_bytes(head), "x").unwrap_err()
+        };
         let [a, b, c, d] = (200_u32 << 20).to_be_bytes();
-        assert!(matches!(end([0, 0, 1, 173, a, b, c, d]), ProtocolError::Closed { .. }), "a folder of three million files");
+        assert!(
+            matches!(end([0, 0, 1, 173, a, b, c, d]), ProtocolError::Closed { .. }),
+            "a folder of three million files"
+        );
         for greeting in [b"HTTP/1.1", b"220 mail"] {
             assert!(matches!(end(*greeting), ProtocolError::TooLarge { .. }));
         }
@@ -627,7 +762,10 @@ mod tests {
     fn forbidden_listing_is_an_error_and_not_an_empty_directory() {
         let folders = |status: u8| {
             let mut files = session_with_responses(&[(429, &[0, 0, 0, 0, status])]);
-            files.list_directories(&[ROOT_INODE]).map(|lists| lists.len()).map_err(|error| error.status())
+            files
+                .list_directories(&[ROOT_INODE])
+                .map(|lists| lists.len())
+                .map_err(|error| error.status())
         };
         assert_eq!([3, 2, 1].map(folders), [Ok(1), Ok(1), Err(Some(MasterStatus::EPERM))]);
     }
@@ -638,13 +776,25 @@ mod tests {
         session.resize(45, 0);
         session.extend((1_u32 << 13 | 1 << 20).to_be_bytes());
         let frames = [VERSION, (401, &session)];
-        let mut files = FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap();
+        let mut files = FileSystemSession::open(
+            ScriptedPeer::from_frames(&frames),
+            SessionKind::Root,
+            "/x",
+            None,
+        )
+        .unwrap();
         let refused = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, false).unwrap_err();
         assert_eq!(
             (refused.to_string().as_str(), refused.status()),
             ("not permitted: the export has disable=settrash", Some(MasterStatus::EPERM))
         );
-        assert!(files.list_directories(&[ROOT_INODE]).unwrap_err().to_string().ends_with("disable=readdir"));
+        assert!(
+            files
+                .list_directories(&[ROOT_INODE])
+                .unwrap_err()
+                .to_string()
+                .ends_with("disable=readdir")
+        );
         let error = files.set_policy(ROOT_INODE, &StoragePolicy::Goal(2), false).unwrap_err();
         assert!(matches!(error, FilesError::Protocol(_)), "the master is asked: {error}");
     }
@@ -652,38 +802,76 @@ mod tests {
     #[test]
     fn too_few_parts_of_an_older_version_become_zeros() {
         let is_only_old = |copies: &[(u8, CopyState)]| {
-            let copy = |&(part, state): &(u8, CopyState)| ChunkCopy { address: std::net::Ipv4Addr::LOCALHOST, port: 9422, state, part };
-            ChunkCopies { index: 0, span: 1, chunk: 7, version: 2, copies: copies.iter().map(copy).collect() }.has_only_outdated_copies()
+            let copy = |&(part, state): &(u8, CopyState)| ChunkCopy {
+                address: std::net::Ipv4Addr::LOCALHOST,
+                port: 9422,
+                state,
+                part,
+            };
+            ChunkCopies {
+                index: 0,
+                span: 1,
+                chunk: 7,
+                version: 2,
+                copies: copies.iter().map(copy).collect(),
+            }
+            .has_only_outdated_copies()
         };
         let old = CopyState::Outdated;
         let valid = CopyState::Valid;
-        assert!(is_only_old(&[(0, old)]) && is_only_old(&[(0x10, valid), (0x11, old), (0x12, old), (0x13, old)]));
-        assert!(!is_only_old(&[(0x10, old), (0x11, old), (0x12, old)]) && !is_only_old(&[(0, valid), (0x10, old)]));
+        assert!(
+            is_only_old(&[(0, old)])
+                && is_only_old(&[(0x10, valid), (0x11, old), (0x12, old), (0x13, old)])
+        );
+        assert!(
+            !is_only_old(&[(0x10, old), (0x11, old), (0x12, old)])
+                && !is_only_old(&[(0, valid), (0x10, old)])
+        );
     }
 
     #[test]
     fn unwritten_end_of_a_file_is_not_a_lost_chunk() {
         let session = registration_response(0, 0);
         let number = |n: u32| n.to_be_bytes();
-        let counts = [vec![number(0), number(1), number(1)], vec![number(0); 9], vec![number(1)]].concat().concat();
-        let answer = |at: u32, chunk: u64| [&number(at)[..], &chunk.to_be_bytes(), &number(1)].concat();
+        let counts = [vec![number(0), number(1), number(1)], vec![number(0); 9], vec![number(1)]]
+            .concat()
+            .concat();
+        let answer =
+            |at: u32, chunk: u64| [&number(at)[..], &chunk.to_be_bytes(), &number(1)].concat();
         let first = answer(1, 7);
         let hole = answer(2, 0);
         let lost = [&number(3)[..], &[13]].concat();
         let four: (u32, &[u8]) = (11, &[0, 4, 57, 10, b'4', 0]);
-        let frames = [four, (401, &session), (441, &counts), (441, &first), (441, &hole), (441, &lost)];
-        let mut files = FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap();
+        let frames =
+            [four, (401, &session), (441, &counts), (441, &first), (441, &hole), (441, &lost)];
+        let mut files = FileSystemSession::open(
+            ScriptedPeer::from_frames(&frames),
+            SessionKind::Root,
+            "/x",
+            None,
+        )
+        .unwrap();
         let chunks = files.list_chunks(Inode(5), 5 * CHUNK_SIZE).unwrap();
-        assert_eq!(chunks.iter().map(|c| (c.index, c.chunk)).collect::<Vec<_>>(), [(0, 7), (1, 0), (2, u64::MAX), (3, 0), (4, 0)]);
+        assert_eq!(
+            chunks.iter().map(|c| (c.index, c.chunk)).collect::<Vec<_>>(),
+            [(0, 7), (1, 0), (2, u64::MAX), (3, 0), (4, 0)]
+        );
     }
 
     #[test]
     fn long_run_of_holes_is_one_entry() {
         let number = |n: u32| n.to_be_bytes();
-        let counts = [vec![number(0), number(0), number(2)], vec![number(0); 9], vec![number(18)]].concat().concat();
-        let answer = |at: u32| [&number(at)[..], &u64::from(at == 1 || at == 20).to_be_bytes(), &number(1)].concat();
+        let counts = [vec![number(0), number(0), number(2)], vec![number(0); 9], vec![number(18)]]
+            .concat()
+            .concat();
+        let answer = |at: u32| {
+            [&number(at)[..], &u64::from(at == 1 || at == 20).to_be_bytes(), &number(1)].concat()
+        };
         let answers: Vec<Vec<u8>> = (1..=20).map(answer).collect();
-        let frames: Vec<(u32, &[u8])> = std::iter::once(&counts).chain(&answers).map(|answer| (441, answer.as_slice())).collect();
+        let frames: Vec<(u32, &[u8])> = std::iter::once(&counts)
+            .chain(&answers)
+            .map(|answer| (441, answer.as_slice()))
+            .collect();
         let chunks = session_with_responses(&frames).list_chunks(Inode(5), 1 << 50).unwrap();
         let entries: Vec<_> = chunks.iter().map(|c| (c.index, c.span, c.chunk)).collect();
         assert_eq!(entries, [(0, 1, 1), (1, 18, 0), (19, 1, 1), (20, (1 << 24) - 20, 0)]);
@@ -698,7 +886,11 @@ mod tests {
             let answer = [&[0, 0, 0, 0, 1], is_default, &week, &[0; 84]].concat();
             session_with_responses(&[(477, &answer)]).query_quota(ROOT_INODE).unwrap().grace
         };
-        assert_eq!([grace(&[]), grace(&[0]), grace(&[1])], [Some(604_800), Some(604_800), None], "set again, it would stay for good");
+        assert_eq!(
+            [grace(&[]), grace(&[0]), grace(&[1])],
+            [Some(604_800), Some(604_800), None],
+            "set again, it would stay for good"
+        );
     }
 
     #[test]
@@ -708,11 +900,21 @@ mod tests {
         let mut second = first.clone();
         second[3] = 1;
         let sent_grace = |version: &[u8], grace: Option<u32>| {
-            let peer = ScriptedPeer::from_frames(&[(11, version), (401, &session), (477, &first), (477, &second)]);
+            let peer = ScriptedPeer::from_frames(&[
+                (11, version),
+                (401, &session),
+                (477, &first),
+                (477, &second),
+            ]);
             let received = Rc::clone(&peer.received);
             let mut files = FileSystemSession::open(peer, SessionKind::Root, "/x", None).unwrap();
             files
-                .set_quota(ROOT_INODE, QuotaLimits { size: Some(1 << 40), ..QuotaLimits::default() }, QuotaLimits::default(), grace)
+                .set_quota(
+                    ROOT_INODE,
+                    QuotaLimits { size: Some(1 << 40), ..QuotaLimits::default() },
+                    QuotaLimits::default(),
+                    grace,
+                )
                 .unwrap();
             let received = received.borrow();
             let order = &received[received.len() - 69..];
@@ -720,8 +922,15 @@ mod tests {
         };
         let three = [0, 3, 0, 194];
         let four = [0, 4, 59, 4];
-        assert_eq!([sent_grace(&three, None), sent_grace(&three, Some(60)), sent_grace(&four, None)], [604_800, 60, 0]);
-        assert_eq!([sent_grace(&three, Some(0)), sent_grace(&four, Some(0))], [604_800, 0], "3.x would keep the old period");
+        assert_eq!(
+            [sent_grace(&three, None), sent_grace(&three, Some(60)), sent_grace(&four, None)],
+            [604_800, 60, 0]
+        );
+        assert_eq!(
+            [sent_grace(&three, Some(0)), sent_grace(&four, Some(0))],
+            [604_800, 0],
+            "3.x would keep the old period"
+        );
     }
 
     #[test]
@@ -734,14 +943,20 @@ mod tests {
             None,
         )
         .unwrap();
-        assert!(matches!(files.set_eattrs(ROOT_INODE, PROTECTION_EATTRS, SetMode::Raise, false), Err(FilesError::Impossible(_))));
+        assert!(matches!(
+            files.set_eattrs(ROOT_INODE, PROTECTION_EATTRS, SetMode::Raise, false),
+            Err(FilesError::Impossible(_))
+        ));
     }
 
     #[test]
     fn invalid_file_names_are_not_sent() {
         let mut files = session_with_responses(&[]);
         for name in [&b""[..], b".", b"..", b"a/b", b"a\0", &[b'a'; 256]] {
-            assert!(matches!(files.lookup_child(ROOT_INODE, name), Err(FilesError::InvalidName(_))));
+            assert!(matches!(
+                files.lookup_child(ROOT_INODE, name),
+                Err(FilesError::InvalidName(_))
+            ));
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Decodes `INFO`, the status of the master itself. The entry point is [`decode_master_info`].
 //!
-//! The length identifies the layout, which grew over the versions: 121 (2.0), 129 (exports checksum), 137 (free space), 149 (clock,
-//! 3.0.117), 173 (EC and metadata id), 181, 193, and 205 (EC 4+n, 4.59).
+//! The length identifies the layout, which grew over the versions: 121 (2.0), 129 (exports
+//! checksum), 137 (free space), 149 (clock, 3.0.117), 173 (EC and metadata id), 181, 193, and 205
+//! (EC 4+n, 4.59).
 
 use serde::Serialize;
 
@@ -9,7 +10,8 @@ use super::frame::ProtocolRequest;
 use super::wire::PayloadReader;
 use super::{ProtocolError, ReleaseVersion};
 
-pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "INFO", command: 510, payload: &[] };
+pub(super) const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "INFO", command: 510, payload: &[] };
 
 /// The status of the master and the totals of the file system. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -39,7 +41,8 @@ pub struct MasterInfo {
     pub chunks: u32,
     /// Whole copies of chunks, the ones on disks marked for removal included.
     pub chunk_copies: u64,
-    /// The end of the last metadata save, in seconds since 1970. `None` if there was none since the start.
+    /// The end of the last metadata save, in seconds since 1970. `None` if there was none since the
+    /// start.
     #[serde(rename = "last_store_time")]
     pub last_save_time: Option<u32>,
     /// The duration of the last save, in milliseconds.
@@ -50,7 +53,8 @@ pub struct MasterInfo {
     /// The metadata version of the last save (4.x).
     #[serde(rename = "last_store_metadata_version")]
     pub last_save_metadata_version: Option<u64>,
-    /// `true` when the process is a serving master; the editions without built-in failover know no other state.
+    /// `true` when the process is a serving master; the editions without built-in failover know no
+    /// other state.
     pub serving: bool,
     /// The id of the next change, which must never decrease.
     pub metadata_version: u64,
@@ -63,7 +67,8 @@ pub struct MasterInfo {
 }
 
 impl MasterInfo {
-    /// Returns the unused space on the disks, or the space available to clients if the master does not report the former.
+    /// Returns the unused space on the disks, or the space available to clients if the master does
+    /// not report the former.
     pub fn free_bytes(&self) -> u64 {
         self.free_space.unwrap_or(self.available_space)
     }
@@ -132,7 +137,8 @@ pub(super) fn decode_master_info(payload: &[u8]) -> Result<MasterInfo, ProtocolE
         },
         serving: matches!(reader.read_u8()?, MASTER_CE | 1),
         metadata_version: {
-            // Fields of the built-in failover: next state, stable, in sync, the leader's address, and the time of the state change.
+            // Fields of the built-in failover: next state, stable, in sync, the leader's address,
+            // and the time of the state change.
             reader.read_bytes(11)?;
             reader.read_u64()?
         },

@@ -1,8 +1,8 @@
-//! Parses and encodes on which chunkservers a storage class places chunks, in the syntax for operators and in the wire formats of MooseFS 3
-//! and 4. The entry point is [`ChunkPlacement`].
+//! Parses and encodes on which chunkservers a storage class places chunks, in the syntax for
+//! operators and in the wire formats of MooseFS 3 and 4. The entry point is [`ChunkPlacement`].
 //!
-//! The syntax is that of MooseFS's own tools: `A,B` or `2[A+B]C` for copies, and `@4+1,A` for erasure coding. A suffix such as `/[RACK]`
-//! after either form keeps the copies apart.
+//! The syntax is that of MooseFS's own tools: `A,B` or `2[A+B]C` for copies, and `@4+1,A` for
+//! erasure coding. A suffix such as `/[RACK]` after either form keeps the copies apart.
 
 mod expression;
 mod fit;
@@ -34,8 +34,8 @@ pub struct ErasureCode {
 }
 
 impl ErasureCode {
-    /// Decodes a byte with the data parts in its upper four bits and the parity parts in its lower four. Returns `None` without parity
-    /// parts.
+    /// Decodes a byte with the data parts in its upper four bits and the parity parts in its lower
+    /// four. Returns `None` without parity parts.
     ///
     /// The first versions supported only 8 data parts and left the upper bits zero.
     pub(super) fn from_wire(byte: u8) -> Option<Self> {
@@ -61,16 +61,19 @@ impl std::fmt::Display for ErasureCode {
 pub struct ChunkPlacement {
     /// The erasure coding scheme, or `None` for full copies.
     pub erasure_code: Option<ErasureCode>,
-    /// One label expression for each copy. With erasure coding there is none, one for all parts, or one for data and one for parity.
+    /// One label expression for each copy. With erasure coding there is none, one for all parts, or
+    /// one for data and one for parity.
     expressions: Vec<LabelExpression>,
-    /// What the copies must differ in: one bit for each label, then the bits for the address and the rack.
+    /// What the copies must differ in: one bit for each label, then the bits for the address and
+    /// the rack.
     distinct_mask: u32,
 }
 
 const DISTINCT_BY_ADDRESS: u32 = 1 << 26;
 const DISTINCT_BY_RACK: u32 = 1 << 27;
 
-/// Why a text does not describe where a storage class keeps its chunks. A variant's string is the whole text.
+/// Why a text does not describe where a storage class keeps its chunks. A variant's string is the
+/// whole text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParsePlacementError {
     #[error("longer than {MAX_TEXT_LENGTH} bytes")]
@@ -81,31 +84,39 @@ pub enum ParsePlacementError {
     InvalidCopyCount(String),
     #[error("{0:?}: write erasure coding as EC4+1 or EC8+1")]
     InvalidErasureCode(String),
-    #[error("{0:?}: erasure coding takes at most two label expressions, one for data and one for parity")]
+    #[error(
+        "{0:?}: erasure coding takes at most two label expressions, one for data and one for parity"
+    )]
     TooManyExpressions(String),
     #[error(transparent)]
     Expression(#[from] LabelExpressionError),
 }
 
 impl ChunkPlacement {
-    /// Parses a placement such as `2`, `A,B`, `2A`, `B[X+Y]`, `A,!A`, `EC4+1`, `@8+1,A` or `2/[RACK]`. The error is a message for the
-    /// operator.
+    /// Parses a placement such as `2`, `A,B`, `2A`, `B[X+Y]`, `A,!A`, `EC4+1`, `@8+1,A` or
+    /// `2/[RACK]`. The error is a message for the operator.
     pub fn parse(text: &str) -> Result<Self, ParsePlacementError> {
         if text.len() > MAX_TEXT_LENGTH {
             return Err(ParsePlacementError::TooLong);
         }
-        let (places, distinct) = text.split_once('/').map_or((text, 0), |(places, distinct)| (places, parse_distinct_mask(distinct)));
+        let (places, distinct) = text
+            .split_once('/')
+            .map_or((text, 0), |(places, distinct)| (places, parse_distinct_mask(distinct)));
         if distinct == 0 && places.len() < text.len() {
             return Err(ParsePlacementError::InvalidSeparation(text.to_owned()));
         }
         let parts = places.split(',').map(str::trim);
         // `EC` alone is a chunkserver with the labels E and C.
-        let coded = places.trim_start().strip_prefix("EC").filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
+        let coded = places
+            .trim_start()
+            .strip_prefix("EC")
+            .filter(|rest| rest.starts_with(|c: char| c.is_ascii_digit()));
         let code = places.trim_start().strip_prefix('@').or(coded);
         let Some(code) = code else {
             let mut servers = Vec::new();
             for part in parts {
-                let (count, expression) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
+                let (count, expression) =
+                    part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
                 let count = if count.is_empty() { 1 } else { count.parse::<usize>().unwrap_or(0) };
                 if part.is_empty() || count == 0 || count > MAX_COPIES - servers.len() {
                     return Err(ParsePlacementError::InvalidCopyCount(text.to_owned()));
@@ -123,23 +134,30 @@ impl ChunkPlacement {
         Ok(Self { erasure_code: Some(code), expressions: servers, distinct_mask: distinct })
     }
 
-    /// Returns the number of copies. For erasure coding it is the equivalent number: one more than the chunkservers that may be lost.
+    /// Returns the number of copies. For erasure coding it is the equivalent number: one more than
+    /// the chunkservers that may be lost.
     pub fn copies(&self) -> u8 {
-        self.erasure_code.map_or_else(|| u8::try_from(self.expressions.len()).unwrap_or(u8::MAX), |code| code.parity + 1)
+        self.erasure_code.map_or_else(
+            || u8::try_from(self.expressions.len()).unwrap_or(u8::MAX),
+            |code| code.parity + 1,
+        )
     }
 
     /// Returns how many chunkservers a master needs before it stores chunks with this placement.
     pub fn required_chunkservers(&self) -> usize {
-        self.erasure_code.map_or(self.expressions.len(), |code| usize::from(code.data) + 2 * usize::from(code.parity))
+        self.erasure_code.map_or(self.expressions.len(), |code| {
+            usize::from(code.data) + 2 * usize::from(code.parity)
+        })
     }
 
-    /// Returns the first expression that consists only of several letters, such as `SSD`, and so may have been meant as a single label.
+    /// Returns the first expression that consists only of several letters, such as `SSD`, and so
+    /// may have been meant as a single label.
     pub fn find_label_word(&self) -> Option<LabelWord> {
         self.expressions.iter().find_map(LabelExpression::as_label_word)
     }
 
-    /// Returns how many expressions [`ChunkPlacement::encode_v4`] produces. Erasure coding without labels gets one, which matches any
-    /// chunkserver.
+    /// Returns how many expressions [`ChunkPlacement::encode_v4`] produces. Erasure coding without
+    /// labels gets one, which matches any chunkserver.
     pub(super) fn expression_count(&self) -> u8 {
         u8::try_from(self.expressions.len().max(1)).unwrap_or(u8::MAX)
     }
@@ -149,30 +167,42 @@ impl ChunkPlacement {
         self.distinct_mask
     }
 
-    /// Encodes the label expressions for MooseFS 4, each in a slot of fixed length. Fails if an expression does not fit.
+    /// Encodes the label expressions for MooseFS 4, each in a slot of fixed length. Fails if an
+    /// expression does not fit.
     pub(super) fn encode_v4(&self) -> Result<Vec<u8>, String> {
         let mut out = vec![0; usize::from(self.expression_count()) * ENCODED_EXPRESSION_LENGTH];
-        for (expression, slot) in self.expressions.iter().zip(out.chunks_mut(ENCODED_EXPRESSION_LENGTH)) {
-            let tokens = expression.encode_postfix().filter(|tokens| tokens.len() < ENCODED_EXPRESSION_LENGTH);
-            let tokens = tokens.ok_or_else(|| format!("{self}: too many labels in one expression"))?;
+        for (expression, slot) in
+            self.expressions.iter().zip(out.chunks_mut(ENCODED_EXPRESSION_LENGTH))
+        {
+            let tokens = expression
+                .encode_postfix()
+                .filter(|tokens| tokens.len() < ENCODED_EXPRESSION_LENGTH);
+            let tokens =
+                tokens.ok_or_else(|| format!("{self}: too many labels in one expression"))?;
             slot[..tokens.len()].copy_from_slice(&tokens);
         }
         Ok(out)
     }
 
-    /// Encodes the placement for MooseFS 3, as four label groups for each copy. Fails if the placement needs a feature of MooseFS 4 or more
-    /// alternatives.
+    /// Encodes the placement for MooseFS 3, as four label groups for each copy. Fails if the
+    /// placement needs a feature of MooseFS 4 or more alternatives.
     ///
-    /// A chunkserver must have all labels of one group. Without any group, every chunkserver matches.
+    /// A chunkserver must have all labels of one group. Without any group, every chunkserver
+    /// matches.
     pub(super) fn encode_v3(&self) -> Result<Vec<u8>, String> {
         if self.erasure_code.is_some() || self.distinct_mask != 0 {
             return Err(format!("{self}: this placement needs MooseFS 4"));
         }
         let mut out = Vec::new();
         for expression in &self.expressions {
-            let mut groups = expression.to_label_groups().ok_or_else(|| format!("{self}: `!` needs MooseFS 4"))?;
+            let mut groups = expression
+                .to_label_groups()
+                .ok_or_else(|| format!("{self}: `!` needs MooseFS 4"))?;
             if groups.len() > LABEL_GROUPS_PER_COPY {
-                return Err(format!("{self}: MooseFS 3 takes at most {LABEL_GROUPS_PER_COPY} alternatives per replica"));
+                return Err(format!(
+                    "{self}: MooseFS 3 takes at most {LABEL_GROUPS_PER_COPY} alternatives per \
+                     replica"
+                ));
             }
             groups.resize(LABEL_GROUPS_PER_COPY, 0);
             out.extend(groups.into_iter().flat_map(u32::to_be_bytes));
@@ -180,8 +210,9 @@ impl ChunkPlacement {
         Ok(out)
     }
 
-    /// Reads a placement from a master's response: `count` expressions, each followed by the number of matching chunkservers. `is_v3`
-    /// selects label groups instead of the expressions of MooseFS 4.
+    /// Reads a placement from a master's response: `count` expressions, each followed by the number
+    /// of matching chunkservers. `is_v3` selects label groups instead of the expressions of
+    /// MooseFS 4.
     pub(super) fn read(
         reader: &mut PayloadReader,
         count: u8,
@@ -198,7 +229,8 @@ impl ChunkPlacement {
                 }
                 LabelExpression::from_label_groups(&is_v3)
             } else {
-                LabelExpression::decode_postfix(reader.read_bytes(ENCODED_EXPRESSION_LENGTH)?).unwrap_or(LabelExpression::Unknown)
+                LabelExpression::decode_postfix(reader.read_bytes(ENCODED_EXPRESSION_LENGTH)?)
+                    .unwrap_or(LabelExpression::Unknown)
             });
             reader.read_u16()?;
         }
@@ -220,7 +252,9 @@ impl fmt::Display for ChunkPlacement {
             f.write_str(if first { "" } else { "," })?;
             first = false;
             match (same.len(), &same[0]) {
-                (count, LabelExpression::Any) if count > 1 || self.expressions.len() == 1 => write!(f, "{count}")?,
+                (count, LabelExpression::Any) if count > 1 || self.expressions.len() == 1 => {
+                    write!(f, "{count}")?
+                }
                 (1, servers) => write!(f, "{servers}")?,
                 (count, servers) => write!(f, "{count}{servers}")?,
             }
@@ -229,7 +263,15 @@ impl fmt::Display for ChunkPlacement {
             0 => Ok(()),
             apart if apart & DISTINCT_BY_ADDRESS != 0 => f.write_str("/[IP]"),
             apart if apart & DISTINCT_BY_RACK != 0 => f.write_str("/[RACK]"),
-            apart => write!(f, "/{}", ('A'..='Z').enumerate().filter(|(bit, _)| apart & 1 << bit != 0).map(|(_, l)| l).collect::<String>()),
+            apart => write!(
+                f,
+                "/{}",
+                ('A'..='Z')
+                    .enumerate()
+                    .filter(|(bit, _)| apart & 1 << bit != 0)
+                    .map(|(_, l)| l)
+                    .collect::<String>()
+            ),
         }
     }
 }
@@ -247,8 +289,8 @@ fn parse_erasure_code(text: &str) -> Option<ErasureCode> {
     (matches!(code.data, 4 | 8) && (1..=9).contains(&code.parity)).then_some(code)
 }
 
-/// Parses the suffix after the slash (`[IP]`, `[RACK]` or labels) into the mask in which copies must differ. Returns 0 if the text is
-/// invalid.
+/// Parses the suffix after the slash (`[IP]`, `[RACK]` or labels) into the mask in which copies
+/// must differ. Returns 0 if the text is invalid.
 fn parse_distinct_mask(text: &str) -> u32 {
     match text.trim() {
         "[IP]" | "[I]" => DISTINCT_BY_ADDRESS,
@@ -259,7 +301,11 @@ fn parse_distinct_mask(text: &str) -> u32 {
             let mut at = 0;
             while let Some(&first) = letters.get(at) {
                 // `B-E` is four labels.
-                let last = if letters.get(at + 1) == Some(&b'-') { letters.get(at + 2).copied().unwrap_or(0) } else { first };
+                let last = if letters.get(at + 1) == Some(&b'-') {
+                    letters.get(at + 2).copied().unwrap_or(0)
+                } else {
+                    first
+                };
                 at += if letters.get(at + 1) == Some(&b'-') { 3 } else { 1 };
                 if !first.is_ascii_uppercase() || !last.is_ascii_uppercase() || last < first {
                     return 0;
@@ -301,9 +347,26 @@ mod tests {
             assert_eq!(parse_and_format(same), same);
         }
         let long = "[".repeat(500);
-        for wrong in
-            ["", "0", "10", "a", "A+", "A[", "A]", "5,5", ",", "A B,", "EC4", "EC5+1", "EC4+0", "@4+1,A,B,C", "2/", "2/x", "2/B-A", &long]
-        {
+        for wrong in [
+            "",
+            "0",
+            "10",
+            "a",
+            "A+",
+            "A[",
+            "A]",
+            "5,5",
+            ",",
+            "A B,",
+            "EC4",
+            "EC5+1",
+            "EC4+0",
+            "@4+1,A,B,C",
+            "2/",
+            "2/x",
+            "2/B-A",
+            &long,
+        ] {
             assert!(ChunkPlacement::parse(wrong).is_err(), "{wrong}");
         }
     }
@@ -312,11 +375,20 @@ mod tests {
     fn placement_is_encoded_for_versions_3_and_4() {
         let groups = |text: &str| {
             let bytes = ChunkPlacement::parse(text).unwrap().encode_v3()?;
-            Ok::<_, String>(bytes.chunks(4).map(|b| u32::from_be_bytes(b.try_into().unwrap())).collect::<Vec<_>>())
+            Ok::<_, String>(
+                bytes
+                    .chunks(4)
+                    .map(|b| u32::from_be_bytes(b.try_into().unwrap()))
+                    .collect::<Vec<_>>(),
+            )
         };
         assert_eq!(groups("2").unwrap(), [0; 8]);
         assert_eq!(groups("AC+B,*").unwrap(), [5, 2, 0, 0, 0, 0, 0, 0]);
-        assert_eq!(groups("B[X+Y]").unwrap(), [2 | 1 << 23, 2 | 1 << 24, 0, 0], "a sum in a product is two alternatives");
+        assert_eq!(
+            groups("B[X+Y]").unwrap(),
+            [2 | 1 << 23, 2 | 1 << 24, 0, 0],
+            "a sum in a product is two alternatives"
+        );
         for wrong in ["!A", "EC4+1", "2/[RACK]", "A+B+C+D+E", "[A+B+C][D+E]"] {
             assert!(groups(wrong).is_err(), "{wrong}");
         }
@@ -328,15 +400,21 @@ mod tests {
         assert!(signs("2").is_empty());
         assert_eq!(signs("B[X+Y]"), [0xC1, 0xD7, 0xD8, 0x40, 0x80]);
         assert_eq!(signs("A+B+!C"), [0xC0, 0xC1, 0xC2, 0x01, 0x41]);
-        assert!([70, 200].iter().all(|count| ChunkPlacement::parse(&"A".repeat(*count)).unwrap().encode_v4().is_err()));
+        assert!(
+            [70, 200].iter().all(|count| ChunkPlacement::parse(&"A".repeat(*count))
+                .unwrap()
+                .encode_v4()
+                .is_err())
+        );
     }
 
     #[test]
     fn encoded_placement_round_trips() {
         for text in ["2", "A,B[X+Y]", "2[A+BC],*", "A,![B+C]", "EC8+1", "EC4+1,A", "2/[IP]"] {
             let places = ChunkPlacement::parse(text).unwrap();
-            let as_response =
-                |bytes: Vec<u8>, size: usize| -> Vec<u8> { bytes.chunks(size).flat_map(|one| [one, &[0, 9][..]].concat()).collect() };
+            let as_response = |bytes: Vec<u8>, size: usize| -> Vec<u8> {
+                bytes.chunks(size).flat_map(|one| [one, &[0, 9][..]].concat()).collect()
+            };
             let signs = as_response(places.encode_v4().unwrap(), ENCODED_EXPRESSION_LENGTH);
             let read = ChunkPlacement::read(
                 &mut PayloadReader::new("x", &signs),
@@ -348,15 +426,28 @@ mod tests {
             .unwrap();
             assert_eq!(read, places, "{text}");
             let Ok(groups) = places.encode_v3() else { continue };
-            let read =
-                ChunkPlacement::read(&mut PayloadReader::new("x", &as_response(groups, 16)), places.expression_count(), None, 0, true)
-                    .unwrap();
+            let read = ChunkPlacement::read(
+                &mut PayloadReader::new("x", &as_response(groups, 16)),
+                places.expression_count(),
+                None,
+                0,
+                true,
+            )
+            .unwrap();
             assert_eq!(read.encode_v3(), places.encode_v3(), "{text}");
         }
         for odd in [[0x80; 130], [0xC0; 130], [0xF0; 130], [1; 130]] {
-            assert_eq!(ChunkPlacement::read(&mut PayloadReader::new("x", &odd), 1, None, 0, false).unwrap().to_string(), "?");
+            assert_eq!(
+                ChunkPlacement::read(&mut PayloadReader::new("x", &odd), 1, None, 0, false)
+                    .unwrap()
+                    .to_string(),
+                "?"
+            );
         }
-        assert!(ChunkPlacement::read(&mut PayloadReader::new("x", &[0; 100]), 1, None, 0, false).is_err());
+        assert!(
+            ChunkPlacement::read(&mut PayloadReader::new("x", &[0; 100]), 1, None, 0, false)
+                .is_err()
+        );
     }
 
     #[test]
@@ -365,6 +456,9 @@ mod tests {
         assert_eq!(error("0"), format!("\"0\": the number of replicas must be 1 to {MAX_COPIES}"));
         assert_eq!(error("A,B?"), "\"B?\": unexpected '?'; labels are the letters A to Z");
         assert_eq!(error("A+"), "\"A+\": a label is missing at the end");
-        assert_eq!(error(&"A".repeat(MAX_TEXT_LENGTH + 1)), format!("longer than {MAX_TEXT_LENGTH} bytes"));
+        assert_eq!(
+            error(&"A".repeat(MAX_TEXT_LENGTH + 1)),
+            format!("longer than {MAX_TEXT_LENGTH} bytes")
+        );
     }
 }

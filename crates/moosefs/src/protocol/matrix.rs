@@ -1,9 +1,9 @@
-//! Decodes `CHUNKS_MATRIX`, which counts chunks by goal (row) and by existing copies (column), each from 0 to 10. The entry point is
-//! [`decode_chunk_matrix`].
+//! Decodes `CHUNKS_MATRIX`, which counts chunks by goal (row) and by existing copies (column), each
+//! from 0 to 10. The entry point is [`decode_chunk_matrix`].
 //!
-//! 3.0 sends two tables: one of all copies, and one without the disks marked for removal. 4.x sends six or eight. Its first two cover
-//! chunks of any format and count the redundancy level plus one. Two tables each follow for full copies, for eight data parts and for four
-//! data parts.
+//! 3.0 sends two tables: one of all copies, and one without the disks marked for removal. 4.x sends
+//! six or eight. Its first two cover chunks of any format and count the redundancy level plus one.
+//! Two tables each follow for full copies, for eight data parts and for four data parts.
 
 use serde::Serialize;
 
@@ -11,7 +11,8 @@ use super::ProtocolError;
 use super::frame::ProtocolRequest;
 use super::wire::PayloadReader;
 
-pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "CHUNKS_MATRIX", command: 516, payload: &[] };
+pub(super) const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "CHUNKS_MATRIX", command: 516, payload: &[] };
 
 /// The number of rows and of columns in a table.
 const TABLE_SIDE: usize = 11;
@@ -28,10 +29,12 @@ pub struct ChunkMatrix {
     /// The counts as `[goal][copies]`, with all copies included.
     #[serde(rename = "matrix", serialize_with = "serialize_nonzero_cells")]
     pub table: [[u32; TABLE_SIDE]; TABLE_SIDE],
-    /// The number of distinct chunkservers that the parts of an erasure-coded chunk need, or 0 without such chunks.
+    /// The number of distinct chunkservers that the parts of an erasure-coded chunk need, or 0
+    /// without such chunks.
     #[serde(skip)]
     pub max_erasure_parts: usize,
-    /// Whether chunks would lack copies, or lack more of them, without the disks that are marked for removal.
+    /// Whether chunks would lack copies, or lack more of them, without the disks that are marked
+    /// for removal.
     #[serde(skip)]
     pub needs_marked_disks: bool,
 }
@@ -86,7 +89,8 @@ impl ChunkHealthSummary {
         self.below_goal() + self.stable + self.overgoal
     }
 
-    /// Returns the number of chunks with fewer copies than their goal, including those without any copy.
+    /// Returns the number of chunks with fewer copies than their goal, including those without any
+    /// copy.
     pub fn below_goal(&self) -> u64 {
         self.missing + self.endangered + self.undergoal
     }
@@ -103,38 +107,64 @@ pub(super) fn decode_chunk_matrix(payload: &[u8]) -> Result<ChunkMatrix, Protoco
     let table = read_table(&mut reader)?;
     let regular = read_table(&mut reader)?;
     let formats = reader.read_records(read_table)?;
-    let coded = [(2, 8), (4, 4)].into_iter().filter_map(|(at, data)| Some(count_max_erasure_parts(formats.get(at)?, data)));
+    let coded = [(2, 8), (4, 4)]
+        .into_iter()
+        .filter_map(|(at, data)| Some(count_max_erasure_parts(formats.get(at)?, data)));
     Ok(ChunkMatrix {
-        progress: RecountProgress { disconnecting: progress & 1 != 0, connecting: progress & 2 != 0 },
+        progress: RecountProgress {
+            disconnecting: progress & 1 != 0,
+            connecting: progress & 2 != 0,
+        },
         all: summarize_table(&table),
         regular: summarize_table(&regular),
         table,
         max_erasure_parts: coded.max().unwrap_or(0),
-        needs_marked_disks: (1..TABLE_SIDE).any(|goal| table[goal][..goal] != regular[goal][..goal]),
+        needs_marked_disks: (1..TABLE_SIDE)
+            .any(|goal| table[goal][..goal] != regular[goal][..goal]),
     })
 }
 
-/// Returns the largest number of parts that a chunk in `table` both has and should have, or 0 if there is none. `data_parts` of them are
-/// needed to read the chunk.
+/// Returns the largest number of parts that a chunk in `table` both has and should have, or 0 if
+/// there is none. `data_parts` of them are needed to read the chunk.
 fn count_max_erasure_parts(table: &[[u32; TABLE_SIDE]; TABLE_SIDE], data_parts: usize) -> usize {
-    let cells = table.iter().enumerate().flat_map(|(goal, row)| row.iter().enumerate().map(move |(level, n)| (goal.min(level), *n)));
-    cells.filter(|(level, n)| *level > 0 && *n > 0).map(|(level, _)| data_parts - 1 + level).max().unwrap_or(0)
+    let cells = table.iter().enumerate().flat_map(|(goal, row)| {
+        row.iter().enumerate().map(move |(level, n)| (goal.min(level), *n))
+    });
+    cells
+        .filter(|(level, n)| *level > 0 && *n > 0)
+        .map(|(level, _)| data_parts - 1 + level)
+        .max()
+        .unwrap_or(0)
 }
 
 /// Serializes the nonzero cells of a table, each as `{ "goal": 2, "copies": 1, "chunks": 7 }`.
-fn serialize_nonzero_cells<S: serde::Serializer>(table: &[[u32; TABLE_SIDE]; TABLE_SIDE], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_nonzero_cells<S: serde::Serializer>(
+    table: &[[u32; TABLE_SIDE]; TABLE_SIDE],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct MatrixCell {
         goal: usize,
         copies: usize,
         chunks: u32,
     }
-    let all = table.iter().enumerate().flat_map(|(goal, row)| row.iter().enumerate().map(move |(copies, n)| (goal, copies, *n)));
-    serializer.collect_seq(all.filter(|(_, _, n)| *n > 0).map(|(goal, copies, chunks)| MatrixCell { goal, copies, chunks }))
+    let all = table
+        .iter()
+        .enumerate()
+        .flat_map(|(goal, row)| row.iter().enumerate().map(move |(copies, n)| (goal, copies, *n)));
+    serializer.collect_seq(
+        all.filter(|(_, _, n)| *n > 0).map(|(goal, copies, chunks)| MatrixCell {
+            goal,
+            copies,
+            chunks,
+        }),
+    )
 }
 
 /// Reads one table of 11 by 11 counters.
-fn read_table(reader: &mut PayloadReader) -> Result<[[u32; TABLE_SIDE]; TABLE_SIDE], ProtocolError> {
+fn read_table(
+    reader: &mut PayloadReader,
+) -> Result<[[u32; TABLE_SIDE]; TABLE_SIDE], ProtocolError> {
     let mut table = [[0; TABLE_SIDE]; TABLE_SIDE];
     for cell in table.iter_mut().flatten() {
         *cell = reader.read_u32()?;

@@ -1,7 +1,8 @@
 //! Decodes `QUOTA_INFO`, the directories that have a quota. The entry point is [`decode_quotas`].
 //!
-//! An entry has its own grace period since 3.0.10, and the older layout is not supported. The comment in MFSCommunication.h shows a leading
-//! field that no master sends: two quotas of 4.59.2, on `/proj` and `/ec`, came in 212 bytes and began with an inode.
+//! An entry has its own grace period since 3.0.10, and the older layout is not supported. The
+//! comment in MFSCommunication.h shows a leading field that no master sends: two quotas of 4.59.2,
+//! on `/proj` and `/ec`, came in 212 bytes and began with an inode.
 
 use serde::Serialize;
 
@@ -21,12 +22,14 @@ const NEVER_BLOCKED: u32 = u32::MAX;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct DirectoryQuota {
     pub path: String,
-    /// The directory's inode, which [`super::MasterClient::resolve_paths`] resolves to the exact bytes of its path.
+    /// The directory's inode, which [`super::MasterClient::resolve_paths`] resolves to the exact
+    /// bytes of its path.
     #[serde(skip)]
     pub inode: u32,
     /// Whether a soft limit is exceeded.
     pub exceeded: bool,
-    /// When the soft limit was exceeded, in seconds since 1970. It is known only while the grace period runs.
+    /// When the soft limit was exceeded, in seconds since 1970. It is known only while the grace
+    /// period runs.
     pub since: Option<u32>,
     /// Seconds until nothing more can be written there; 0 when the grace period is over.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,7 +41,8 @@ pub struct DirectoryQuota {
 /// The usage and the quota limits of a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct QuotaState {
-    /// The seconds for which a soft limit may be exceeded. `None` means the master's default, which in 3.x is no grace at all.
+    /// The seconds for which a soft limit may be exceeded. `None` means the master's default, which
+    /// in 3.x is no grace at all.
     pub grace: Option<u32>,
     /// Files and folders.
     pub inodes: QuotaUsage,
@@ -61,10 +65,15 @@ pub struct QuotaUsage {
 }
 
 impl QuotaUsage {
-    /// Returns the usage as a fraction of the lower limit, which is above 1 if that limit is exceeded. Returns `None` without a limit.
+    /// Returns the usage as a fraction of the lower limit, which is above 1 if that limit is
+    /// exceeded. Returns `None` without a limit.
     pub fn used_fraction(&self) -> Option<f64> {
         let limit = self.soft.into_iter().chain(self.hard).min()?;
-        Some(if limit == 0 { f64::from(u8::from(self.used > 0)) } else { self.used as f64 / limit as f64 })
+        Some(if limit == 0 {
+            f64::from(u8::from(self.used > 0))
+        } else {
+            self.used as f64 / limit as f64
+        })
     }
 }
 
@@ -84,13 +93,25 @@ impl QuotaState {
         self.resources().iter().filter_map(QuotaUsage::used_fraction).max_by(f64::total_cmp)
     }
 
-    /// Reads all soft limits, all hard limits and then the usage, each in the order inodes, length, size and real size.
+    /// Reads all soft limits, all hard limits and then the usage, each in the order inodes, length,
+    /// size and real size.
     ///
-    /// `flags` shows which limits are set: 1, 2, 4 and 8 for the soft limits in that order, and 16 times these for the hard limits.
-    /// `is_default_grace` means that `grace` is the master's default and not set on the directory.
-    pub(super) fn read(reader: &mut PayloadReader, flags: u8, grace: u32, is_default_grace: bool) -> Result<Self, ProtocolError> {
+    /// `flags` shows which limits are set: 1, 2, 4 and 8 for the soft limits in that order, and 16
+    /// times these for the hard limits. `is_default_grace` means that `grace` is the master's
+    /// default and not set on the directory.
+    pub(super) fn read(
+        reader: &mut PayloadReader,
+        flags: u8,
+        grace: u32,
+        is_default_grace: bool,
+    ) -> Result<Self, ProtocolError> {
         let mut read_four = || -> Result<[u64; 4], ProtocolError> {
-            Ok([u64::from(reader.read_u32()?), reader.read_u64()?, reader.read_u64()?, reader.read_u64()?])
+            Ok([
+                u64::from(reader.read_u32()?),
+                reader.read_u64()?,
+                reader.read_u64()?,
+                reader.read_u64()?,
+            ])
         };
         let soft = read_four()?;
         let hard = read_four()?;
@@ -100,24 +121,30 @@ impl QuotaState {
             soft: (flags & (1 << at) != 0).then_some(soft[at]),
             hard: (flags & (16 << at) != 0).then_some(hard[at]),
         });
-        let grace = (!is_default_grace && grace != DEFAULT_GRACE && grace != u32::MAX).then_some(grace);
+        let grace =
+            (!is_default_grace && grace != DEFAULT_GRACE && grace != u32::MAX).then_some(grace);
         Ok(Self { grace, inodes, length, size, real_size })
     }
 }
 
 /// Returns the `QUOTA_INFO` request for a master of this version, or `None` before 3.0.10.
 ///
-/// Since 4.51, a master reports its default grace period for a quota without one, and flags this on request.
+/// Since 4.51, a master reports its default grace period for a quota without one, and flags this on
+/// request.
 pub(super) fn quotas_request_for(version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
     let request = if version >= ReleaseVersion::new(4, 51, 0) { DEFAULTS_REQUEST } else { REQUEST };
     (version >= ReleaseVersion::new(3, 0, 10)).then_some(request)
 }
 
-/// Decodes a `QUOTA_INFO` response and sorts the quotas by path. `now` is the master's clock in seconds since 1970, if it reports one.
+/// Decodes a `QUOTA_INFO` response and sorts the quotas by path. `now` is the master's clock in
+/// seconds since 1970, if it reports one.
 ///
-/// In an entry's state byte, 1 means that the grace period is over, which the remaining time shows as well. 2 means that the grace period
-/// is the master's default.
-pub(super) fn decode_quotas(payload: &[u8], now: Option<u32>) -> Result<Vec<DirectoryQuota>, ProtocolError> {
+/// In an entry's state byte, 1 means that the grace period is over, which the remaining time shows
+/// as well. 2 means that the grace period is the master's default.
+pub(super) fn decode_quotas(
+    payload: &[u8],
+    now: Option<u32>,
+) -> Result<Vec<DirectoryQuota>, ProtocolError> {
     let mut quotas = PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
         let inode = reader.read_u32()?;
         let path = reader.read_string()?;

@@ -1,5 +1,5 @@
-//! Resolves inodes to paths with `MASS_RESOLVE_PATHS`, which every master since 3.0.75 answers without registration. The entry point is
-//! [`MasterClient::resolve_paths`].
+//! Resolves inodes to paths with `MASS_RESOLVE_PATHS`, which every master since 3.0.75 answers
+//! without registration. The entry point is [`MasterClient::resolve_paths`].
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ use super::frame::{self, ProtocolRequest};
 use super::wire::PayloadReader;
 use super::{MasterClient, ProtocolError, ProtocolStream};
 
-const REQUEST: ProtocolRequest = ProtocolRequest { name: "MASS_RESOLVE_PATHS", command: 536, payload: &[] };
+const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "MASS_RESOLVE_PATHS", command: 536, payload: &[] };
 /// The number of inodes in one request.
 const INODES_PER_REQUEST: usize = 2000;
 /// The number of requests that are pipelined.
@@ -25,15 +26,20 @@ pub enum InodeLocation {
 }
 
 impl InodeLocation {
-    /// Parses a path as the master reports it. Returns `None` for `(deleted)`, an inode that no longer exists.
+    /// Parses a path as the master reports it. Returns `None` for `(deleted)`, an inode that no
+    /// longer exists.
     fn parse(text: &[u8]) -> Option<Self> {
-        let deleted = |mark: &[u8]| text.strip_prefix(mark).and_then(|t| t.strip_suffix(b")")).map(to_absolute_path);
+        let deleted = |mark: &[u8]| {
+            text.strip_prefix(mark).and_then(|t| t.strip_suffix(b")")).map(to_absolute_path)
+        };
         if text == b"(deleted)" {
             return None;
         }
         // No live path begins with a dot and a slash.
         let trash = deleted(b"./TRASH (").map(Self::Trash);
-        trash.or_else(|| deleted(b"./SUSTAINED (").map(Self::Sustained)).or_else(|| Some(Self::Live(to_absolute_path(text))))
+        trash
+            .or_else(|| deleted(b"./SUSTAINED (").map(Self::Sustained))
+            .or_else(|| Some(Self::Live(to_absolute_path(text))))
     }
 }
 
@@ -44,13 +50,15 @@ fn to_absolute_path(path: &[u8]) -> Vec<u8> {
 }
 
 impl MasterClient {
-    /// Resolves inodes to their paths over a connection to the master's client port. An inode that no longer exists has no path.
+    /// Resolves inodes to their paths over a connection to the master's client port. An inode that
+    /// no longer exists has no path.
     pub fn resolve_paths<S: ProtocolStream + ?Sized>(
         stream: &mut S,
         inodes: &[u32],
     ) -> Result<BTreeMap<u32, Vec<InodeLocation>>, ProtocolError> {
         let mut locations = BTreeMap::new();
-        // Requests are pipelined, because each wait for a response costs about 40 ms behind an SSH server.
+        // Requests are pipelined, because each wait for a response costs about 40 ms behind an SSH
+        // server.
         for batch in inodes.chunks(INODES_PER_REQUEST * REQUESTS_PER_BATCH) {
             let mut frames = Vec::new();
             for part in batch.chunks(INODES_PER_REQUEST) {
@@ -67,7 +75,10 @@ impl MasterClient {
 }
 
 /// Decodes one `MASS_RESOLVE_PATHS` response and adds its paths to `locations`.
-fn decode_locations(payload: &[u8], locations: &mut BTreeMap<u32, Vec<InodeLocation>>) -> Result<(), ProtocolError> {
+fn decode_locations(
+    payload: &[u8],
+    locations: &mut BTreeMap<u32, Vec<InodeLocation>>,
+) -> Result<(), ProtocolError> {
     let mut reader = PayloadReader::new(REQUEST.name, payload);
     while !reader.is_empty() {
         let inode = reader.read_u32()?;
@@ -103,7 +114,13 @@ mod tests {
         add(5, &[b"(deleted)"]);
         let mut locations = BTreeMap::new();
         decode_locations(&payload, &mut locations).unwrap();
-        assert_eq!(locations[&2], [InodeLocation::Live(b"/a/b \xC4\xE3".to_vec()), InodeLocation::Live(b"/TRASH (x)".to_vec())]);
+        assert_eq!(
+            locations[&2],
+            [
+                InodeLocation::Live(b"/a/b \xC4\xE3".to_vec()),
+                InodeLocation::Live(b"/TRASH (x)".to_vec())
+            ]
+        );
         assert_eq!(locations[&3], [InodeLocation::Trash(b"/a/(1)".to_vec())]);
         assert_eq!(locations[&4], [InodeLocation::Sustained(b"/a".to_vec())]);
         assert!(locations[&5].is_empty());

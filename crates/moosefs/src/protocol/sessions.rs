@@ -1,5 +1,5 @@
-//! Decodes `SESSION_LIST`, the client sessions, in format 2, which is the same in every version since 1.7.8. The entry point is
-//! [`decode_sessions`].
+//! Decodes `SESSION_LIST`, the client sessions, in format 2, which is the same in every version
+//! since 1.7.8. The entry point is [`decode_sessions`].
 
 use std::net::Ipv4Addr;
 
@@ -9,7 +9,8 @@ use super::frame::ProtocolRequest;
 use super::wire::PayloadReader;
 use super::{OperationCounters, ProtocolError, ReleaseVersion};
 
-pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "SESSION_LIST", command: 508, payload: &[2] };
+pub(super) const REQUEST: ProtocolRequest =
+    ProtocolRequest { name: "SESSION_LIST", command: 508, payload: &[2] };
 
 /// The session of one client mount, as the master lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -59,7 +60,8 @@ pub struct ExportAccessOptions {
 }
 
 impl ExportAccessOptions {
-    /// Reads the flag byte that the master sends for exports, for sessions and at registration. The user mappings are left at zero.
+    /// Reads the flag byte that the master sends for exports, for sessions and at registration. The
+    /// user mappings are left at zero.
     pub(super) fn read_flags(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
         let flags = reader.read_u8()?;
         let has = |bit: u8| flags & bit != 0;
@@ -71,9 +73,17 @@ impl ExportAccessOptions {
         Ok(Self { read_only, any_address, ignore_gid, admin, map_all, ..Self::default() })
     }
 
-    /// Reads the mappings of root and of all users, which come some bytes after the flags, and returns the completed options.
-    pub(super) fn read_user_mappings(self, reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
-        Ok(Self { root: (reader.read_u32()?, reader.read_u32()?), all: (reader.read_u32()?, reader.read_u32()?), ..self })
+    /// Reads the mappings of root and of all users, which come some bytes after the flags, and
+    /// returns the completed options.
+    pub(super) fn read_user_mappings(
+        self,
+        reader: &mut PayloadReader,
+    ) -> Result<Self, ProtocolError> {
+        Ok(Self {
+            root: (reader.read_u32()?, reader.read_u32()?),
+            all: (reader.read_u32()?, reader.read_u32()?),
+            ..self
+        })
     }
 }
 
@@ -82,8 +92,11 @@ pub(super) fn decode_sessions(payload: &[u8]) -> Result<Vec<ClientSession>, Prot
     Ok(decode_sessions_with_counters(payload)?.into_iter().map(|(session, _)| session).collect())
 }
 
-/// Decodes a `SESSION_LIST` response into the sessions, sorted by address and id, each with its operation counters.
-pub(super) fn decode_sessions_with_counters(payload: &[u8]) -> Result<Vec<(ClientSession, OperationCounters)>, ProtocolError> {
+/// Decodes a `SESSION_LIST` response into the sessions, sorted by address and id, each with its
+/// operation counters.
+pub(super) fn decode_sessions_with_counters(
+    payload: &[u8],
+) -> Result<Vec<(ClientSession, OperationCounters)>, ProtocolError> {
     let mut reader = PayloadReader::new(REQUEST.name, payload);
     let counter_count = usize::from(reader.read_u16()?);
     let mut sessions = reader.read_records(|reader| read_session(counter_count, reader))?;
@@ -92,7 +105,10 @@ pub(super) fn decode_sessions_with_counters(payload: &[u8]) -> Result<Vec<(Clien
 }
 
 /// Reads one session and its operation counters, of which there are `counter_count` for each hour.
-fn read_session(counter_count: usize, reader: &mut PayloadReader) -> Result<(ClientSession, OperationCounters), ProtocolError> {
+fn read_session(
+    counter_count: usize,
+    reader: &mut PayloadReader,
+) -> Result<(ClientSession, OperationCounters), ProtocolError> {
     let session = ClientSession {
         id: reader.read_u32()?,
         address: reader.read_ipv4()?,
@@ -106,8 +122,15 @@ fn read_session(counter_count: usize, reader: &mut PayloadReader) -> Result<(Cli
         operations: (0, 0),
     };
     reader.read_bytes(10)?; // bounds of goals and trash times
-    let mut hour = || (0..counter_count).map(|_| reader.read_u32()).collect::<Result<Vec<u32>, _>>();
+    let mut hour =
+        || (0..counter_count).map(|_| reader.read_u32()).collect::<Result<Vec<u32>, _>>();
     let operations = OperationCounters { this_hour: hour()?, last_hour: hour()? };
     let sum = |hour: &[u32]| hour.iter().copied().map(u64::from).sum();
-    Ok((ClientSession { operations: (sum(&operations.this_hour), sum(&operations.last_hour)), ..session }, operations))
+    Ok((
+        ClientSession {
+            operations: (sum(&operations.this_hour), sum(&operations.last_hour)),
+            ..session
+        },
+        operations,
+    ))
 }

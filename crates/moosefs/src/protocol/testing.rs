@@ -5,7 +5,8 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::rc::Rc;
 
-/// A stream that returns prepared bytes one at a time, regardless of the requests, and records what is written to it.
+/// A stream that returns prepared bytes one at a time, regardless of the requests, and records what
+/// is written to it.
 #[derive(Default)]
 pub struct ScriptedPeer {
     pub pending: VecDeque<u8>,
@@ -21,7 +22,12 @@ impl ScriptedPeer {
     /// Creates a peer that returns these frames, each given as a command and a payload.
     pub fn from_frames(frames: &[(u32, &[u8])]) -> Box<Self> {
         let frame = |(command, payload): &(u32, &[u8])| {
-            [&command.to_be_bytes()[..], &u32::try_from(payload.len()).unwrap_or_default().to_be_bytes(), *payload].concat()
+            [
+                &command.to_be_bytes()[..],
+                &u32::try_from(payload.len()).unwrap_or_default().to_be_bytes(),
+                *payload,
+            ]
+            .concat()
         };
         Box::new(Self::from_bytes(frames.iter().flat_map(frame).collect::<Vec<u8>>()))
     }

@@ -1,4 +1,5 @@
-//! MooseFS version numbers, their wire encoding, and the `GET_VERSION` query. See [`ReleaseVersion`].
+//! MooseFS version numbers, their wire encoding, and the `GET_VERSION` query. See
+//! [`ReleaseVersion`].
 
 use std::fmt;
 
@@ -23,10 +24,14 @@ impl ReleaseVersion {
         Self { major, minor, patch }
     }
 
-    /// Converts the three numbers of the wire format. Since 2.0, except in 4.0 to 4.10, the last number is the doubled patch level, plus
-    /// one for the PRO edition.
+    /// Converts the three numbers of the wire format. Since 2.0, except in 4.0 to 4.10, the last
+    /// number is the doubled patch level, plus one for the PRO edition.
     pub(super) fn from_wire(major: u16, minor: u8, last: u8) -> Self {
-        Self { major, minor, patch: if Self::doubles_patch_level(major, minor) { last / 2 } else { last } }
+        Self {
+            major,
+            minor,
+            patch: if Self::doubles_patch_level(major, minor) { last / 2 } else { last },
+        }
     }
 
     /// Returns whether releases of this series double the patch level on the wire.
@@ -55,17 +60,22 @@ impl Serialize for ReleaseVersion {
 }
 
 /// Queries a daemon's version, and returns it as numbers and as text.
-pub(super) fn query_version<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<(ReleaseVersion, String), ProtocolError> {
+pub(super) fn query_version<S: ProtocolStream + ?Sized>(
+    stream: &mut S,
+) -> Result<(ReleaseVersion, String), ProtocolError> {
     decode_version(&REQUEST.exchange(stream)?)
 }
 
-/// Decodes a `GET_VERSION` response: `version:32`, followed by the version as text. Versions before 2.0 are rejected.
+/// Decodes a `GET_VERSION` response: `version:32`, followed by the version as text. Versions before
+/// 2.0 are rejected.
 pub(super) fn decode_version(payload: &[u8]) -> Result<(ReleaseVersion, String), ProtocolError> {
     let mut reader = PayloadReader::new(REQUEST.name, payload);
     let version = reader.read_version()?;
     if version.major < 2 {
         return Err(reader.malformed_error(format!("version {version} is not supported")));
     }
-    let text = String::from_utf8_lossy(payload.get(4..).unwrap_or_default()).trim_end_matches('\0').to_owned();
+    let text = String::from_utf8_lossy(payload.get(4..).unwrap_or_default())
+        .trim_end_matches('\0')
+        .to_owned();
     Ok((version, text))
 }

@@ -1,4 +1,5 @@
-//! Reads big-endian numbers and strings from a payload. A payload that is too short is an error and never a panic. See [`PayloadReader`].
+//! Reads big-endian numbers and strings from a payload. A payload that is too short is an error and
+//! never a panic. See [`PayloadReader`].
 
 use std::net::Ipv4Addr;
 
@@ -12,7 +13,8 @@ pub(super) struct PayloadReader<'a> {
 }
 
 impl<'a> PayloadReader<'a> {
-    /// Creates a reader for `payload`. `message` is MooseFS's name for the message, which appears in errors.
+    /// Creates a reader for `payload`. `message` is MooseFS's name for the message, which appears
+    /// in errors.
     pub fn new(message: &'static str, payload: &'a [u8]) -> Self {
         Self { message, length: payload.len(), rest: payload }
     }
@@ -24,13 +26,21 @@ impl<'a> PayloadReader<'a> {
 
     /// Builds a [`ProtocolError::Malformed`] for this payload.
     pub fn malformed_error(&self, reason: impl Into<String>) -> ProtocolError {
-        ProtocolError::Malformed { message: self.message, length: self.length, reason: reason.into() }
+        ProtocolError::Malformed {
+            message: self.message,
+            length: self.length,
+            reason: reason.into(),
+        }
     }
 
     /// Reads the next `count` bytes.
     pub fn read_bytes(&mut self, count: usize) -> Result<&'a [u8], ProtocolError> {
         let (taken, rest) = self.rest.split_at_checked(count).ok_or_else(|| {
-            self.malformed_error(format!("{count} more bytes expected at byte {}, {} left", self.length - self.rest.len(), self.rest.len()))
+            self.malformed_error(format!(
+                "{count} more bytes expected at byte {}, {} left",
+                self.length - self.rest.len(),
+                self.rest.len()
+            ))
         })?;
         self.rest = rest;
         Ok(taken)
@@ -86,7 +96,10 @@ impl<'a> PayloadReader<'a> {
     }
 
     /// Calls `read` repeatedly until the payload is exhausted, and collects the results.
-    pub fn read_records<T>(&mut self, mut read: impl FnMut(&mut Self) -> Result<T, ProtocolError>) -> Result<Vec<T>, ProtocolError> {
+    pub fn read_records<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Self) -> Result<T, ProtocolError>,
+    ) -> Result<Vec<T>, ProtocolError> {
         let mut records = Vec::new();
         while !self.is_empty() {
             records.push(read(self)?);
@@ -96,6 +109,10 @@ impl<'a> PayloadReader<'a> {
 
     /// Fails if any bytes of the payload are left unread.
     pub fn expect_end(&self) -> Result<(), ProtocolError> {
-        if self.rest.is_empty() { Ok(()) } else { Err(self.malformed_error(format!("{} bytes too many", self.rest.len()))) }
+        if self.rest.is_empty() {
+            Ok(())
+        } else {
+            Err(self.malformed_error(format!("{} bytes too many", self.rest.len())))
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The delivery state of an [`AlertChannel`]. Each channel has its own backoff, so one that hangs delays no other.
+//! The delivery state of an [`AlertChannel`]. Each channel has its own backoff, so one that hangs
+//! delays no other.
 
 use std::fs;
 use std::path::PathBuf;
@@ -65,7 +66,8 @@ impl<'a> AlertChannel<'a> {
 
     /// Returns the names of the alerts that this channel still has to send, oldest first.
     pub fn pending_alerts(&self) -> Vec<String> {
-        // The order of the checks matters: an alert may be removed meanwhile, and its marker is removed after it.
+        // The order of the checks matters: an alert may be removed meanwhile, and its marker is
+        // removed after it.
         queue::list_queued_names(self.conf)
             .into_iter()
             .filter(|name| !self.is_done(name) && queue::queue_file_path(self.conf, name).exists())
@@ -82,9 +84,12 @@ impl<'a> AlertChannel<'a> {
         files::read_first_line(&self.state_file("error"))
     }
 
-    /// Returns the seconds until the next attempt is allowed, or `None` if the channel is not backing off.
+    /// Returns the seconds until the next attempt is allowed, or `None` if the channel is not
+    /// backing off.
     pub fn remaining_backoff(&self) -> Option<i64> {
-        read_number(&self.state_file("next")).map(|next| next - uptime_seconds()).filter(|left| *left > 0)
+        read_number(&self.state_file("next"))
+            .map(|next| next - uptime_seconds())
+            .filter(|left| *left > 0)
     }
 
     /// Allows the next attempt at once. The failure count stays.
@@ -94,10 +99,12 @@ impl<'a> AlertChannel<'a> {
 
     /// Returns the number of dropped alerts that this channel has not reported yet.
     pub fn unreported_drop_count(&self) -> i64 {
-        read_number(&self.conf.run_dir.join("dropped")).unwrap_or(0) - read_number(&self.state_file("told")).unwrap_or(0)
+        read_number(&self.conf.run_dir.join("dropped")).unwrap_or(0)
+            - read_number(&self.state_file("told")).unwrap_or(0)
     }
 
-    /// Adds `count` to the number of dropped alerts that this channel need not report. A negative count makes it report more.
+    /// Adds `count` to the number of dropped alerts that this channel need not report. A negative
+    /// count makes it report more.
     pub fn add_reported_drops(&self, count: i64) {
         if count != 0 {
             queue::add_to_counter(&self.state_file("told"), count);
@@ -113,7 +120,8 @@ impl<'a> AlertChannel<'a> {
             .collect()
     }
 
-    /// Returns whether a message should be sent now: alerts are pending, no backoff is running, and the rate limit allows it.
+    /// Returns whether a message should be sent now: alerts are pending, no backoff is running, and
+    /// the rate limit allows it.
     pub fn is_due(&self, pending: &[String]) -> bool {
         if pending.is_empty() || self.remaining_backoff().is_some() {
             return false;
@@ -122,18 +130,30 @@ impl<'a> AlertChannel<'a> {
         let sent = self.recent_send_times();
         let now = uptime_seconds();
         let within = |time: Option<&i64>, span: i64| time.is_some_and(|time| now - time < span);
-        let is_throttled =
-            sent.len() >= conf.burst_limit && within(sent.first(), conf.burst_window) && within(sent.last(), conf.throttled_interval);
-        // A critical alert bypasses the rate limit, unless another critical one was sent within the interval.
-        let critical = |name: &String| QueuedAlert::read(conf, name).is_some_and(|alert| alert.severity == AlertSeverity::Critical);
-        // Alerts about the health of the data have their own protection against floods, and must arrive within two minutes.
-        let is_health_alert = |name: &String| {
+        let is_throttled = sent.len() >= conf.burst_limit
+            && within(sent.first(), conf.burst_window)
+            && within(sent.last(), conf.throttled_interval);
+        // A critical alert bypasses the rate limit, unless another critical one was sent within the
+        // interval.
+        let critical = |name: &String| {
             QueuedAlert::read(conf, name)
-                .is_some_and(|alert| ProblemKind::ALL.iter().any(|kind| alert.kind.trim_end_matches("-resolved") == kind.id()))
+                .is_some_and(|alert| alert.severity == AlertSeverity::Critical)
+        };
+        // Alerts about the health of the data have their own protection against floods, and must
+        // arrive within two minutes.
+        let is_health_alert = |name: &String| {
+            QueuedAlert::read(conf, name).is_some_and(|alert| {
+                ProblemKind::ALL
+                    .iter()
+                    .any(|kind| alert.kind.trim_end_matches("-resolved") == kind.id())
+            })
         };
         !is_throttled
             || pending.iter().any(is_health_alert)
-            || (!within(read_number(&self.state_file("critical")).as_ref(), conf.throttled_interval) && pending.iter().any(critical))
+            || (!within(
+                read_number(&self.state_file("critical")).as_ref(),
+                conf.throttled_interval,
+            ) && pending.iter().any(critical))
     }
 
     /// Resets the failure count, the last error and the backoff after a successful delivery.
@@ -151,15 +171,19 @@ impl<'a> AlertChannel<'a> {
         }
         let mut sent = self.recent_send_times();
         sent.push(now);
-        let last: Vec<String> = sent.iter().skip(sent.len().saturating_sub(self.conf.burst_limit)).map(i64::to_string).collect();
+        let last: Vec<String> = sent
+            .iter()
+            .skip(sent.len().saturating_sub(self.conf.burst_limit))
+            .map(i64::to_string)
+            .collect();
         self.write_state("sent", last.join(" "));
     }
 
-    /// Records a failed delivery and starts a backoff, twice as long as the previous one. The failure is logged if its error is new, and
-    /// every 20th time.
+    /// Records a failed delivery and starts a backoff, twice as long as the previous one. The
+    /// failure is logged if its error is new, and every 20th time.
     pub fn record_failure(&self, error: &str) {
-        // An attempt whose backoff was cancelled, as for a critical alert, does not lengthen the next backoff, because many of them may
-        // come at once.
+        // An attempt whose backoff was cancelled, as for a critical alert, does not lengthen the
+        // next backoff, because many of them may come at once.
         let fails = (self.failure_count() + i64::from(self.state_file("next").exists())).max(1);
         let backoff = (self.conf.initial_backoff << (fails - 1).min(30)).min(self.conf.max_backoff);
         let is_new_error = self.last_error().unwrap_or_default() != error;
@@ -167,7 +191,10 @@ impl<'a> AlertChannel<'a> {
         self.write_state("next", uptime_seconds() + backoff);
         self.write_state("error", error);
         if is_new_error || fails % 20 == 0 {
-            self.conf.log(&format!("{}: not sent ({fails} times, again in {backoff} s): {error}", self.name));
+            self.conf.log(&format!(
+                "{}: not sent ({fails} times, again in {backoff} s): {error}",
+                self.name
+            ));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Parses `/etc/mfs-alert.conf` into an [`AlertConfig`]. No type here implements `Debug`, because they hold secrets.
+//! Parses `/etc/mfs-alert.conf` into an [`AlertConfig`]. No type here implements `Debug`, because
+//! they hold secrets.
 
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
@@ -26,7 +27,11 @@ impl MailRelayAccount {
     pub fn url(&self) -> String {
         let scheme = if self.security == "tls" { "smtps" } else { "smtp" };
         let Self { host, port, .. } = self;
-        if host.contains(':') { format!("{scheme}://[{host}]:{port}") } else { format!("{scheme}://{host}:{port}") }
+        if host.contains(':') {
+            format!("{scheme}://[{host}]:{port}")
+        } else {
+            format!("{scheme}://{host}:{port}")
+        }
     }
 }
 
@@ -57,7 +62,8 @@ pub struct AlertConfig {
     pub max_queued: usize,
     /// How long delivery of an alert is retried after its first failure.
     pub give_up_after: i64,
-    /// After this many messages within `burst_window`, a channel sends only one per `throttled_interval`.
+    /// After this many messages within `burst_window`, a channel sends only one per
+    /// `throttled_interval`.
     pub burst_limit: usize,
     pub burst_window: i64,
     pub throttled_interval: i64,
@@ -75,25 +81,35 @@ pub struct AlertConfig {
 }
 
 impl AlertConfig {
-    /// Parses the shell assignments of the configuration file. Missing or invalid values get their defaults.
+    /// Parses the shell assignments of the configuration file. Missing or invalid values get their
+    /// defaults.
     pub fn parse(text: &str) -> Self {
         let values = parse_shell_assignments(text);
         let value_of = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
-        let value_or = |name: &str, default: &str| value_of(name).unwrap_or_else(|| default.to_owned());
-        let number = |name: &str, default: u32| value_of(name).and_then(|value| value.parse().ok()).unwrap_or(default);
+        let value_or =
+            |name: &str, default: &str| value_of(name).unwrap_or_else(|| default.to_owned());
+        let number = |name: &str, default: u32| {
+            value_of(name).and_then(|value| value.parse().ok()).unwrap_or(default)
+        };
         let account = |n: u32| {
             let account_field = |field: &str| value_or(&format!("A{n}_{field}"), "");
             let [host, port, security, from, login, password] =
                 ["HOST", "PORT", "SECURITY", "FROM", "LOGIN", "PASSWORD"].map(account_field);
             MailRelayAccount { host, port, security, from, login, password }
         };
-        let headers = (1..=number("HEADERS", 0)).filter_map(|n| value_of(&format!("HEADER{n}_SECRET"))).collect();
+        let headers = (1..=number("HEADERS", 0))
+            .filter_map(|n| value_of(&format!("HEADER{n}_SECRET")))
+            .collect();
         Self {
             node: value_or("NODE", ""),
             cluster: value_or("CLUSTER", ""),
             recipients: value_or("TO", "").split_ascii_whitespace().map(str::to_owned).collect(),
             accounts: (1..=number("ACCOUNTS", 0)).map(account).collect(),
-            webhook: value_of("HOOK_SECRET").map(|address| WebhookTarget { url: address, token: value_of("TOKEN_SECRET"), headers }),
+            webhook: value_of("HOOK_SECRET").map(|address| WebhookTarget {
+                url: address,
+                token: value_of("TOKEN_SECRET"),
+                headers,
+            }),
             heartbeat_url: value_of("HEARTBEAT_SECRET"),
             ca_file: value_of("CA").map(PathBuf::from),
             run_dir: value_or("RUN", "/run/mfs-alert").into(),
@@ -114,15 +130,16 @@ impl AlertConfig {
         }
     }
 
-    /// Returns a command for a system program, with the configured `PATH`, the C locale and no standard input, regardless of the caller's
-    /// environment.
+    /// Returns a command for a system program, with the configured `PATH`, the C locale and no
+    /// standard input, regardless of the caller's environment.
     pub fn system_command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.env("PATH", &self.search_path).env("LC_ALL", "C").stdin(Stdio::null());
         command
     }
 
-    /// Logs a message to the journal with the tag `mfs-alert`, and also to standard error if that is a terminal.
+    /// Logs a message to the journal with the tag `mfs-alert`, and also to standard error if that
+    /// is a terminal.
     pub fn log(&self, message: &str) {
         let _ = self.system_command("logger").args(["-t", "mfs-alert", "--", message]).status();
         let mut stderr = std::io::stderr();

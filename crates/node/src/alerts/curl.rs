@@ -14,16 +14,19 @@ use super::config::AlertConfig;
 use super::queue::MAX_TEXT_BYTES;
 use super::text::sanitize_line;
 
-const SYSTEM_CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+const SYSTEM_CA_BUNDLES: [&str; 2] =
+    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 /// A response body is truncated to this many bytes.
 const MAX_RESPONSE_BYTES: u64 = 32 << 10;
-/// curl is killed when it overruns its own timeout by this much, which happens while it waits for name resolution.
+/// curl is killed when it overruns its own timeout by this much, which happens while it waits for
+/// name resolution.
 const KILL_GRACE: Duration = Duration::from_secs(10);
 
 /// The result of one delivery attempt.
 pub struct DeliveryResult {
     pub succeeded: bool,
-    /// curl's exit status, or the status that timeout(1) would report for it. It is -1 if curl was not run.
+    /// curl's exit status, or the status that timeout(1) would report for it. It is -1 if curl was
+    /// not run.
     pub curl_status: i32,
     /// The reason for the failure, or the server's reply.
     pub detail: String,
@@ -32,12 +35,16 @@ pub struct DeliveryResult {
 impl DeliveryResult {
     /// Returns the result of an attempt whose files could not be written, so that curl was not run.
     pub fn write_failed() -> Self {
-        Self { succeeded: false, curl_status: -1, detail: "the message cannot be written: is /run full?".to_owned() }
+        Self {
+            succeeded: false,
+            curl_status: -1,
+            detail: "the message cannot be written: is /run full?".to_owned(),
+        }
     }
 }
 
-/// The exit status and the output of curl. Of the traced conversation only the server's side is kept, because the client's side contains
-/// the password.
+/// The exit status and the output of curl. Of the traced conversation only the server's side is
+/// kept, because the client's side contains the password.
 #[derive(Default)]
 pub struct CurlOutput {
     pub status: i32,
@@ -63,9 +70,14 @@ impl<'a> CurlRequest<'a> {
         Self { conf, scratch_path, files: Vec::new(), options: String::new() }
     }
 
-    /// Adds an option with a value. The value is escaped, so that it cannot end its quotes or its line.
+    /// Adds an option with a value. The value is escaped, so that it cannot end its quotes or its
+    /// line.
     pub fn set_option(&mut self, name: &str, value: &str) {
-        let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r");
+        let value = value
+            .replace('\\', r"\\")
+            .replace('"', "\\\"")
+            .replace('\n', r"\n")
+            .replace('\r', r"\r");
         self.options += &format!("{name} = \"{value}\"\n");
     }
 
@@ -83,34 +95,54 @@ impl<'a> CurlRequest<'a> {
         fs::write(&path, content).map(|()| path.display().to_string())
     }
 
-    /// Makes curl trust the inventory's certificates, if there are any, in addition to the system's. They are concatenated, because curl
-    /// accepts only one file.
+    /// Makes curl trust the inventory's certificates, if there are any, in addition to the
+    /// system's. They are concatenated, because curl accepts only one file.
     pub fn trust_configured_ca(&mut self) -> io::Result<()> {
         let Some(ca_file) = &self.conf.ca_file else { return Ok(()) };
         let path = self.write_temp_file("ca", &[])?;
         let mut bundle = File::create(&path)?;
-        for mut part in SYSTEM_CA_BUNDLES.iter().map(Path::new).chain([ca_file.as_path()]).flat_map(File::open) {
+        for mut part in
+            SYSTEM_CA_BUNDLES.iter().map(Path::new).chain([ca_file.as_path()]).flat_map(File::open)
+        {
             io::copy(&mut part, &mut bundle)?;
         }
         self.set_option("cacert", &path);
         Ok(())
     }
 
-    /// Runs curl and returns its output. If curl cannot be started, the status is 127 or 126, as in a shell.
+    /// Runs curl and returns its output. If curl cannot be started, the status is 127 or 126, as in
+    /// a shell.
     pub fn run(self) -> CurlOutput {
         self.spawn_and_capture().unwrap_or_else(|error| {
             let status = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-            CurlOutput { status, curl_error: format!("curl cannot be run: {error}"), ..CurlOutput::default() }
+            CurlOutput {
+                status,
+                curl_error: format!("curl cannot be run: {error}"),
+                ..CurlOutput::default()
+            }
         })
     }
 
-    /// Starts curl, passes it the options, and collects its output until it exits or is killed for overrunning its timeout.
+    /// Starts curl, passes it the options, and collects its output until it exits or is killed for
+    /// overrunning its timeout.
     fn spawn_and_capture(&self) -> io::Result<CurlOutput> {
         let connect = self.conf.connect_timeout;
         let deadline = self.conf.attempt_timeout;
         let mut curl = self.conf.system_command("curl");
-        curl.args(["-q", "-s", "-S", "-v", "-K", "-", "--connect-timeout", &connect.to_string(), "--max-time", &deadline.to_string()]);
-        let mut child = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        curl.args([
+            "-q",
+            "-s",
+            "-S",
+            "-v",
+            "-K",
+            "-",
+            "--connect-timeout",
+            &connect.to_string(),
+            "--max-time",
+            &deadline.to_string(),
+        ]);
+        let mut child =
+            curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let stdin = child.stdin.take();
         let stdout = child.stdout.take();
         let stderr = child.stderr.take();
@@ -120,12 +152,21 @@ impl<'a> CurlRequest<'a> {
                 let _ = stdout.map(|stdout| stdout.take(MAX_RESPONSE_BYTES).read_to_end(&mut body));
                 body
             });
-            let trace = thread::Builder::new().spawn_scoped(scope, || stderr.map(|stderr| parse_verbose_output(BufReader::new(stderr))));
-            // curl gets its options, and so sends anything, only if both reader threads have started. Otherwise a delivery would go
-            // unnoticed.
-            let _ = stdin.filter(|_| body.is_ok() && trace.is_ok()).map(|mut stdin| stdin.write_all(self.options.as_bytes()));
-            let status = wait_or_kill(&mut child, Duration::from_secs(deadline.into()) + KILL_GRACE)?;
-            Ok(CurlOutput { status, response_body: body?.join().unwrap_or_default(), ..trace?.join().ok().flatten().unwrap_or_default() })
+            let trace = thread::Builder::new().spawn_scoped(scope, || {
+                stderr.map(|stderr| parse_verbose_output(BufReader::new(stderr)))
+            });
+            // curl gets its options, and so sends anything, only if both reader threads have
+            // started. Otherwise a delivery would go unnoticed.
+            let _ = stdin
+                .filter(|_| body.is_ok() && trace.is_ok())
+                .map(|mut stdin| stdin.write_all(self.options.as_bytes()));
+            let status =
+                wait_or_kill(&mut child, Duration::from_secs(deadline.into()) + KILL_GRACE)?;
+            Ok(CurlOutput {
+                status,
+                response_body: body?.join().unwrap_or_default(),
+                ..trace?.join().ok().flatten().unwrap_or_default()
+            })
         })
     }
 }
@@ -138,8 +179,8 @@ impl Drop for CurlRequest<'_> {
     }
 }
 
-/// Waits for `child` and returns its exit status as a shell reports it. After `timeout` the child is killed and the status is 124, as with
-/// timeout(1).
+/// Waits for `child` and returns its exit status as a shell reports it. After `timeout` the child
+/// is killed and the status is 124, as with timeout(1).
 fn wait_or_kill(child: &mut Child, timeout: Duration) -> io::Result<i32> {
     let begin = Instant::now();
     while begin.elapsed() < timeout {
@@ -152,31 +193,44 @@ fn wait_or_kill(child: &mut Child, timeout: Duration) -> io::Result<i32> {
     child.wait().map(|_| 124)
 }
 
-/// Extracts the server's last status line and curl's error message from the standard error of `curl -v`.
+/// Extracts the server's last status line and curl's error message from the standard error of
+/// `curl -v`.
 fn parse_verbose_output(lines: impl BufRead) -> CurlOutput {
     let mut output = CurlOutput::default();
     for line in lines.split(b'\n').map_while(Result::ok) {
         let line = sanitize_line(line.strip_suffix(b"\r").unwrap_or(&line), MAX_TEXT_BYTES);
         match line.split_once(' ') {
-            Some(("<", reply)) if is_status_line(reply) => reply.clone_into(&mut output.server_reply),
+            Some(("<", reply)) if is_status_line(reply) => {
+                reply.clone_into(&mut output.server_reply)
+            }
             // The replies up to here came from the proxy.
             Some(("*", note)) if is_proxy_tunnel_established(note) => output.server_reply.clear(),
-            Some(("curl:", failure)) if failure.starts_with('(') => failure.clone_into(&mut output.curl_error),
+            Some(("curl:", failure)) if failure.starts_with('(') => {
+                failure.clone_into(&mut output.curl_error)
+            }
             _ => {}
         }
     }
     output
 }
 
-/// Returns whether `line` is an HTTP or SMTP status line other than the mail server's goodbye (221).
+/// Returns whether `line` is an HTTP or SMTP status line other than the mail server's goodbye
+/// (221).
 fn is_status_line(line: &str) -> bool {
-    let is_smtp = matches!(line.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ' | b'-', ..]);
+    let is_smtp =
+        matches!(line.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ' | b'-', ..]);
     line.starts_with("HTTP/") || (is_smtp && !line.starts_with("221"))
 }
 
-/// Returns whether a line of curl's trace reports that the tunnel through a proxy is open, in any wording that curl has used since 7.29.
+/// Returns whether a line of curl's trace reports that the tunnel through a proxy is open, in any
+/// wording that curl has used since 7.29.
 fn is_proxy_tunnel_established(note: &str) -> bool {
-    ["CONNECT tunnel established", "CONNECT phase completed", "Proxy replied 200 to CONNECT", "Proxy replied OK to CONNECT"]
-        .iter()
-        .any(|phrase| note.contains(phrase))
+    [
+        "CONNECT tunnel established",
+        "CONNECT phase completed",
+        "Proxy replied 200 to CONNECT",
+        "Proxy replied OK to CONNECT",
+    ]
+    .iter()
+    .any(|phrase| note.contains(phrase))
 }

@@ -1,7 +1,7 @@
 //! All disk access of `mfs-alert`. The entry point is [`run_disk_job`].
 //!
-//! The disk may hang, so each job runs in a separate process that holds none of the locks. A blocked thread would keep the whole program
-//! from exiting, and its locks from being released.
+//! The disk may hang, so each job runs in a separate process that holds none of the locks. A
+//! blocked thread would keep the whole program from exiting, and its locks from being released.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -16,7 +16,8 @@ use super::channel::AlertChannel;
 use super::config::AlertConfig;
 use super::queue::{self, file_name_of, list_entries, list_subdirectory_entries};
 
-/// The name of the internal command `mfs-alert on-disk JOB NAME...`, which only the program itself calls.
+/// The name of the internal command `mfs-alert on-disk JOB NAME...`, which only the program itself
+/// calls.
 pub const DISK_SUBCOMMAND: &str = "on-disk";
 const DISK_JOB_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -25,7 +26,8 @@ const DISK_JOB_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum DiskJob {
     /// Copies the named alerts from the queue to the disk.
     Persist,
-    /// Records that one channel (the first name) is done with the other named alerts, while another channel may not be.
+    /// Records that one channel (the first name) is done with the other named alerts, while another
+    /// channel may not be.
     MarkDone,
     /// Removes the copies of the named alerts.
     Remove,
@@ -38,7 +40,14 @@ pub enum DiskJob {
 }
 
 impl DiskJob {
-    const ALL: [Self; 6] = [Self::Persist, Self::MarkDone, Self::Remove, Self::ImportSelfFenceAlerts, Self::Load, Self::CleanUp];
+    const ALL: [Self; 6] = [
+        Self::Persist,
+        Self::MarkDone,
+        Self::Remove,
+        Self::ImportSelfFenceAlerts,
+        Self::Load,
+        Self::CleanUp,
+    ];
 
     /// Returns the name of the job on the command line.
     fn as_str(self) -> &'static str {
@@ -68,7 +77,8 @@ pub fn run_disk_job(job: DiskJob, names: &[String]) -> DiskJobOutcome {
     program.arg0("mfs-alert").args(["alert", DISK_SUBCOMMAND, job.as_str()]).args(names);
     program.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let (sender, receiver) = mpsc::channel();
-    let _ = std::thread::Builder::new().spawn(move || sender.send(program.status().is_ok_and(|status| status.success())));
+    let _ = std::thread::Builder::new()
+        .spawn(move || sender.send(program.status().is_ok_and(|status| status.success())));
     match receiver.recv_timeout(DISK_JOB_TIMEOUT) {
         Ok(true) => DiskJobOutcome::Done,
         Ok(false) | Err(RecvTimeoutError::Disconnected) => DiskJobOutcome::Failed,
@@ -76,15 +86,29 @@ pub fn run_disk_job(job: DiskJob, names: &[String]) -> DiskJobOutcome {
     }
 }
 
-/// Executes `mfs-alert on-disk JOB NAME...` in this process. This is the child's side of [`run_disk_job`].
-pub fn execute_disk_subcommand(conf: &AlertConfig, args: &[String]) -> Result<(), AlertCommandError> {
-    let (job_name, names) =
-        args.split_first().filter(|(_, names)| !names.iter().any(|name| name.starts_with('/'))).ok_or(AlertCommandError::Usage)?;
-    let result = match DiskJob::ALL.into_iter().find(|job| job.as_str() == job_name).ok_or(AlertCommandError::Usage)? {
+/// Executes `mfs-alert on-disk JOB NAME...` in this process. This is the child's side of
+/// [`run_disk_job`].
+pub fn execute_disk_subcommand(
+    conf: &AlertConfig,
+    args: &[String],
+) -> Result<(), AlertCommandError> {
+    let (job_name, names) = args
+        .split_first()
+        .filter(|(_, names)| !names.iter().any(|name| name.starts_with('/')))
+        .ok_or(AlertCommandError::Usage)?;
+    let result = match DiskJob::ALL
+        .into_iter()
+        .find(|job| job.as_str() == job_name)
+        .ok_or(AlertCommandError::Usage)?
+    {
         DiskJob::Persist => try_all(names, |name| persist_alert(conf, name)),
-        DiskJob::MarkDone => names.split_first().map_or(Ok(()), |(channel, names)| persist_done_markers(conf, channel, names)),
+        DiskJob::MarkDone => names
+            .split_first()
+            .map_or(Ok(()), |(channel, names)| persist_done_markers(conf, channel, names)),
         DiskJob::Remove => try_all(names, |name| remove_persisted_alert(conf, name)),
-        DiskJob::ImportSelfFenceAlerts => try_all(list_entries(&conf.var_dir.join("in")), |file| import_self_fence_alert(conf, &file)),
+        DiskJob::ImportSelfFenceAlerts => try_all(list_entries(&conf.var_dir.join("in")), |file| {
+            import_self_fence_alert(conf, &file)
+        }),
         DiskJob::Load => load_persisted_alerts(conf),
         DiskJob::CleanUp => remove_stale_copies(conf),
     };
@@ -92,7 +116,10 @@ pub fn execute_disk_subcommand(conf: &AlertConfig, args: &[String]) -> Result<()
 }
 
 /// Applies `action` to every item, even after a failure, and returns the first error.
-fn try_all<T>(items: impl IntoIterator<Item = T>, action: impl Fn(T) -> io::Result<()>) -> io::Result<()> {
+fn try_all<T>(
+    items: impl IntoIterator<Item = T>,
+    action: impl Fn(T) -> io::Result<()>,
+) -> io::Result<()> {
     let results: Vec<io::Result<()>> = items.into_iter().map(action).collect();
     results.into_iter().collect()
 }
@@ -115,18 +142,22 @@ fn persist_alert(conf: &AlertConfig, name: &str) -> io::Result<()> {
 fn persist_done_markers(conf: &AlertConfig, channel: &str, names: &[String]) -> io::Result<()> {
     let markers = conf.var_dir.join("done").join(channel);
     fs::create_dir_all(&markers)?;
-    try_all(names.iter().filter(|name| conf.var_dir.join("queue").join(name).exists()), |name| fs::write(markers.join(name), ""))
+    try_all(names.iter().filter(|name| conf.var_dir.join("queue").join(name).exists()), |name| {
+        fs::write(markers.join(name), "")
+    })
 }
 
 /// Removes an alert's copy on disk, with its temporary file and the done markers of all channels.
 fn remove_persisted_alert(conf: &AlertConfig, name: &str) -> io::Result<()> {
-    let markers = list_entries(&conf.var_dir.join("done")).into_iter().map(|channel_dir| channel_dir.join(name));
+    let markers = list_entries(&conf.var_dir.join("done"))
+        .into_iter()
+        .map(|channel_dir| channel_dir.join(name));
     let copies = [conf.var_dir.join("queue").join(name), conf.var_dir.join(format!("new.{name}"))];
     try_all(copies.into_iter().chain(markers), |file| crate::files::remove_if_exists(&file))
 }
 
-/// Moves an alert file from the inbox on disk to the regular inbox. A marker in `RUN/heard` prevents a second import if the file cannot be
-/// removed.
+/// Moves an alert file from the inbox on disk to the regular inbox. A marker in `RUN/heard`
+/// prevents a second import if the file cannot be removed.
 fn import_self_fence_alert(conf: &AlertConfig, file: &Path) -> io::Result<()> {
     let name = file.file_name().unwrap_or_default();
     let imported_marker = conf.run_dir.join("heard").join(name);
@@ -151,30 +182,47 @@ fn copy_into_run_dir(conf: &AlertConfig, from: &Path, to: &Path) -> io::Result<(
     write().inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
-/// Restores the queue and the channels' done markers from the disk. Creates `RUN/loaded` if every alert was copied.
+/// Restores the queue and the channels' done markers from the disk. Creates `RUN/loaded` if every
+/// alert was copied.
 fn load_persisted_alerts(conf: &AlertConfig) -> io::Result<()> {
     let in_queue = |file: &Path| queue::queue_file_path(conf, &file_name_of(file));
-    let missing = list_entries(&conf.var_dir.join("queue")).into_iter().filter(|file| file.is_file() && !in_queue(file).exists());
+    let missing = list_entries(&conf.var_dir.join("queue"))
+        .into_iter()
+        .filter(|file| file.is_file() && !in_queue(file).exists());
     let copied = try_all(missing, |file| copy_into_run_dir(conf, &file, &in_queue(&file)));
     for channel in AlertChannel::all(conf) {
         let markers = list_entries(&conf.var_dir.join("done").join(channel.name));
-        channel
-            .mark_done(&markers.iter().filter(|marker| in_queue(marker).exists()).map(|marker| file_name_of(marker)).collect::<Vec<_>>());
+        channel.mark_done(
+            &markers
+                .iter()
+                .filter(|marker| in_queue(marker).exists())
+                .map(|marker| file_name_of(marker))
+                .collect::<Vec<_>>(),
+        );
     }
     copied.and_then(|()| fs::write(conf.run_dir.join("loaded"), ""))
 }
 
-/// Removes the files on disk that belong to alerts which are no longer queued or were already imported. Fails if any alert remains on disk.
+/// Removes the files on disk that belong to alerts which are no longer queued or were already
+/// imported. Fails if any alert remains on disk.
 fn remove_stale_copies(conf: &AlertConfig) -> io::Result<()> {
     // Until all copies are loaded, none of them is known to be stale.
     fs::metadata(conf.run_dir.join("loaded"))?;
     let copies = conf.var_dir.join("queue");
     let disk_inbox = conf.var_dir.join("in");
-    let drafts = list_entries(&conf.var_dir).into_iter().filter(|file| file_name_of(file).starts_with("new."));
-    let persisted = list_entries(&copies).into_iter().chain(list_subdirectory_entries(&conf.var_dir.join("done"))).chain(drafts);
-    let sent = persisted.filter(|file| !queue::queue_file_path(conf, file_name_of(file).trim_start_matches("new.")).exists());
-    let imported =
-        list_entries(&disk_inbox).into_iter().filter(|file| conf.run_dir.join("heard").join(file.file_name().unwrap_or_default()).exists());
+    let drafts = list_entries(&conf.var_dir)
+        .into_iter()
+        .filter(|file| file_name_of(file).starts_with("new."));
+    let persisted = list_entries(&copies)
+        .into_iter()
+        .chain(list_subdirectory_entries(&conf.var_dir.join("done")))
+        .chain(drafts);
+    let sent = persisted.filter(|file| {
+        !queue::queue_file_path(conf, file_name_of(file).trim_start_matches("new.")).exists()
+    });
+    let imported = list_entries(&disk_inbox).into_iter().filter(|file| {
+        conf.run_dir.join("heard").join(file.file_name().unwrap_or_default()).exists()
+    });
     let _ = try_all(sent.chain(imported), fs::remove_file);
     if list_entries(&copies).is_empty() && list_entries(&disk_inbox).is_empty() {
         Ok(())

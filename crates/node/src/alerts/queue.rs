@@ -1,4 +1,5 @@
-//! The files of the alert queue, whose entries are [`QueuedAlert`]s. Other versions of the program read and write the same files.
+//! The files of the alert queue, whose entries are [`QueuedAlert`]s. Other versions of the program
+//! read and write the same files.
 //!
 //! | file | content |
 //! |---|---|
@@ -36,7 +37,8 @@ impl QueuedAlert {
     pub fn read(conf: &AlertConfig, name: &str) -> Option<Self> {
         let bytes = fs::read(queue_file_path(conf, name)).ok()?;
         let line = bytes.split(|byte| *byte == b'\n').next()?;
-        let mut fields = line.splitn(4, |byte| *byte == b'\t').map(|field| sanitize_line(field, MAX_TEXT_BYTES));
+        let mut fields =
+            line.splitn(4, |byte| *byte == b'\t').map(|field| sanitize_line(field, MAX_TEXT_BYTES));
         let time = fields.next()?.parse().ok()?;
         let severity = AlertSeverity::parse(&fields.next()?)?;
         Some(Self { time, severity, kind: fields.next()?, text: fields.next()? })
@@ -52,7 +54,8 @@ impl QueuedAlert {
 pub struct QueueLock(File);
 
 impl QueueLock {
-    /// Creates and locks the file without waiting. Returns `None` if it is already locked or cannot be created.
+    /// Creates and locks the file without waiting. Returns `None` if it is already locked or cannot
+    /// be created.
     pub fn try_acquire(path: &Path) -> Option<Self> {
         let file = File::create(path).ok()?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| Self(file))
@@ -60,16 +63,21 @@ impl QueueLock {
 }
 
 impl Drop for QueueLock {
-    /// Unlocks explicitly. Closing the file is not enough, because a child that hangs before its `exec` has it open too.
+    /// Unlocks explicitly. Closing the file is not enough, because a child that hangs before its
+    /// `exec` has it open too.
     fn drop(&mut self) {
         let _ = flock(&self.0, FlockOperation::Unlock);
     }
 }
 
-/// Returns the sorted paths in a directory, without hidden files. An unreadable directory counts as empty.
+/// Returns the sorted paths in a directory, without hidden files. An unreadable directory counts as
+/// empty.
 pub fn list_entries(dir: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|path| !file_name_of(path).starts_with('.')).collect();
+    let mut paths: Vec<PathBuf> = entries
+        .map(|entry| entry.path())
+        .filter(|path| !file_name_of(path).starts_with('.'))
+        .collect();
     paths.sort();
     paths
 }
@@ -84,7 +92,8 @@ pub fn file_name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Reads the integer in the first line of a file. Returns `None` if the file is missing or holds none.
+/// Reads the integer in the first line of a file. Returns `None` if the file is missing or holds
+/// none.
 pub fn read_number(path: &Path) -> Option<i64> {
     files::read_first_line(path)?.trim().parse().ok()
 }
@@ -105,5 +114,9 @@ pub fn queue_file_path(conf: &AlertConfig, name: &str) -> PathBuf {
 
 /// Returns the file names of all queued alerts, oldest first.
 pub fn list_queued_names(conf: &AlertConfig) -> Vec<String> {
-    list_entries(&conf.run_dir.join("queue")).iter().filter(|path| path.is_file()).map(|path| file_name_of(path)).collect()
+    list_entries(&conf.run_dir.join("queue"))
+        .iter()
+        .filter(|path| path.is_file())
+        .map(|path| file_name_of(path))
+        .collect()
 }

@@ -1,4 +1,5 @@
-//! Makes arbitrary text safe for a line, a mail header or a JSON string, and formats times for operators. Start with [`sanitize_line`].
+//! Makes arbitrary text safe for a line, a mail header or a JSON string, and formats times for
+//! operators. Start with [`sanitize_line`].
 
 use std::path::Path;
 
@@ -7,9 +8,11 @@ use jiff::tz::TimeZone;
 
 use crate::files::to_single_line;
 
-/// Converts `bytes` to one line of at most `max_bytes` bytes. Invalid or truncated UTF-8 is dropped, and control characters become spaces.
+/// Converts `bytes` to one line of at most `max_bytes` bytes. Invalid or truncated UTF-8 is
+/// dropped, and control characters become spaces.
 pub fn sanitize_line(bytes: &[u8], max_bytes: usize) -> String {
-    let valid: String = bytes.get(..max_bytes).unwrap_or(bytes).utf8_chunks().map(|chunk| chunk.valid()).collect();
+    let valid: String =
+        bytes.get(..max_bytes).unwrap_or(bytes).utf8_chunks().map(|chunk| chunk.valid()).collect();
     to_single_line(&valid)
 }
 
@@ -20,7 +23,9 @@ pub fn quote_json(text: &str) -> String {
         match character {
             '"' | '\\' => quoted.extend(['\\', character]),
             '\n' => quoted.push_str("\\n"),
-            _ if character.is_ascii_control() => quoted.push_str(&format!("\\u{:04x}", u32::from(character))),
+            _ if character.is_ascii_control() => {
+                quoted.push_str(&format!("\\u{:04x}", u32::from(character)))
+            }
             _ => quoted.push(character),
         }
     }
@@ -32,24 +37,34 @@ pub fn encode_base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut encoded = String::new();
     for group in bytes.chunks(3) {
-        let bits = group.iter().zip([16, 8, 0]).fold(0, |bits, (byte, shift)| bits | usize::from(*byte) << shift);
+        let bits = group
+            .iter()
+            .zip([16, 8, 0])
+            .fold(0, |bits, (byte, shift)| bits | usize::from(*byte) << shift);
         let digits = [18, 12, 6, 0].map(|shift| char::from(ALPHABET[bits >> shift & 63]));
         encoded.extend(digits.into_iter().take(group.len() + 1).chain(['='; 2]).take(4));
     }
     encoded
 }
 
-/// Returns the node's time zone from `TZ` or `/etc/localtime`, as the C library determines it. Falls back to UTC.
+/// Returns the node's time zone from `TZ` or `/etc/localtime`, as the C library determines it.
+/// Falls back to UTC.
 pub fn local_time_zone() -> TimeZone {
     let named = std::env::var("TZ").unwrap_or_else(|_| "/etc/localtime".to_owned());
     let named = named.trim_start_matches(':');
     let file = std::fs::read(Path::new("/usr/share/zoneinfo").join(named)).ok();
-    file.and_then(|data| TimeZone::tzif(named, &data).ok()).or_else(|| TimeZone::posix(named).ok()).unwrap_or(TimeZone::UTC)
+    file.and_then(|data| TimeZone::tzif(named, &data).ok())
+        .or_else(|| TimeZone::posix(named).ok())
+        .unwrap_or(TimeZone::UTC)
 }
 
 /// Formats a time in seconds since 1970 with a `strftime` format.
 pub fn format_time(epoch: i64, zone: &TimeZone, format: &str) -> String {
-    Timestamp::from_second(epoch).unwrap_or_default().to_zoned(zone.clone()).strftime(format).to_string()
+    Timestamp::from_second(epoch)
+        .unwrap_or_default()
+        .to_zoned(zone.clone())
+        .strftime(format)
+        .to_string()
 }
 
 /// Formats a time in seconds since 1970 as `YYYY-MM-DD HH:MM:SS ZONE`.
@@ -63,7 +78,10 @@ mod tests {
 
     #[test]
     fn json_escapes_everything_that_must_be() {
-        assert_eq!(quote_json("a\u{1}\u{1f}\"\\\tb\nc\u{7f}é"), r#""a\u0001\u001f\"\\\u0009b\nc\u007fé""#);
+        assert_eq!(
+            quote_json("a\u{1}\u{1f}\"\\\tb\nc\u{7f}é"),
+            r#""a\u0001\u001f\"\\\u0009b\nc\u007fé""#
+        );
     }
 
     #[test]

@@ -12,11 +12,13 @@ use super::message::AlertMessage;
 use super::queue::{self, QueueLock};
 use super::{AlertCommandError, inbox, mail, uptime_seconds, webhook};
 
-/// Loads the alerts that were saved on disk, then delivers on all channels until the inbox, the queue and the copies on disk are empty.
+/// Loads the alerts that were saved on disk, then delivers on all channels until the inbox, the
+/// queue and the copies on disk are empty.
 pub fn run_worker(conf: &AlertConfig) -> Result<(), AlertCommandError> {
     housekeeping::create_queue_directories(conf)?;
     disk::run_disk_job(DiskJob::ImportSelfFenceAlerts, &[]);
-    // Load only once per boot, so that copies which cannot be removed later are not sent repeatedly.
+    // Load only once per boot, so that copies which cannot be removed later are not sent
+    // repeatedly.
     if !conf.run_dir.join("loaded").exists() {
         disk::run_disk_job(DiskJob::Load, &[]);
     }
@@ -34,15 +36,16 @@ pub fn run_worker(conf: &AlertConfig) -> Result<(), AlertCommandError> {
                 thread::sleep(conf.poll_interval);
             }
         });
-        // systemd before 246 may not start the worker again for alerts that arrived while the last attempts were ending.
+        // systemd before 246 may not start the worker again for alerts that arrived while the last
+        // attempts were ending.
         if housekeeping::remove_finished_alerts(conf) {
             return Ok(());
         }
     }
 }
 
-/// The removal of sent alerts from the disk. As long as any remain there, systemd would start the worker repeatedly. So the worker keeps
-/// running and retries once a minute.
+/// The removal of sent alerts from the disk. As long as any remain there, systemd would start the
+/// worker repeatedly. So the worker keeps running and retries once a minute.
 #[derive(Default)]
 struct DiskCleanup {
     /// The result of a removal that had not ended in time.
@@ -52,7 +55,8 @@ struct DiskCleanup {
 }
 
 impl DiskCleanup {
-    /// Runs the cleanup if it is due and none is running. Returns whether it succeeded, so that the disk holds no alert any more.
+    /// Runs the cleanup if it is due and none is running. Returns whether it succeeded, so that the
+    /// disk holds no alert any more.
     fn try_finish(&mut self) -> bool {
         match self.running_job.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return false,
@@ -73,8 +77,12 @@ impl DiskCleanup {
     }
 }
 
-/// Starts a delivery attempt for `channel` in a new thread, if one is due. A lock prevents two simultaneous attempts on one channel.
-fn spawn_attempt_if_due<'scope>(attempts: &'scope Scope<'scope, '_>, channel: AlertChannel<'scope>) {
+/// Starts a delivery attempt for `channel` in a new thread, if one is due. A lock prevents two
+/// simultaneous attempts on one channel.
+fn spawn_attempt_if_due<'scope>(
+    attempts: &'scope Scope<'scope, '_>,
+    channel: AlertChannel<'scope>,
+) {
     let Some(lock) = QueueLock::try_acquire(&channel.state_file("lock")) else { return };
     let pending = channel.pending_alerts();
     if channel.is_due(&pending) {
@@ -89,13 +97,19 @@ fn spawn_attempt_if_due<'scope>(attempts: &'scope Scope<'scope, '_>, channel: Al
 /// Sends the `pending` alerts as one message on `channel`, and records the success or the failure.
 fn attempt_delivery(channel: AlertChannel, pending: &[String]) {
     let conf = channel.conf;
-    let names = if channel.last_error().is_some_and(|error| webhook::was_rejected_by_server(&error)) {
+    let names = if channel.last_error().is_some_and(|error| webhook::was_rejected_by_server(&error))
+    {
         shrink_batch(pending, channel.failure_count())
     } else {
         pending
     };
-    let Some(message) = AlertMessage::from_queue(conf, names, channel.unreported_drop_count()) else {
-        conf.log(&format!("{}: {} alerts cannot be read, and are left out", channel.name, names.len()));
+    let Some(message) = AlertMessage::from_queue(conf, names, channel.unreported_drop_count())
+    else {
+        conf.log(&format!(
+            "{}: {} alerts cannot be read, and are left out",
+            channel.name,
+            names.len()
+        ));
         return channel.mark_done(names);
     };
     if let Err(failure) = deliver_message(channel, &message) {
@@ -112,19 +126,21 @@ fn attempt_delivery(channel: AlertChannel, pending: &[String]) {
     conf.log(&format!("{}: {} sent: {}", channel.name, names.len(), message.text));
 }
 
-/// Returns the newest of `names`: half as many for each failure, but at least one. Chat services reject messages that are too long, and the
-/// backlog would only grow.
+/// Returns the newest of `names`: half as many for each failure, but at least one. Chat services
+/// reject messages that are too long, and the backlog would only grow.
 fn shrink_batch(names: &[String], failure_count: i64) -> &[String] {
     let keep = (names.len() >> failure_count.clamp(0, 30)).max(1);
     names.get(names.len().saturating_sub(keep)..).unwrap_or(names)
 }
 
-/// Sends `message` on `channel`. For mail, the accounts are tried in turn until one succeeds, and the error lists the failure of each.
+/// Sends `message` on `channel`. For mail, the accounts are tried in turn until one succeeds, and
+/// the error lists the failure of each.
 fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), String> {
     let conf = channel.conf;
     let scratch = channel.state_file("try");
     if let Some(hook) = conf.webhook.as_ref().filter(|_| channel.name == WEBHOOK_CHANNEL) {
-        let DeliveryResult { succeeded: ok, detail: error, .. } = webhook::send_webhook(conf, hook, message, &scratch);
+        let DeliveryResult { succeeded: ok, detail: error, .. } =
+            webhook::send_webhook(conf, hook, message, &scratch);
         return if ok { Ok(()) } else { Err(error) };
     }
     let mut failures = Vec::new();
@@ -132,7 +148,12 @@ fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), 
         let result = mail::send_mail(conf, account, channel.name, message, &scratch);
         if result.succeeded {
             if !failures.is_empty() {
-                conf.log(&format!("{}: sent by {}; failed before: {}", channel.name, account.url(), failures.join("; ")));
+                conf.log(&format!(
+                    "{}: sent by {}; failed before: {}",
+                    channel.name,
+                    account.url(),
+                    failures.join("; ")
+                ));
             }
             return Ok(());
         }
@@ -141,9 +162,11 @@ fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), 
     Err(failures.join("; "))
 }
 
-/// Gives up the pending alerts whose first failure is too long ago, and records the first failure of the others.
+/// Gives up the pending alerts whose first failure is too long ago, and records the first failure
+/// of the others.
 ///
-/// The default is five days, as with mail servers. It is measured in uptime, so that a jump of the clock expires nothing early.
+/// The default is five days, as with mail servers. It is measured in uptime, so that a jump of the
+/// clock expires nothing early.
 fn give_up_expired_alerts(channel: AlertChannel, error: &str) {
     let conf = channel.conf;
     let now = uptime_seconds();
@@ -158,7 +181,12 @@ fn give_up_expired_alerts(channel: AlertChannel, error: &str) {
     }
     if !expired.is_empty() {
         channel.mark_done(&expired);
-        conf.log(&format!("{}: {} alerts are given up after {} s: {error}", channel.name, expired.len(), conf.give_up_after));
+        conf.log(&format!(
+            "{}: {} alerts are given up after {} s: {error}",
+            channel.name,
+            expired.len(),
+            conf.give_up_after
+        ));
         // The next message reports them together with the dropped alerts.
         channel.add_reported_drops(-queue::len_as_i64(&expired));
     }

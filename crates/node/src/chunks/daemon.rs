@@ -19,16 +19,25 @@ pub struct DaemonEndpoint {
 }
 
 impl DaemonEndpoint {
-    /// Resolves the host, connects, and runs `request` on the connection. Each query has its own connection, because another master may be
-    /// active by then.
-    pub fn query<T>(&self, request: impl FnOnce(&mut TcpStream) -> Result<T, ProtocolError>) -> Result<T, String> {
-        let address = self.host.parse::<IpAddr>().ok().or_else(|| resolve_ipv4_address(&self.host)?.parse().ok());
+    /// Resolves the host, connects, and runs `request` on the connection. Each query has its own
+    /// connection, because another master may be active by then.
+    pub fn query<T>(
+        &self,
+        request: impl FnOnce(&mut TcpStream) -> Result<T, ProtocolError>,
+    ) -> Result<T, String> {
+        let address = self
+            .host
+            .parse::<IpAddr>()
+            .ok()
+            .or_else(|| resolve_ipv4_address(&self.host)?.parse().ok());
         let address = address.ok_or_else(|| format!("the name {} is not known", self.host))?;
         let connect = || {
-            let stream = TcpStream::connect_timeout(&SocketAddr::new(address, self.port), QUERY_TIMEOUT)?;
+            let stream =
+                TcpStream::connect_timeout(&SocketAddr::new(address, self.port), QUERY_TIMEOUT)?;
             stream.set_read_timeout(Some(QUERY_TIMEOUT)).map(|()| stream)
         };
-        request(&mut connect().map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+        request(&mut connect().map_err(|error| error.to_string())?)
+            .map_err(|error| error.to_string())
     }
 }
 

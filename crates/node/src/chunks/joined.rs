@@ -1,4 +1,5 @@
-//! `chunks joined`: waits for chunkservers to connect to the master. The entry point is [`wait_for_chunkservers`].
+//! `chunks joined`: waits for chunkservers to connect to the master. The entry point is
+//! [`wait_for_chunkservers`].
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -7,17 +8,27 @@ use moosefs::protocol::{ChunkserverInfo, MasterClient};
 
 use super::{ChunksResult, DaemonEndpoint, SECOND, last_journal_lines};
 
-/// Waits until all `servers` are connected to the master. After `timeout` the error names the missing ones and likely causes.
+/// Waits until all `servers` are connected to the master. After `timeout` the error names the
+/// missing ones and likely causes.
 ///
 /// Each of `servers` is `NODE=ADDRESS[,ADDRESS]…`, and may connect from any of these addresses.
-pub fn wait_for_chunkservers(master: &DaemonEndpoint, timeout: Duration, servers: &[&str]) -> ChunksResult<()> {
-    let servers: Vec<(&str, &str)> = servers.iter().map(|arg| arg.split_once('=').unwrap_or((arg, arg))).collect();
+pub fn wait_for_chunkservers(
+    master: &DaemonEndpoint,
+    timeout: Duration,
+    servers: &[&str],
+) -> ChunksResult<()> {
+    let servers: Vec<(&str, &str)> =
+        servers.iter().map(|arg| arg.split_once('=').unwrap_or((arg, arg))).collect();
     let began = Instant::now();
     let (connected, missing) = loop {
-        let connected =
-            master.query(MasterClient::query_chunkservers).map(|all| all.into_iter().filter(|server| server.connected).collect::<Vec<_>>());
-        let missing = servers.iter().filter(|(_, addresses)| !connected.iter().flatten().any(|server| has_any_address(server, addresses)));
-        let missing: Vec<String> = missing.map(|(node, addresses)| format!("{node} ({addresses})")).collect();
+        let connected = master
+            .query(MasterClient::query_chunkservers)
+            .map(|all| all.into_iter().filter(|server| server.connected).collect::<Vec<_>>());
+        let missing = servers.iter().filter(|(_, addresses)| {
+            !connected.iter().flatten().any(|server| has_any_address(server, addresses))
+        });
+        let missing: Vec<String> =
+            missing.map(|(node, addresses)| format!("{node} ({addresses})")).collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -26,16 +37,22 @@ pub fn wait_for_chunkservers(master: &DaemonEndpoint, timeout: Duration, servers
         }
         sleep(SECOND);
     };
-    let mut lines = vec![format!("not connected after {} s: {}", timeout.as_secs(), missing.join(" "))];
+    let mut lines =
+        vec![format!("not connected after {} s: {}", timeout.as_secs(), missing.join(" "))];
     if connected.is_err() {
         lines.push(format!("the master does not answer on {master}"));
     }
     // A machine with several networks may connect from another address.
-    let others = connected.iter().flatten().filter(|server| !servers.iter().any(|(_, addresses)| has_any_address(server, addresses)));
-    let others = others.map(|server| server.registered_address.to_string()).collect::<Vec<_>>().join(", ");
+    let others = connected
+        .iter()
+        .flatten()
+        .filter(|server| !servers.iter().any(|(_, addresses)| has_any_address(server, addresses)));
+    let others =
+        others.map(|server| server.registered_address.to_string()).collect::<Vec<_>>().join(", ");
     if !others.is_empty() {
         lines.push(format!(
-            "connected from other addresses: {others}; if one of them is missing above, correct its address in the inventory"
+            "connected from other addresses: {others}; if one of them is missing above, correct \
+             its address in the inventory"
         ));
     }
     let denied = last_journal_lines(&["--since=-5min"], "access denied");
@@ -48,5 +65,8 @@ pub fn wait_for_chunkservers(master: &DaemonEndpoint, timeout: Duration, servers
 
 /// Returns whether the master knows `server` under one of the comma-separated `addresses`.
 fn has_any_address(server: &ChunkserverInfo, addresses: &str) -> bool {
-    addresses.split(',').filter_map(|text| text.parse().ok()).any(|address| [server.registered_address, server.address].contains(&address))
+    addresses
+        .split(',')
+        .filter_map(|text| text.parse().ok())
+        .any(|address| [server.registered_address, server.address].contains(&address))
 }

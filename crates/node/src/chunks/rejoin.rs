@@ -1,8 +1,9 @@
-//! `chunks rejoin`: makes this node's chunkserver reread its settings, and waits until the master has all its chunks again. The entry point
-//! is [`ChunkserverRejoin::reload_and_wait`].
+//! `chunks rejoin`: makes this node's chunkserver reread its settings, and waits until the master
+//! has all its chunks again. The entry point is [`ChunkserverRejoin::reload_and_wait`].
 //!
-//! A chunkserver disconnects from the master when it gets a new `AUTH_CODE` (mfschunkserver/masterconn.c, `masterconn_reload`). The next
-//! one may do so only after this one is back.
+//! A chunkserver disconnects from the master when it gets a new `AUTH_CODE`
+//! (mfschunkserver/masterconn.c, `masterconn_reload`). The next one may do so only after this one
+//! is back.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,14 +16,17 @@ use moosefs::protocol::{ChunkserverClient, MasterClient};
 
 use super::{ChunksResult, DaemonEndpoint, SECOND, last_journal_lines, reload_safety};
 
-/// A chunkserver disconnects at once or not at all. In the latter case it already used the new code, and only its file was wrong.
+/// A chunkserver disconnects at once or not at all. In the latter case it already used the new
+/// code, and only its file was wrong.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The parameters for reloading or restarting the local chunkserver and waiting for its return to the master.
+/// The parameters for reloading or restarting the local chunkserver and waiting for its return to
+/// the master.
 pub struct ChunkserverRejoin<'a> {
     pub master: DaemonEndpoint,
     pub port_for_chunkservers: u16,
-    /// How long to wait. The wait for this chunkserver is extended as long as the scan of its disks makes progress.
+    /// How long to wait. The wait for this chunkserver is extended as long as the scan of its disks
+    /// makes progress.
     pub stall_timeout: Duration,
     pub unit: &'a str,
     /// Either `reload` or `restart`.
@@ -36,13 +40,18 @@ pub struct ChunkserverRejoin<'a> {
 }
 
 impl ChunkserverRejoin<'_> {
-    /// Waits until no other chunkserver is registering, reloads or restarts the local one, and waits until it is back at the master.
+    /// Waits until no other chunkserver is registering, reloads or restarts the local one, and
+    /// waits until it is back at the master.
     pub fn reload_and_wait(&self) -> ChunksResult<()> {
         // Another chunkserver may still be registering after an earlier run.
         let began = Instant::now();
         while self.is_any_chunkserver_registering() == Ok(true) {
             if began.elapsed() >= self.stall_timeout {
-                return Err("not done: the master does not have all chunks of another chunkserver yet, which has just started".to_owned());
+                return Err(
+                    "not done: the master does not have all chunks of another chunkserver yet, \
+                     which has just started"
+                        .to_owned(),
+                );
             }
             sleep(SECOND);
         }
@@ -58,14 +67,18 @@ impl ChunkserverRejoin<'_> {
         }
     }
 
-    /// Waits until the chunkserver has reconnected and registered all its chunks, or has kept `old_connections` for [`DISCONNECT_TIMEOUT`].
+    /// Waits until the chunkserver has reconnected and registered all its chunks, or has kept
+    /// `old_connections` for [`DISCONNECT_TIMEOUT`].
     fn wait_until_reconnected(&self, old_connections: &BTreeSet<String>) -> ChunksResult<()> {
         let began = Instant::now();
         let mut last_progress_at = began;
         let mut last_progress = Vec::new();
         loop {
             let current = self.master_connections();
-            if !current.is_empty() && current == *old_connections && began.elapsed() >= DISCONNECT_TIMEOUT {
+            if !current.is_empty()
+                && current == *old_connections
+                && began.elapsed() >= DISCONNECT_TIMEOUT
+            {
                 return Ok(());
             }
             if !current.is_empty() && current != *old_connections {
@@ -73,8 +86,11 @@ impl ChunkserverRejoin<'_> {
                 sleep(SECOND / 2);
                 if self.master_connections() == current {
                     self.markers.iter().for_each(|marker| drop(fs::remove_file(marker)));
-                    // The master also reports no registration when the chunkserver has disconnected meanwhile.
-                    if self.is_any_chunkserver_registering() == Ok(false) && self.master_connections() == current {
+                    // The master also reports no registration when the chunkserver has disconnected
+                    // meanwhile.
+                    if self.is_any_chunkserver_registering() == Ok(false)
+                        && self.master_connections() == current
+                    {
                         return Ok(());
                     }
                 }
@@ -89,17 +105,22 @@ impl ChunkserverRejoin<'_> {
             }
             sleep(SECOND / 5);
         }
-        let mut lines = vec![format!("not back at the master with all its chunks after {} s", began.elapsed().as_secs())];
+        let mut lines = vec![format!(
+            "not back at the master with all its chunks after {} s",
+            began.elapsed().as_secs()
+        )];
         lines.extend(last_journal_lines(&["-u", self.unit, "--since=-2min"], ""));
         Err(lines.join("\n"))
     }
 
-    /// Returns whether any chunkserver has yet to report its chunks to the master, including one that is still scanning its disks.
+    /// Returns whether any chunkserver has yet to report its chunks to the master, including one
+    /// that is still scanning its disks.
     fn is_any_chunkserver_registering(&self) -> ChunksResult<bool> {
         self.master.query(MasterClient::query_chunk_matrix).map(|chunks| chunks.progress.connecting)
     }
 
-    /// Returns the percentage and the chunk count of each disk that the local chunkserver is still scanning.
+    /// Returns the percentage and the chunk count of each disk that the local chunkserver is still
+    /// scanning.
     fn disk_scan_progress(&self) -> Vec<(u8, u32)> {
         self.chunkserver
             .query(ChunkserverClient::query_disks)
@@ -109,7 +130,8 @@ impl ChunkserverRejoin<'_> {
             .collect()
     }
 
-    /// Returns the local addresses of the established connections to the master's port for chunkservers, as `/proc/net/tcp` writes them.
+    /// Returns the local addresses of the established connections to the master's port for
+    /// chunkservers, as `/proc/net/tcp` writes them.
     fn master_connections(&self) -> BTreeSet<String> {
         let remote = format!(":{:04X}", self.port_for_chunkservers);
         let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
@@ -117,6 +139,9 @@ impl ChunkserverRejoin<'_> {
             [_, local, to, "01", ..] if to.ends_with(&remote) => Some(local.to_owned()),
             _ => None,
         };
-        tables.flat_map(|table| BufReader::new(table).lines().map_while(std::io::Result::ok)).filter_map(local).collect()
+        tables
+            .flat_map(|table| BufReader::new(table).lines().map_while(std::io::Result::ok))
+            .filter_map(local)
+            .collect()
     }
 }

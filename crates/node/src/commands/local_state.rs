@@ -1,10 +1,12 @@
-//! Reads a master's state apart from DRBD, without starting a process. The entry point is [`LocalServiceState::read`].
+//! Reads a master's state apart from DRBD, without starting a process. The entry point is
+//! [`LocalServiceState::read`].
 
 use crate::machine::{self, LocalMachine};
 use crate::settings::HaSettings;
 use crate::state_files::read_requested_role_name;
 
-/// A master's state apart from DRBD: its requested role, the mount, mfsmaster's port and the virtual IP.
+/// A master's state apart from DRBD: its requested role, the mount, mfsmaster's port and the
+/// virtual IP.
 #[derive(PartialEq, Eq)]
 pub struct LocalServiceState {
     /// The role that keepalived requests.
@@ -23,7 +25,8 @@ impl LocalServiceState {
         let machine = LocalMachine::new(&settings.proc);
         Self {
             requested_role: read_requested_role_name(settings),
-            mounted: machine::find_mount_source(&machine.read_mount_table(), &settings.mount_point).is_some(),
+            mounted: machine::find_mount_source(&machine.read_mount_table(), &settings.mount_point)
+                .is_some(),
             listening: machine::is_port_listening(&settings.proc, settings.master_port),
             has_vip: machine.has_address(&settings.vip),
             busy: settings.run_dir.join("busy").exists(),

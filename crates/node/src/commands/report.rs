@@ -1,4 +1,5 @@
-//! The reports of a master for operators and mfsctl: [`render_status`], [`render_report`] and [`render_votes`].
+//! The reports of a master for operators and mfsctl: [`render_status`], [`render_report`] and
+//! [`render_votes`].
 
 use std::fmt::{Display, Write};
 use std::process::Command;
@@ -16,7 +17,8 @@ use crate::subprocess::run_with_timeout;
 use crate::supervision::lease::HealthLease;
 use crate::witness_client::VoteStatus;
 
-/// The timeout is long because systemd answers late on a machine under load, and while it reloads its units.
+/// The timeout is long because systemd answers late on a machine under load, and while it reloads
+/// its units.
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A text that consists of `key=value` lines.
@@ -41,15 +43,21 @@ pub fn non_empty_or<'a>(value: &'a str, fallback: &'a str) -> &'a str {
 
 /// Runs systemctl and returns its output, including warnings, whether or not it succeeds.
 fn systemctl_output(args: &[&str]) -> String {
-    run_with_timeout(SYSTEMCTL_TIMEOUT, Command::new("systemctl").args(args)).unwrap_or_else(|output| output)
+    run_with_timeout(SYSTEMCTL_TIMEOUT, Command::new("systemctl").args(args))
+        .unwrap_or_else(|output| output)
 }
 
 /// Returns the state of a systemd unit as `systemctl is-active` prints it, or `unknown`.
 pub fn query_unit_state(name: &str) -> String {
-    systemctl_output(&["is-active", name]).lines().find(|line| !line.is_empty() && !line.contains(' ')).unwrap_or("unknown").to_owned()
+    systemctl_output(&["is-active", name])
+        .lines()
+        .find(|line| !line.is_empty() && !line.contains(' '))
+        .unwrap_or("unknown")
+        .to_owned()
 }
 
-/// Returns the output of `mfs-ha status`: this node's requested role, DRBD state, health, fault and pause as `key=value` lines.
+/// Returns the output of `mfs-ha status`: this node's requested role, DRBD state, health, fault and
+/// pause as `key=value` lines.
 pub fn render_status(settings: &HaSettings) -> String {
     let files = StateFiles::new(settings);
     let now = uptime_ms() / 1000;
@@ -67,10 +75,15 @@ pub fn render_status(settings: &HaSettings) -> String {
     report.add("disk", non_empty_or(&volume.disk, "unknown"));
     report.add("peer_disk", non_empty_or(&volume.peer_disk, "DUnknown"));
     report.add("mounted", format_yes_no(local_state.mounted));
-    report.add("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
+    report.add(
+        "master",
+        master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default(),
+    );
     report.add("listening", format_yes_no(local_state.listening));
     report.add("vip", format_yes_no(local_state.has_vip));
-    if HealthLease::read(settings).is_some_and(|lease| lease.has_expired() && lease.is_of_installed_version(settings)) {
+    if HealthLease::read(settings)
+        .is_some_and(|lease| lease.has_expired() && lease.is_of_installed_version(settings))
+    {
         report.add("health", "1");
         report.add("why", LEASE_EXPIRED_MESSAGE);
     } else {
@@ -90,32 +103,43 @@ pub fn render_status(settings: &HaSettings) -> String {
     report.0
 }
 
-/// Returns the output of `mfs-ha report`: the status, followed by the remaining times of pauses and faults, the states of the units, the
-/// standby's readiness, and the vote of each witness.
+/// Returns the output of `mfs-ha report`: the status, followed by the remaining times of pauses and
+/// faults, the states of the units, the standby's readiness, and the vote of each witness.
 pub fn render_report(settings: &HaSettings) -> String {
     let files = StateFiles::new(settings);
     let now = uptime_ms() / 1000;
     let mut report = KeyValueReport(render_status(settings));
-    let left = |name: &str| files.active_timer(name, now).map(|(left, _)| left.to_string()).unwrap_or_default();
-    let text = |name: &str| std::fs::read_to_string(settings.run_dir.join(name)).unwrap_or_default();
+    let left = |name: &str| {
+        files.active_timer(name, now).map(|(left, _)| left.to_string()).unwrap_or_default()
+    };
+    let text =
+        |name: &str| std::fs::read_to_string(settings.run_dir.join(name)).unwrap_or_default();
     let since = |name: &str| {
-        let at = files.read_value(name).and_then(|line| line.split(' ').next()?.parse::<u64>().ok());
+        let at =
+            files.read_value(name).and_then(|line| line.split(' ').next()?.parse::<u64>().ok());
         at.map(|at| now.saturating_sub(at).to_string()).unwrap_or_default()
     };
     report.add("fault_left", left("fault"));
     report.add("hold_left", left("hold"));
-    report.add("hold_by", text("hold").lines().nth(1).filter(|_| !left("hold").is_empty()).unwrap_or_default());
+    report.add(
+        "hold_by",
+        text("hold").lines().nth(1).filter(|_| !left("hold").is_empty()).unwrap_or_default(),
+    );
     report.add("restarting_left", left("restarting"));
     report.add("busy", format_yes_no(settings.run_dir.join("busy").exists()));
     report.add("keepalived", query_unit_state("keepalived"));
-    // One unit does the work of the former worker and agent, and every version of mfsctl expects both keys.
+    // One unit does the work of the former worker and agent, and every version of mfsctl expects
+    // both keys.
     let service = query_unit_state("mfs-ha");
     report.add("worker", &service);
     report.add("agent", &service);
     report.add("lost_since", since("lost"));
     report.add("ready_age", since("ready"));
     text("ready").lines().skip(1).for_each(|lack| report.add("lacks", lack));
-    [HEALTH_CODES, READINESS_CODES].iter().flat_map(|name| read_codes(settings, name)).for_each(|line| report.add("code", line));
+    [HEALTH_CODES, READINESS_CODES]
+        .iter()
+        .flat_map(|name| read_codes(settings, name))
+        .for_each(|line| report.add("code", line));
     let lists = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(" ") };
     report.add("witnesses_change", format_yes_no(settings.earlier_witnesses.is_some()));
     report.add(
@@ -144,8 +168,8 @@ pub fn render_report(settings: &HaSettings) -> String {
     report.0
 }
 
-/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote, which is `?` if
-/// it abstains.
+/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the
+/// holder of its vote, which is `?` if it abstains.
 pub fn render_votes(settings: &HaSettings) -> String {
     let line = |(witness, holder): (std::net::SocketAddr, VoteStatus)| {
         let holder = match &holder {
@@ -156,5 +180,8 @@ pub fn render_votes(settings: &HaSettings) -> String {
         };
         format!("{}: {holder}\n", witness.ip())
     };
-    query_vote_holders(settings, Duration::from_secs(settings.witness_timeout)).into_iter().map(line).collect()
+    query_vote_holders(settings, Duration::from_secs(settings.witness_timeout))
+        .into_iter()
+        .map(line)
+        .collect()
 }

@@ -1,5 +1,5 @@
-//! `mfs-ha side`: shows this side of a split brain, with its state, its metadata and its newest changes. The entry point is [`run_side`].
-//! Nothing is changed.
+//! `mfs-ha side`: shows this side of a split brain, with its state, its metadata and its newest
+//! changes. The entry point is [`run_side`]. Nothing is changed.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -19,11 +19,12 @@ use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
 use crate::volume_view;
 
-/// The number of newest changes that are printed. mfsctl compares them with those of the other side.
+/// The number of newest changes that are printed. mfsctl compares them with those of the other
+/// side.
 const MAX_CHANGES_SHOWN: usize = 20_000;
 
-/// Runs `side`, which prints this node's state, its DRBD generations, its metadata files and its newest changes. A volume that cannot be
-/// read is reported as `unread=REASON`, and is no failure.
+/// Runs `side`, which prints this node's state, its DRBD generations, its metadata files and its
+/// newest changes. A volume that cannot be read is reported as `unread=REASON`, and is no failure.
 pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     let files = StateFiles::new(settings);
     let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
@@ -39,7 +40,10 @@ pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     report.add("mounted", format_yes_no(local_state.mounted));
     report.add("listening", format_yes_no(local_state.listening));
     report.add("vip", format_yes_no(local_state.has_vip));
-    report.add("hold", files.active_timer("hold", uptime_seconds()).map(|(_, reason)| reason).unwrap_or_default());
+    report.add(
+        "hold",
+        files.active_timer("hold", uptime_seconds()).map(|(_, reason)| reason).unwrap_or_default(),
+    );
     report.add("holding", format_yes_no(files.held_votes().is_some()));
     report.add("generation", read_generation_identifiers(settings).unwrap_or_default());
     recent_connection_refusals().iter().for_each(|line| report.add("kernel", line));
@@ -47,52 +51,93 @@ pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     let mut torn = false;
     let read = volume_view::with_data_directory(settings, |data, source| {
         print_text(&render_data_directory(settings, data, source)?);
-        print_changes(data, &mut torn).map_err(|error| format!("its changelogs cannot be read: {error}"))
+        print_changes(data, &mut torn)
+            .map_err(|error| format!("its changelogs cannot be read: {error}"))
     });
     if let Err(reason) = read {
         // mfsctl finds this key only at the beginning of a line.
-        print_text(&format!("{}unread={}\n", if torn { "\n" } else { "" }, reason.replace('\n', " ")));
+        print_text(&format!(
+            "{}unread={}\n",
+            if torn { "\n" } else { "" },
+            reason.replace('\n', " ")
+        ));
     }
     Ok(())
 }
 
-/// Returns the last five lines of the kernel log in which DRBD refused a connection. The log is streamed, because it may be larger than
-/// this program's memory limit.
+/// Returns the last five lines of the kernel log in which DRBD refused a connection. The log is
+/// streamed, because it may be larger than this program's memory limit.
 fn recent_connection_refusals() -> Vec<String> {
-    let Ok(mut dmesg) = Command::new("dmesg").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn() else {
+    let Ok(mut dmesg) = Command::new("dmesg")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+    else {
         return Vec::new();
     };
-    let lines = dmesg.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).split(b'\n').map_while(Result::ok));
-    let mut refusals: Vec<String> =
-        lines.map(|line| String::from_utf8_lossy(&line).into_owned()).filter(|line| is_connection_refusal(line)).collect();
+    let lines = dmesg
+        .stdout
+        .take()
+        .into_iter()
+        .flat_map(|stdout| BufReader::new(stdout).split(b'\n').map_while(Result::ok));
+    let mut refusals: Vec<String> = lines
+        .map(|line| String::from_utf8_lossy(&line).into_owned())
+        .filter(|line| is_connection_refusal(line))
+        .collect();
     let _ = dmesg.wait();
     refusals.split_off(refusals.len().saturating_sub(5))
 }
 
-/// Returns whether a line of the kernel log reports that DRBD refused its peer, for example because of a split brain or a wrong secret.
+/// Returns whether a line of the kernel log reports that DRBD refused its peer, for example because
+/// of a split brain or a wrong secret.
 fn is_connection_refusal(line: &str) -> bool {
-    let reasons =
-        ["disk size is too small", "Split-Brain detected", "Unrelated data", "unrelated data", "cram-hmac", "expected AuthChallenge"];
-    // A connection that broke during authentication is no refusal. Its line ends with `failed, trying again`.
-    line.contains("drbd") && (line.ends_with("Authentication of peer failed") || reasons.iter().any(|reason| line.contains(reason)))
+    let reasons = [
+        "disk size is too small",
+        "Split-Brain detected",
+        "Unrelated data",
+        "unrelated data",
+        "cram-hmac",
+        "expected AuthChallenge",
+    ];
+    // A connection that broke during authentication is no refusal. Its line ends with
+    // `failed, trying again`.
+    line.contains("drbd")
+        && (line.ends_with("Authentication of peer failed")
+            || reasons.iter().any(|reason| line.contains(reason)))
 }
 
-/// Returns the report lines about the directory `data`: its `source`, the space for a copy, and the version and ID of each metadata file.
-/// The last line is `@changes`.
-fn render_data_directory(settings: &HaSettings, data: &Path, source: &str) -> Result<String, String> {
+/// Returns the report lines about the directory `data`: its `source`, the space for a copy, and the
+/// version and ID of each metadata file. The last line is `@changes`.
+fn render_data_directory(
+    settings: &HaSettings,
+    data: &Path,
+    source: &str,
+) -> Result<String, String> {
     let mut report = KeyValueReport::default();
     report.add("read", source);
-    report.add("room", format!("{} {}", disk_usage_kib(data) + SPARE_KIB, saved::free_kib(&saved::copies_directory(settings))));
-    for name in list_file_names(data)?
-        .iter()
-        .filter(|name| matches!(MetadataFileKind::from_name(name), MetadataFileKind::Current | MetadataFileKind::Back(_)))
-    {
+    report.add(
+        "room",
+        format!(
+            "{} {}",
+            disk_usage_kib(data) + SPARE_KIB,
+            saved::free_kib(&saved::copies_directory(settings))
+        ),
+    );
+    for name in list_file_names(data)?.iter().filter(|name| {
+        matches!(
+            MetadataFileKind::from_name(name),
+            MetadataFileKind::Current | MetadataFileKind::Back(_)
+        )
+    }) {
         let header = File::open(data.join(name))
             .and_then(MetadataSummary::read)
             .ok()
             .and_then(|file| Some((file.version()?, file.file_system_id())));
         match header {
-            Some((version, Some(id))) => report.add("metadata", format!("{name} {version} {id:016x}")),
+            Some((version, Some(id))) => {
+                report.add("metadata", format!("{name} {version} {id:016x}"))
+            }
             Some((version, None)) => report.add("metadata", format!("{name} {version} -")),
             None => report.add("metadata", format!("{name} - -")),
         }
@@ -100,9 +145,11 @@ fn render_data_directory(settings: &HaSettings, data: &Path, source: &str) -> Re
     Ok(report.0 + "@changes\n")
 }
 
-/// Prints the newest [`MAX_CHANGES_SHOWN`] changes, oldest first. Afterwards `torn` is true if the output may end within a line.
+/// Prints the newest [`MAX_CHANGES_SHOWN`] changes, oldest first. Afterwards `torn` is true if the
+/// output may end within a line.
 ///
-/// Only the ends of the changelogs are read, because two days of changes may be a hundred gigabytes.
+/// Only the ends of the changelogs are read, because two days of changes may be a hundred
+/// gigabytes.
 fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
     let mut ends = Vec::new();
     let mut remaining = MAX_CHANGES_SHOWN;
@@ -130,7 +177,8 @@ fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
     out.flush()
 }
 
-/// Returns the offset at which the last `remaining` lines of a file begin, and subtracts the number of lines found from `remaining`.
+/// Returns the offset at which the last `remaining` lines of a file begin, and subtracts the number
+/// of lines found from `remaining`.
 fn find_start_of_last_lines(file: &File, size: u64, remaining: &mut usize) -> io::Result<u64> {
     // The last byte counts as the end of a line, even if it is no newline.
     let mut end = size.saturating_sub(1);

@@ -1,4 +1,5 @@
-//! `mfs-ha await STATE SECONDS`: waits until this node reaches a state. The entry point is [`run_await`].
+//! `mfs-ha await STATE SECONDS`: waits until this node reaches a state. The entry point is
+//! [`run_await`].
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -17,9 +18,11 @@ use crate::state_files::StateFiles;
 
 /// The interval is short because clients wait for this command during a switchover.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// Once the volume is mounted, clients wait for mfsmaster, and frequent polling would slow down its loading of the metadata.
+/// Once the volume is mounted, clients wait for mfsmaster, and frequent polling would slow down its
+/// loading of the metadata.
 const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Reading the state of DRBD 9 takes a process. So it is read only when anything else has changed, or after this interval.
+/// Reading the state of DRBD 9 takes a process. So it is read only when anything else has changed,
+/// or after this interval.
 const DRBD_QUERY_INTERVAL_MS: Millis = 200;
 
 /// A state of this node that `await` can wait for.
@@ -37,9 +40,12 @@ enum AwaitedState {
     Down,
 }
 
-/// Runs `await STATE SECONDS`. The exit code is 0 once this node is in that state, 1 after the timeout, and 3 if something prevents the
-/// state.
-pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> Result<ExitCode, CommandRefusal> {
+/// Runs `await STATE SECONDS`. The exit code is 0 once this node is in that state, 1 after the
+/// timeout, and 3 if something prevents the state.
+pub(super) fn run_await(
+    settings: &HaSettings,
+    arguments: CommandArguments,
+) -> Result<ExitCode, CommandRefusal> {
     let name = arguments.get_or(0, "(none)");
     let state = match name {
         "elected" => AwaitedState::Elected,
@@ -49,16 +55,23 @@ pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> R
         "down" => AwaitedState::Down,
         _ => return usage_error(format!("await: unknown state {name}")),
     };
-    let Some(seconds) = arguments.number_at(1) else { return usage_error("await: give a number of seconds") };
+    let Some(seconds) = arguments.number_at(1) else {
+        return usage_error("await: give a number of seconds");
+    };
     let deadline = uptime_ms().saturating_add(seconds.saturating_mul(1000));
     let mut machine = LocalMachine::new(&settings.proc);
-    let needs_process = drbd::is_drbd9(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
+    let needs_process =
+        drbd::is_drbd9(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
     let mut previous_state = None;
     let mut next_query_at = 0;
     loop {
         let local_state = LocalServiceState::read(settings);
         let timed_out = uptime_ms() >= deadline;
-        if !needs_process || timed_out || previous_state.as_ref() != Some(&local_state) || uptime_ms() >= next_query_at {
+        if !needs_process
+            || timed_out
+            || previous_state.as_ref() != Some(&local_state)
+            || uptime_ms() >= next_query_at
+        {
             let volume = machine.read_drbd_state(settings);
             if state.is_reached(settings, &local_state, &volume, &mut machine) {
                 return Ok(ExitCode::SUCCESS);
@@ -69,15 +82,23 @@ pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> R
             if timed_out {
                 let role = non_empty_or(&volume.role, "no role");
                 let connection = non_empty_or(&volume.connection, "not connected");
-                let disks = format!("{}/{}", volume.disk, non_empty_or(&volume.peer_disk, "DUnknown"));
+                let disks =
+                    format!("{}/{}", volume.disk, non_empty_or(&volume.peer_disk, "DUnknown"));
                 return Ok(print_with_status((
-                    format!("not {name}: requested role {}, {role}, {connection}, {disks}", local_state.requested_role),
+                    format!(
+                        "not {name}: requested role {}, {role}, {connection}, {disks}",
+                        local_state.requested_role
+                    ),
                     1,
                 )));
             }
             next_query_at = uptime_ms() + DRBD_QUERY_INTERVAL_MS;
         }
-        std::thread::sleep(if state == AwaitedState::Serving && local_state.mounted { LOADING_POLL_INTERVAL } else { POLL_INTERVAL });
+        std::thread::sleep(if state == AwaitedState::Serving && local_state.mounted {
+            LOADING_POLL_INTERVAL
+        } else {
+            POLL_INTERVAL
+        });
         previous_state = Some(local_state);
     }
 }
@@ -91,30 +112,47 @@ impl AwaitedState {
         volume: &DrbdResourceState,
         machine: &mut LocalMachine,
     ) -> bool {
-        let answers = || settings.vip.parse().is_ok_and(|vip| liveness::is_master_responding(SocketAddr::new(vip, settings.master_port)));
-        let mut passive =
-            || volume.role() == DrbdRole::Secondary && !local_state.mounted && !local_state.has_vip && machine.find_master_pid().is_none();
+        let answers = || {
+            settings.vip.parse().is_ok_and(|vip| {
+                liveness::is_master_responding(SocketAddr::new(vip, settings.master_port))
+            })
+        };
+        let mut passive = || {
+            volume.role() == DrbdRole::Secondary
+                && !local_state.mounted
+                && !local_state.has_vip
+                && machine.find_master_pid().is_none()
+        };
         match self {
             Self::Elected => local_state.requested_role == "master",
             Self::Primary => volume.role() == DrbdRole::Primary,
             Self::Serving => {
-                volume.role() == DrbdRole::Primary && local_state.listening && local_state.has_vip && !local_state.busy && answers()
+                volume.role() == DrbdRole::Primary
+                    && local_state.listening
+                    && local_state.has_vip
+                    && !local_state.busy
+                    && answers()
             }
             Self::Standby => passive(),
             Self::Down => !local_state.busy && is_stopped_on_purpose(settings) && passive(),
         }
     }
 
-    /// Returns why waiting for this state is pointless: a fault is in force, or the service has moved to the peer. Returns `None` if the
-    /// state may still be reached.
+    /// Returns why waiting for this state is pointless: a fault is in force, or the service has
+    /// moved to the peer. Returns `None` if the state may still be reached.
     fn blocking_reason(self, settings: &HaSettings, volume: &DrbdResourceState) -> Option<String> {
         let files = StateFiles::new(settings);
-        if let Some((_, reason)) = files.active_timer("fault", uptime_seconds()).filter(|_| !matches!(self, Self::Standby | Self::Down)) {
+        if let Some((_, reason)) = files
+            .active_timer("fault", uptime_seconds())
+            .filter(|_| !matches!(self, Self::Standby | Self::Down))
+        {
             return Some(format!("fault: {reason}"));
         }
-        // This node has stepped down and the peer has taken over, so the service will not come back by itself.
+        // This node has stepped down and the peer has taken over, so the service will not come back
+        // by itself.
         let connected = volume.is_connected();
-        let moved = connected && (volume.role(), volume.peer_role()) == (DrbdRole::Secondary, DrbdRole::Primary);
+        let moved = connected
+            && (volume.role(), volume.peer_role()) == (DrbdRole::Secondary, DrbdRole::Primary);
         (self == Self::Serving && moved && files.active_timer("yield", uptime_seconds()).is_none())
             .then(|| format!("{} is Primary", settings.peer))
     }

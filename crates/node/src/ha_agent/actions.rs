@@ -1,5 +1,5 @@
-//! Passes one event to the failover core, saves the state that it has changed, and executes its actions. The entry point is
-//! [`HaAgent::run_core`].
+//! Passes one event to the failover core, saves the state that it has changed, and executes its
+//! actions. The entry point is [`HaAgent::run_core`].
 
 use agent_status::code_line;
 use failover_core::{CoreAction, CoreEvent, StatusEvent, VoteToken, WitnessVerb};
@@ -22,7 +22,8 @@ pub struct CoreDecision {
 }
 
 impl HaAgent {
-    /// Passes `event` to the core with the existing observation, saves the changed state, and executes and logs the resulting actions.
+    /// Passes `event` to the core with the existing observation, saves the changed state, and
+    /// executes and logs the resulting actions.
     pub(super) fn run_core(&mut self, event: CoreEvent) {
         let decision = self.decide(event);
         self.carry_out(decision);
@@ -34,7 +35,9 @@ impl HaAgent {
         if matches!(event, CoreEvent::WitnessReplied { .. }) {
             self.queries.outstanding_replies = self.queries.outstanding_replies.saturating_sub(1);
         }
-        let finished_query = self.with_monitors(|monitors, tick, _, _| monitors.before_core_event(tick, event, witnesses));
+        let finished_query = self.with_monitors(|monitors, tick, _, _| {
+            monitors.before_core_event(tick, event, witnesses)
+        });
         self.note_requested_master_stop(event);
         let votes_before = self.core.persistent.held_votes;
         let was_in_grace = self.core.is_in_reelection_grace();
@@ -47,7 +50,8 @@ impl HaAgent {
     pub(super) fn carry_out(&mut self, decision: CoreDecision) {
         let CoreDecision { actions, event, finished_query, votes_before, was_in_grace } = decision;
         let witnesses = self.witnesses;
-        self.queries.last_held_token = self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
+        self.queries.last_held_token =
+            self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
         self.files.save_persistent_state(&self.core.persistent, &self.tokens);
         // The requests to the witnesses go first, because clients are waiting for them.
         for action in &actions {
@@ -55,16 +59,25 @@ impl HaAgent {
             // If no thread can be started, each request takes up to a second.
             self.supervision.ping_systemd();
         }
-        // A fault's reason is written before keepalived learns of the fault, and the marker `busy` before a step begins.
+        // A fault's reason is written before keepalived learns of the fault, and the marker `busy`
+        // before a step begins.
         let fault_message = actions.iter().rev().find_map(|action| match action {
-            CoreAction::Report(StatusEvent::FaultRaised(cause)) => Some(self.describe_fault(*cause)),
+            CoreAction::Report(StatusEvent::FaultRaised(cause)) => {
+                Some(self.describe_fault(*cause))
+            }
             _ => None,
         });
-        self.files.save_runtime_state(&self.core.runtime, fault_message.as_ref(), REPAIR_RESTART_REASON);
+        self.files.save_runtime_state(
+            &self.core.runtime,
+            fault_message.as_ref(),
+            REPAIR_RESTART_REASON,
+        );
         if !self.core.is_paused() {
             (self.health_problem, self.health_message) = self.describe_health_problem();
             self.files.update_value("why", Some(&self.health_message));
-            let code = self.health_problem.map(|problem| code_line(self.classify_health_problem(problem), &self.health_message));
+            let code = self.health_problem.map(|problem| {
+                code_line(self.classify_health_problem(problem), &self.health_message)
+            });
             self.files.update_value(HEALTH_CODES, code.as_deref());
         }
         if !self.core.externally_controlled {
@@ -79,41 +92,62 @@ impl HaAgent {
             self.execute_action(action, fault_message.is_some());
         }
         match (finished_query, event) {
-            (Some((WitnessVerb::Seize, count)), CoreEvent::WitnessReplied { query_id, .. }) => self.on_seize_finished(query_id, &count),
-            (Some((WitnessVerb::Release, count)), CoreEvent::WitnessReplied { query_id, .. }) => self.log_vote_release(query_id, &count),
+            (Some((WitnessVerb::Seize, count)), CoreEvent::WitnessReplied { query_id, .. }) => {
+                self.on_seize_finished(query_id, &count)
+            }
+            (Some((WitnessVerb::Release, count)), CoreEvent::WitnessReplied { query_id, .. }) => {
+                self.log_vote_release(query_id, &count)
+            }
             _ => {}
         }
         self.restore_withdrawn_vip();
         if self.mode != AgentMode::VotesCommand {
             let silent = self.observation_state.liveness.unanswered_for();
-            self.with_monitors(|monitors, tick, core, _| monitors.after_core_event(tick, core, witnesses, silent));
+            self.with_monitors(|monitors, tick, core, _| {
+                monitors.after_core_event(tick, core, witnesses, silent)
+            });
         }
     }
 
-    /// Notifies the core before a tick that mfsmaster was stopped on request, so that its exit does not count as a fault.
+    /// Notifies the core before a tick that mfsmaster was stopped on request, so that its exit does
+    /// not count as a fault.
     fn note_requested_master_stop(&mut self, event: CoreEvent) {
         let now = uptime_ms();
-        if event == CoreEvent::Tick && !self.observed.master_running && self.files.active_timer("stopping", now / 1000).is_some() {
-            self.core.handle_event(now, &self.observed, CoreEvent::Notified(failover_core::Notification::MasterStopped), &mut Vec::new());
+        if event == CoreEvent::Tick
+            && !self.observed.master_running
+            && self.files.active_timer("stopping", now / 1000).is_some()
+        {
+            self.core.handle_event(
+                now,
+                &self.observed,
+                CoreEvent::Notified(failover_core::Notification::MasterStopped),
+                &mut Vec::new(),
+            );
         }
     }
 
-    /// Logs a fault that the core has just set, raises its alert, and ends the timeline of the promotion.
+    /// Logs a fault that the core has just set, raises its alert, and ends the timeline of the
+    /// promotion.
     fn report_new_fault(&mut self, message: &str) {
         self.steps.role_change.abandon_promotion();
         let (count, since) = self.core.runtime.fault_history;
         let until = self.core.runtime.fault.map_or(0, |(until, _)| until);
-        self.with_monitors(|_, tick, _, _| transitions::report_fault(tick, count, until.saturating_sub(since) / 1000, message));
+        self.with_monitors(|_, tick, _, _| {
+            transitions::report_fault(tick, count, until.saturating_sub(since) / 1000, message)
+        });
     }
 
-    /// Executes one action of the core and passes it to the monitors. Witness queries and the persistent state have been handled already.
+    /// Executes one action of the core and passes it to the monitors. Witness queries and the
+    /// persistent state have been handled already.
     fn execute_action(&mut self, action: CoreAction, has_new_fault: bool) {
         let witnesses = self.witnesses;
         // A fault has its own report, and the queries have been sent already.
-        let already_reported =
-            matches!(action, CoreAction::QueryWitness { .. }) || (has_new_fault && action == CoreAction::SetHealthy(false));
+        let already_reported = matches!(action, CoreAction::QueryWitness { .. })
+            || (has_new_fault && action == CoreAction::SetHealthy(false));
         if !already_reported {
-            self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
+            self.with_monitors(|monitors, tick, _, _| {
+                monitors.on_core_action(tick, action, witnesses)
+            });
         }
         match action {
             CoreAction::AnswerFence(may_continue) => {
@@ -122,10 +156,16 @@ impl HaAgent {
             }
             CoreAction::RunStep(step) => self.start_step(step),
             CoreAction::SelfFence(cause) => self.self_fence(cause),
-            CoreAction::SetHealthy(healthy) => self.files.write_value("health", if healthy { "0" } else { "1" }),
-            CoreAction::SetServing(serving) => self.files.write_value("serving", if serving { "1" } else { "0" }),
+            CoreAction::SetHealthy(healthy) => {
+                self.files.write_value("health", if healthy { "0" } else { "1" })
+            }
+            CoreAction::SetServing(serving) => {
+                self.files.write_value("serving", if serving { "1" } else { "0" })
+            }
             CoreAction::Report(event) => self.log_report(event),
-            CoreAction::QueryPeer { report, compares_journals, timeout } => self.send_peer_report(report, compares_journals, timeout),
+            CoreAction::QueryPeer { report, compares_journals, timeout } => {
+                self.send_peer_report(report, compares_journals, timeout)
+            }
             CoreAction::ReadDiskPosition => self.start_disk_read(),
             CoreAction::ReadStandAloneCause => self.start_standalone_cause_read(),
             CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}

@@ -1,7 +1,8 @@
-//! The `mfs-ha` commands that need a decision of the failover core. The entry points are [`run_agent_command`] and
-//! [`submit_operator_request`].
+//! The `mfs-ha` commands that need a decision of the failover core. The entry points are
+//! [`run_agent_command`] and [`submit_operator_request`].
 //!
-//! They send a request to the HA agent, so that only one process decides. If no agent answers, they run the same core themselves.
+//! They send a request to the HA agent, so that only one process decides. If no agent answers, they
+//! run the same core themselves.
 
 use std::io::{IsTerminal, Write};
 use std::process::{Command, ExitCode};
@@ -10,7 +11,9 @@ use std::time::Duration;
 
 use failover_core::{DrbdRole, RequestedRole};
 
-use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest};
+use super::control_socket::{
+    self, ControlRequest, ControlRequestError, ControlResponse, RollbackRequest,
+};
 use super::{AgentMode, HaAgent, OperatorRequest, startup};
 use crate::machine::{LocalMachine, uptime_ms};
 use crate::monitors::transitions;
@@ -19,12 +22,15 @@ use crate::state_files::{CHECKPOINT_FILE, StateFiles, process_start_stamp, wake_
 use crate::supervision::lease_guard;
 use crate::{crash_record, files, log_failure, log_message, print_with_status, steps, subprocess};
 
-/// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
+/// How long `reconcile` waits in addition to the configured timeouts, because large metadata take
+/// minutes to load.
 const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
-/// How long an [`OperatorRequest`] waits for a silent agent. It is short because clients may be waiting for a switchover.
+/// How long an [`OperatorRequest`] waits for a silent agent. It is short because clients may be
+/// waiting for a switchover.
 const OPERATOR_SILENCE_TIMEOUT_SECS: u32 = 3;
 
-/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of this module's commands.
+/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of
+/// this module's commands.
 pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
     let arg = |index: usize| args.get(index).map_or("", String::as_str);
     let submit = |request| submit_request(settings, request);
@@ -32,8 +38,8 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
         ("worker", _) => startup::run_daemon(settings),
         ("agent", _) => lease_guard::run_lease_guard(settings),
         ("fence", _) => submit(ControlRequest::Fence).0.into(),
-        // mfsmaster's writes wait for this command, and a witness that is down takes seconds. So the agent releases the votes, and nothing
-        // waits for it here.
+        // mfsmaster's writes wait for this command, and a witness that is down takes seconds. So
+        // the agent releases the votes, and nothing waits for it here.
         ("unfence", _) => {
             wake_agent(settings);
             ExitCode::SUCCESS
@@ -43,9 +49,16 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
         } else {
             ControlRequest::SeizeVotes
         })),
-        ("seize", _) => log_failure("seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data", 64),
-        ("force-primary", "I-ACCEPT-THE-LOSS") => crate::exit_code_for(force_drbd_primary(settings), "force-primary"),
-        ("force-primary", _) => log_failure("force-primary: add I-ACCEPT-THE-LOSS: changes that only the peer has are lost", 64),
+        ("seize", _) => {
+            log_failure("seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data", 64)
+        }
+        ("force-primary", "I-ACCEPT-THE-LOSS") => {
+            crate::exit_code_for(force_drbd_primary(settings), "force-primary")
+        }
+        ("force-primary", _) => log_failure(
+            "force-primary: add I-ACCEPT-THE-LOSS: changes that only the peer has are lost",
+            64,
+        ),
         ("rollback", choice @ ("discard" | "keep")) if arg(2) == "I-ACCEPT-THE-LOSS" => {
             print_response(submit(ControlRequest::Rollback(if choice == "keep" {
                 RollbackRequest::Keep
@@ -53,16 +66,24 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
                 RollbackRequest::Discard
             })))
         }
-        ("rollback", _) => log_failure("rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose changes", 64),
-        ("before-drbd", _) => crate::exit_code_for(check_before_drbd_starts(settings), "before-drbd"),
-        ("before-attach", _) => crate::exit_code_for(check_before_disk_is_attached(settings), "before-attach"),
+        ("rollback", _) => log_failure(
+            "rollback: give discard or keep, and add I-ACCEPT-THE-LOSS: either choice can lose \
+             changes",
+            64,
+        ),
+        ("before-drbd", _) => {
+            crate::exit_code_for(check_before_drbd_starts(settings), "before-drbd")
+        }
+        ("before-attach", _) => {
+            crate::exit_code_for(check_before_disk_is_attached(settings), "before-attach")
+        }
         ("bring-up", _) => crate::exit_code_for(run_bring_up(settings), "bring-up"),
         ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
         ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
         ("clear-fault", _) => print_response(submit(ControlRequest::ClearFault)),
-        ("decline", reason) => {
-            print_response(submit(ControlRequest::DeclineElection(if reason.is_empty() { "by hand" } else { reason }.to_owned())))
-        }
+        ("decline", reason) => print_response(submit(ControlRequest::DeclineElection(
+            if reason.is_empty() { "by hand" } else { reason }.to_owned(),
+        ))),
         ("check", _) => match submit(ControlRequest::CheckHealth) {
             (0, _) => ExitCode::SUCCESS,
             (status, reason) => print_with_status((format!("not healthy: {reason}"), status)),
@@ -74,8 +95,9 @@ pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitC
     })
 }
 
-/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings the DRBD resource up. It leaves that to
-/// the HA agent, and succeeds all the same, if the rollback check has not passed.
+/// Runs `mfs-ha bring-up`, which replaces the start command of `drbd@RESOURCE.service` and brings
+/// the DRBD resource up. It leaves that to the HA agent, and succeeds all the same, if the rollback
+/// check has not passed.
 fn run_bring_up(settings: &HaSettings) -> Result<(), String> {
     if let Err(reason) = check_before_drbd_starts(settings) {
         log_message(&format!("bring-up: {reason}: the agent will bring DRBD up when that is safe"));
@@ -84,11 +106,13 @@ fn run_bring_up(settings: &HaSettings) -> Result<(), String> {
     steps::adjust_resource_for_unit(settings)
 }
 
-/// Decides whether systemd may bring DRBD up. At the first start after a boot, that takes one round of the rollback check, because a resync
-/// would hide the evidence of a rollback. Also records an outdated disk.
+/// Decides whether systemd may bring DRBD up. At the first start after a boot, that takes one round
+/// of the rollback check, because a resync would hide the evidence of a rollback. Also records an
+/// outdated disk.
 ///
 /// # Errors
-/// The disk is rolled back, or the check has not passed within a few seconds. The HA agent continues with it.
+/// The disk is rolled back, or the check has not passed within a few seconds. The HA agent
+/// continues with it.
 fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
     let files = StateFiles::new(settings);
     files.require_disk_not_rolled_back()?;
@@ -106,8 +130,9 @@ fn check_before_drbd_starts(settings: &HaSettings) -> Result<(), String> {
     }
 }
 
-/// Runs `mfs-ha before-attach`, which decides whether mfsctl may attach the backing disk. A disk that has appeared after the boot is first
-/// compared with the latest checkpoint. Also records an outdated disk.
+/// Runs `mfs-ha before-attach`, which decides whether mfsctl may attach the backing disk. A disk
+/// that has appeared after the boot is first compared with the latest checkpoint. Also records an
+/// outdated disk.
 ///
 /// # Errors
 /// The disk is rolled back, or cannot be read.
@@ -124,7 +149,8 @@ fn check_before_disk_is_attached(settings: &HaSettings) -> Result<(), String> {
     }
 }
 
-/// Prints the message of a response, as output on success and as an error otherwise, and returns its exit code.
+/// Prints the message of a response, as output on success and as an error otherwise, and returns
+/// its exit code.
 fn print_response((status, message): ControlResponse) -> ExitCode {
     match status {
         _ if message.is_empty() => status.into(),
@@ -133,12 +159,15 @@ fn print_response((status, message): ControlResponse) -> ExitCode {
     }
 }
 
-/// Sends `request` to the HA agent and returns its response. Handles the request in this process if no agent is running or the agent hangs.
+/// Sends `request` to the HA agent and returns its response. Handles the request in this process if
+/// no agent is running or the agent hangs.
 ///
-/// An agent that exits meanwhile gets the request again when it is back. A fence request does not wait long for that, because the peer
-/// claims the votes half a second later. A reconcile request that exceeds its time limit returns status 1 while the agent continues with it.
+/// An agent that exits meanwhile gets the request again when it is back. A fence request does not
+/// wait long for that, because the peer claims the votes half a second later. A reconcile request
+/// that exceeds its time limit returns status 1 while the agent continues with it.
 fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
-    let (silence_timeout, attempts) = if request == ControlRequest::Fence { (4, 10) } else { (30, 250) };
+    let (silence_timeout, attempts) =
+        if request == ControlRequest::Fence { (4, 10) } else { (30, 250) };
     let max_seconds = if request == ControlRequest::Reconcile {
         settings.promote_timeout + settings.stop_timeout + RECONCILE_EXTRA_WAIT_SECS
     } else {
@@ -149,7 +178,12 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
         match control_socket::send_request(settings, &request, silence_timeout, max_seconds) {
             Ok(response) => return response,
             Err(ControlRequestError::TimedOut) => {
-                return (1, format!("reconcile: not done within {max_seconds} s: the service goes on with it"));
+                return (
+                    1,
+                    format!(
+                        "reconcile: not done within {max_seconds} s: the service goes on with it"
+                    ),
+                );
             }
             Err(ControlRequestError::Unresponsive) => break,
             Err(ControlRequestError::NotRunning) => {}
@@ -166,31 +200,46 @@ fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResp
     response
 }
 
-/// Has the failover core decide on a hold, a switchover or a planned stop: in the HA agent, or in this process if the agent is not running,
-/// hangs, or belongs to a release that does not know the request.
+/// Has the failover core decide on a hold, a switchover or a planned stop: in the HA agent, or in
+/// this process if the agent is not running, hangs, or belongs to a release that does not know the
+/// request.
 ///
-/// This process then only stores the decision in the state files, from which the agent of every release takes it up. So it needs neither a
-/// second attempt nor the lock of the core.
+/// This process then only stores the decision in the state files, from which the agent of every
+/// release takes it up. So it needs neither a second attempt nor the lock of the core.
 ///
 /// # Errors
 /// The message for the operator if the core refuses the request, or its result cannot be stored.
-pub fn submit_operator_request(settings: &HaSettings, request: &OperatorRequest) -> Result<(), String> {
+pub fn submit_operator_request(
+    settings: &HaSettings,
+    request: &OperatorRequest,
+) -> Result<(), String> {
     let control_request = ControlRequest::Operator(request.clone());
-    match control_socket::send_request(settings, &control_request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX) {
-        // The agent has written this line to the journal, and an operator at a terminal sees it too.
-        Ok((0, line)) if !line.is_empty() && std::io::stderr().is_terminal() => drop(writeln!(std::io::stderr(), "{line}")),
+    match control_socket::send_request(
+        settings,
+        &control_request,
+        OPERATOR_SILENCE_TIMEOUT_SECS,
+        u64::MAX,
+    ) {
+        // The agent has written this line to the journal, and an operator at a terminal sees it
+        // too.
+        Ok((0, line)) if !line.is_empty() && std::io::stderr().is_terminal() => {
+            drop(writeln!(std::io::stderr(), "{line}"))
+        }
         Ok((0, _)) => {}
         Ok((_, refusal)) => return Err(refusal),
-        Err(_) => HaAgent::new(settings, AgentMode::StateCommand).handle_operator_request_locally(request)?,
+        Err(_) => HaAgent::new(settings, AgentMode::StateCommand)
+            .handle_operator_request_locally(request)?,
     }
     wake_agent(settings);
     Ok(())
 }
 
-/// Runs `drbdadm primary --force`, which makes data that are not up to date the only valid data, and tells the core to accept the loss.
+/// Runs `drbdadm primary --force`, which makes data that are not up to date the only valid data,
+/// and tells the core to accept the loss.
 ///
 /// # Errors
-/// The resource is down, its disk is missing or rolled back, the peer is connected, this node does not hold the votes, or `drbdadm` fails.
+/// The resource is down, its disk is missing or rolled back, the peer is connected, this node does
+/// not hold the votes, or `drbdadm` fails.
 fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
     StateFiles::new(settings).require_disk_not_rolled_back()?;
     let mut machine = LocalMachine::new(&settings.proc);
@@ -198,10 +247,18 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
     let refusal = match (drbd_state.role.as_str(), drbd_state.disk.as_str()) {
         ("", _) => format!("resource {} is not up", settings.resource),
         ("Primary", _) => return Ok(()),
-        _ if machine.observe(settings, &drbd_state).is_connected() => "refused: the peer is connected".to_owned(),
-        _ if drbd_state.may_be_connected() => format!("refused: the peer may be connected ({})", drbd_state.connection),
-        _ if StateFiles::new(settings).held_votes().is_none() => "refused: this node does not hold the votes (seize)".to_owned(),
-        (_, disk @ ("Diskless" | "Failed" | "Detaching" | "Attaching")) => format!("refused: the disk is {disk}"),
+        _ if machine.observe(settings, &drbd_state).is_connected() => {
+            "refused: the peer is connected".to_owned()
+        }
+        _ if drbd_state.may_be_connected() => {
+            format!("refused: the peer may be connected ({})", drbd_state.connection)
+        }
+        _ if StateFiles::new(settings).held_votes().is_none() => {
+            "refused: this node does not hold the votes (seize)".to_owned()
+        }
+        (_, disk @ ("Diskless" | "Failed" | "Detaching" | "Attaching")) => {
+            format!("refused: the disk is {disk}")
+        }
         (_, disk) => {
             log_message(&format!("force-primary: by hand, with the disk {disk}"));
             subprocess::run_with_timeout(
@@ -218,21 +275,27 @@ fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
     Err(refusal)
 }
 
-/// Runs `mfs-ha stop-all`, which follows the end of keepalived. At a shutdown, DRBD and the network are still up then.
+/// Runs `mfs-ha stop-all`, which follows the end of keepalived. At a shutdown, DRBD and the network
+/// are still up then.
 fn run_stop_all(settings: &HaSettings) -> ExitCode {
     demote_unless_paused(settings);
 
     if is_shutting_down() {
         match record_final_checkpoint(settings) {
             Ok(()) => log_message("stop-all: the final checkpoint is recorded"),
-            Err(reason) => log_message(&format!("stop-all: the final checkpoint is not recorded: {reason}")),
+            Err(reason) => {
+                log_message(&format!("stop-all: the final checkpoint is not recorded: {reason}"))
+            }
         }
     }
     ExitCode::SUCCESS
 }
 
 fn is_shutting_down() -> bool {
-    let (Ok(state) | Err(state)) = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("systemctl").arg("is-system-running"));
+    let (Ok(state) | Err(state)) = subprocess::run_with_timeout(
+        Duration::from_secs(5),
+        Command::new("systemctl").arg("is-system-running"),
+    );
     state == "stopping"
 }
 
@@ -240,21 +303,26 @@ fn is_shutting_down() -> bool {
 fn record_final_checkpoint(settings: &HaSettings) -> Result<(), String> {
     let request = ControlRequest::Rollback(RollbackRequest::FinalCheckpoint);
 
-    match control_socket::send_request(settings, &request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX) {
+    match control_socket::send_request(settings, &request, OPERATOR_SILENCE_TIMEOUT_SECS, u64::MAX)
+    {
         Ok((0, _)) => crash_record::record_clean_stop(settings).map_err(|error| error.to_string()),
         Ok((_, reason)) => Err(reason),
         Err(_) => Err("the HA agent does not answer".to_owned()),
     }
 }
 
-/// Demotes this node and returns once it is passive, however long saving the metadata takes. Does nothing while failover is paused.
+/// Demotes this node and returns once it is passive, however long saving the metadata takes. Does
+/// nothing while failover is paused.
 fn demote_unless_paused(settings: &HaSettings) {
     let files = StateFiles::new(settings);
     if let Some((_, reason)) = files.active_pause(uptime_ms() / 1000) {
-        log_message(&format!("stop-all: automatic failover is paused ({reason}): nothing is stopped"));
+        log_message(&format!(
+            "stop-all: automatic failover is paused ({reason}): nothing is stopped"
+        ));
         return;
     }
-    let lock = files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
+    let lock =
+        files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
     files.write_value("wish", "stop");
     // An earlier notification from keepalived may still arrive, and must not override this one.
     files.write_value("wish-born", &process_start_stamp());
@@ -262,24 +330,35 @@ fn demote_unless_paused(settings: &HaSettings) {
     submit_request(settings, ControlRequest::StopAll);
     // `/run` is lost at a shutdown, so unsent alerts are saved to the disk.
     if settings.alert_inbox.is_dir() {
-        let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new(&settings.program).args(["alert", "save"]));
+        let _ = subprocess::run_with_timeout(
+            Duration::from_secs(5),
+            Command::new(&settings.program).args(["alert", "save"]),
+        );
     }
 }
 
-/// Runs `mfs-ha master-exited`: records how mfsmaster exited, and notifies the HA agent unless the exit was requested. systemd runs this
-/// after each exit of mfsmaster, and starts no new one before it returns. An agent that is not running finds mfsmaster missing when it
-/// starts.
+/// Runs `mfs-ha master-exited`: records how mfsmaster exited, and notifies the HA agent unless the
+/// exit was requested. systemd runs this after each exit of mfsmaster, and starts no new one before
+/// it returns. An agent that is not running finds mfsmaster missing when it starts.
 fn run_master_exited(settings: &HaSettings) -> ExitCode {
     let exit_description = transitions::record_master_exit(settings);
     let files = StateFiles::new(settings);
     let now = uptime_ms() / 1000;
-    if files.requested_role() != RequestedRole::Master || files.exists("busy") || files.active_timer("stopping", now).is_some() {
+    if files.requested_role() != RequestedRole::Master
+        || files.exists("busy")
+        || files.active_timer("stopping", now).is_some()
+    {
         return ExitCode::SUCCESS;
     }
     // At a shutdown, the end of keepalived demotes this node.
     if is_shutting_down() {
         files.write_value("stopping", &format!("{} shutdown", now + settings.stop_timeout + 30));
     }
-    let _ = control_socket::send_request(settings, &ControlRequest::MasterExited(exit_description), 5, 5);
+    let _ = control_socket::send_request(
+        settings,
+        &ControlRequest::MasterExited(exit_description),
+        5,
+        5,
+    );
     ExitCode::SUCCESS
 }

@@ -1,8 +1,9 @@
-//! The protocol between commands and the HA agent. The entry points are [`send_request`] for a command and [`spawn_socket_listener`] for
-//! the agent.
+//! The protocol between commands and the HA agent. The entry points are [`send_request`] for a
+//! command and [`spawn_socket_listener`] for the agent.
 //!
-//! A command writes one request line to the agent's Unix socket. The agent sends an empty line each second as a heartbeat, and `STATUS
-//! MESSAGE` when it has finished. Writing to the agent's pipe only makes it read the state files again.
+//! A command writes one request line to the agent's Unix socket. The agent sends an empty line each
+//! second as a heartbeat, and `STATUS MESSAGE` when it has finished. Writing to the agent's pipe
+//! only makes it read the state files again.
 
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -21,8 +22,8 @@ use crate::settings::HaSettings;
 /// The exit status and the message for the command that sent a request.
 pub type ControlResponse = (u8, String);
 
-/// The exit status of the fence-peer handler with which DRBD continues without its peer. With any other, its writes stay frozen or the node
-/// does not become Primary.
+/// The exit status of the fence-peer handler with which DRBD continues without its peer. With any
+/// other, its writes stay frozen or the node does not become Primary.
 pub const FENCE_GRANTED_STATUS: u8 = 4;
 
 /// A command's request about a rollback.
@@ -30,7 +31,8 @@ pub const FENCE_GRANTED_STATUS: u8 = 4;
 pub enum RollbackRequest {
     /// Waits for one round of the rollback check, and succeeds if DRBD may come up.
     Check,
-    /// Waits until the disk has been compared with the latest checkpoint, and succeeds unless it is rolled back.
+    /// Waits until the disk has been compared with the latest checkpoint, and succeeds unless it is
+    /// rolled back.
     CompareDisk,
     /// Makes the checkpoint of a shutdown, and succeeds once another node knows it.
     FinalCheckpoint,
@@ -43,7 +45,8 @@ pub enum RollbackRequest {
 /// A request from a command to the HA agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlRequest {
-    /// DRBD's fence-peer handler asks whether this node may stay or become Primary without its peer.
+    /// DRBD's fence-peer handler asks whether this node may stay or become Primary without its
+    /// peer.
     Fence,
     /// Takes the witnesses' votes from a dead peer.
     SeizeVotes,
@@ -69,7 +72,8 @@ pub enum ControlRequest {
     MasterExited(String),
     /// Checks for a rollback, or repairs a rolled-back disk.
     Rollback(RollbackRequest),
-    /// Begins or ends a hold, a switchover or a planned stop. Release 04b1f27b closes the connection without a response.
+    /// Begins or ends a hold, a switchover or a planned stop. Release 04b1f27b closes the
+    /// connection without a response.
     Operator(OperatorRequest),
 }
 
@@ -99,7 +103,13 @@ impl ControlRequest {
             Self::DeclineElection(reason) => format!("decline {}\n", to_single_line(reason)),
             Self::MasterExited(description) => format!("exited {}\n", to_single_line(description)),
             Self::Operator(request) => format!("{}\n", request.encode()),
-            plain => format!("{}\n", REQUEST_KEYWORDS.iter().find(|(_, known)| known == plain).map_or("", |(keyword, _)| keyword)),
+            plain => format!(
+                "{}\n",
+                REQUEST_KEYWORDS
+                    .iter()
+                    .find(|(_, known)| known == plain)
+                    .map_or("", |(keyword, _)| keyword)
+            ),
         }
     }
 
@@ -111,7 +121,10 @@ impl ControlRequest {
         match line.split_once(' ') {
             Some(("decline", reason)) => Some(Self::DeclineElection(reason.to_owned())),
             Some(("exited", description)) => Some(Self::MasterExited(description.to_owned())),
-            _ => REQUEST_KEYWORDS.into_iter().find(|(keyword, _)| *keyword == line).map(|(_, request)| request),
+            _ => REQUEST_KEYWORDS
+                .into_iter()
+                .find(|(keyword, _)| *keyword == line)
+                .map(|(_, request)| request),
         }
     }
 }
@@ -127,8 +140,9 @@ pub enum ControlRequestError {
     TimedOut,
 }
 
-/// Sends `request` to the HA agent and waits for its response. Gives up after `silence_timeout` seconds without a heartbeat, or after
-/// `max_heartbeats` heartbeats. Both are counted instead of read from a clock, because a stalled machine gave the agent no time either.
+/// Sends `request` to the HA agent and waits for its response. Gives up after `silence_timeout`
+/// seconds without a heartbeat, or after `max_heartbeats` heartbeats. Both are counted instead of
+/// read from a clock, because a stalled machine gave the agent no time either.
 pub fn send_request(
     settings: &HaSettings,
     request: &ControlRequest,
@@ -154,7 +168,10 @@ pub fn send_request(
                     .strip_suffix('\n')
                     .and_then(|line_buffer| line_buffer.split_once(' '))
                     .ok_or(ControlRequestError::NotRunning)?;
-                return Ok((status.parse().map_err(|_| ControlRequestError::NotRunning)?, message.to_owned()));
+                return Ok((
+                    status.parse().map_err(|_| ControlRequestError::NotRunning)?,
+                    message.to_owned(),
+                ));
             }
         }
         if silent_seconds >= silence_timeout {
@@ -164,9 +181,15 @@ pub fn send_request(
     Err(ControlRequestError::TimedOut)
 }
 
-/// Connects to the agent's control socket, with a read timeout of one second. Fails at once if the backlog of a hanging agent is full.
+/// Connects to the agent's control socket, with a read timeout of one second. Fails at once if the
+/// backlog of a hanging agent is full.
 fn connect_to_agent(settings: &HaSettings) -> std::io::Result<UnixStream> {
-    let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?;
+    let socket = rustix::net::socket_with(
+        AddressFamily::UNIX,
+        SocketType::STREAM,
+        SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
+        None,
+    )?;
     rustix::net::connect(&socket, &SocketAddrUnix::new(settings.run_dir.join("socket"))?)?;
     let stream = UnixStream::from(socket);
     stream.set_nonblocking(false)?;
@@ -174,8 +197,12 @@ fn connect_to_agent(settings: &HaSettings) -> std::io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Creates the control socket and starts a thread that posts each request to the event loop. Returns `None` if either fails.
-pub(super) fn spawn_socket_listener(settings: &HaSettings, sender: Sender<AgentMessage>) -> Option<JoinHandle<()>> {
+/// Creates the control socket and starts a thread that posts each request to the event loop.
+/// Returns `None` if either fails.
+pub(super) fn spawn_socket_listener(
+    settings: &HaSettings,
+    sender: Sender<AgentMessage>,
+) -> Option<JoinHandle<()>> {
     let socket = settings.run_dir.join("socket");
     let _ = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket).ok()?;
@@ -183,7 +210,10 @@ pub(super) fn spawn_socket_listener(settings: &HaSettings, sender: Sender<AgentM
     let accept_loop = move || {
         for stream in listener.incoming() {
             match stream {
-                Ok(stream) => drop(read_request(&stream).map(|request| sender.send(AgentMessage::ControlRequest(request, stream)))),
+                Ok(stream) => drop(
+                    read_request(&stream)
+                        .map(|request| sender.send(AgentMessage::ControlRequest(request, stream))),
+                ),
                 // For example, the process has no free file descriptor.
                 Err(_) => thread::sleep(Duration::from_millis(100)),
             }
@@ -192,10 +222,13 @@ pub(super) fn spawn_socket_listener(settings: &HaSettings, sender: Sender<AgentM
     Builder::new().spawn(accept_loop).ok()
 }
 
-/// Reads one request from a new connection. Returns `None` if the client runs as another user than the agent, or sends no valid request
-/// within half a second. A client that is too slow tries again.
+/// Reads one request from a new connection. Returns `None` if the client runs as another user than
+/// the agent, or sends no valid request within half a second. A client that is too slow tries
+/// again.
 fn read_request(stream: &UnixStream) -> Option<ControlRequest> {
-    rustix::net::sockopt::socket_peercred(stream).ok().filter(|credentials| credentials.uid == rustix::process::geteuid())?;
+    rustix::net::sockopt::socket_peercred(stream)
+        .ok()
+        .filter(|credentials| credentials.uid == rustix::process::geteuid())?;
     stream.set_read_timeout(Some(Duration::from_millis(500))).ok()?;
     let mut text = String::new();
     BufReader::new(stream.take(1 << 18)).read_line(&mut text).ok()?;
@@ -206,16 +239,27 @@ fn read_request(stream: &UnixStream) -> Option<ControlRequest> {
 
 /// Writes `text` to a client without blocking, and returns whether that client is still connected.
 pub fn write_to_client(mut stream: &UnixStream, text: &str) -> bool {
-    stream.write_all(text.as_bytes()).err().is_none_or(|error| error.kind() == ErrorKind::WouldBlock)
+    stream
+        .write_all(text.as_bytes())
+        .err()
+        .is_none_or(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
-/// Starts a thread that wakes the event loop whenever something is written to the wake-up pipe. Returns `None` if the pipe is missing or
-/// the thread cannot be started.
-pub(super) fn spawn_pipe_listener(settings: &HaSettings, sender: Sender<AgentMessage>) -> Option<JoinHandle<()>> {
+/// Starts a thread that wakes the event loop whenever something is written to the wake-up pipe.
+/// Returns `None` if the pipe is missing or the thread cannot be started.
+pub(super) fn spawn_pipe_listener(
+    settings: &HaSettings,
+    sender: Sender<AgentMessage>,
+) -> Option<JoinHandle<()>> {
     // The pipe is also opened for writing, so that reading never reaches its end.
-    let mut pipe = OpenOptions::new().read(true).write(true).open(settings.run_dir.join("wake")).ok()?;
+    let mut pipe =
+        OpenOptions::new().read(true).write(true).open(settings.run_dir.join("wake")).ok()?;
     pipe.metadata().ok().filter(|pipe| pipe.file_type().is_fifo())?;
     Builder::new()
-        .spawn(move || while matches!(pipe.read(&mut [0; 512]), Ok(1..)) && sender.send(AgentMessage::StateFilesChanged).is_ok() {})
+        .spawn(move || {
+            while matches!(pipe.read(&mut [0; 512]), Ok(1..))
+                && sender.send(AgentMessage::StateFilesChanged).is_ok()
+            {}
+        })
         .ok()
 }

@@ -1,4 +1,5 @@
-//! Compares a standby's volume with the peer's after a crash, in the background. The main type is [`CrashVerification`].
+//! Compares a standby's volume with the peer's after a crash, in the background. The main type is
+//! [`CrashVerification`].
 
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
@@ -9,7 +10,8 @@ use crate::drbd_verify::{SliceResult, VerifyError, VolumeVerifier};
 use crate::settings::HaSettings;
 use crate::{crash_record, log_message, peer_channel};
 
-/// How long the masters must have been in sync, so that the comparison does not slow the cluster's recovery down.
+/// How long the masters must have been in sync, so that the comparison does not slow the cluster's
+/// recovery down.
 const START_DELAY_MS: Millis = 30_000;
 /// At most one slice starts in each tick.
 const SLICE_BYTES: u64 = 8 << 20;
@@ -27,7 +29,8 @@ enum VerificationProgress {
     },
 }
 
-/// The progress of the comparison. It is not stored: after an interruption, either disk may have been replaced.
+/// The progress of the comparison. It is not stored: after an interruption, either disk may have
+/// been replaced.
 #[derive(Default)]
 pub struct CrashVerification {
     has_checked_boot: bool,
@@ -38,8 +41,14 @@ pub struct CrashVerification {
 }
 
 impl CrashVerification {
-    /// Continues the comparison, or returns to its beginning unless `can_compare`. Returns what the core must learn.
-    pub fn on_tick(&mut self, settings: &Arc<HaSettings>, now: Millis, can_compare: bool) -> Option<Notification> {
+    /// Continues the comparison, or returns to its beginning unless `can_compare`. Returns what the
+    /// core must learn.
+    pub fn on_tick(
+        &mut self,
+        settings: &Arc<HaSettings>,
+        now: Millis,
+        can_compare: bool,
+    ) -> Option<Notification> {
         if !self.has_checked_boot {
             self.spawn_task(settings, check_boot);
             self.has_checked_boot = self.task.is_some();
@@ -54,7 +63,9 @@ impl CrashVerification {
             Some(VerificationProgress::Trusted) => self.is_finished = true,
             Some(VerificationProgress::ContinueAt(offset)) => self.offset = offset,
             Some(VerificationProgress::RetryAfter(delay)) => self.next_slice_at = now + delay,
-            Some(VerificationProgress::Differs { is_peer_trusted }) => return Some(Notification::CopiesDiffer { is_peer_trusted }),
+            Some(VerificationProgress::Differs { is_peer_trusted }) => {
+                return Some(Notification::CopiesDiffer { is_peer_trusted });
+            }
             None => {}
         }
 
@@ -65,14 +76,22 @@ impl CrashVerification {
         None
     }
 
-    fn spawn_task(&mut self, settings: &Arc<HaSettings>, work: impl FnOnce(&HaSettings) -> VerificationProgress + Send + 'static) {
+    fn spawn_task(
+        &mut self,
+        settings: &Arc<HaSettings>,
+        work: impl FnOnce(&HaSettings) -> VerificationProgress + Send + 'static,
+    ) {
         let settings = Arc::clone(settings);
         self.task = Builder::new().spawn(move || work(&settings)).ok();
     }
 }
 
 fn check_boot(settings: &HaSettings) -> VerificationProgress {
-    if crash_record::is_volume_trusted(settings) { VerificationProgress::Trusted } else { VerificationProgress::ContinueAt(0) }
+    if crash_record::is_volume_trusted(settings) {
+        VerificationProgress::Trusted
+    } else {
+        VerificationProgress::ContinueAt(0)
+    }
 }
 
 fn verify_next_slice(settings: &HaSettings, offset: u64) -> VerificationProgress {
@@ -82,12 +101,16 @@ fn verify_next_slice(settings: &HaSettings, offset: u64) -> VerificationProgress
 
     let verifier = VolumeVerifier { settings, role: DrbdRole::Secondary };
     match verifier.verify_slice(offset, offset + SLICE_BYTES) {
-        Ok(SliceResult { differing_kib: 0, is_last: false }) => VerificationProgress::ContinueAt(offset + SLICE_BYTES),
+        Ok(SliceResult { differing_kib: 0, is_last: false }) => {
+            VerificationProgress::ContinueAt(offset + SLICE_BYTES)
+        }
         Ok(SliceResult { differing_kib: 0, is_last: true }) => report_equal_copies(settings),
         Ok(SliceResult { differing_kib, .. }) => report_difference(settings, differing_kib),
         Err(VerifyError::Postponed(_)) => VerificationProgress::RetryAfter(POSTPONED_RETRY_MS),
         Err(VerifyError::Failed(reason)) => {
-            log_message(&format!("the verification after a crash has failed, and will be retried: {reason}"));
+            log_message(&format!(
+                "the verification after a crash has failed, and will be retried: {reason}"
+            ));
             VerificationProgress::RetryAfter(FAILED_RETRY_MS)
         }
     }
@@ -107,9 +130,15 @@ fn report_difference(settings: &HaSettings, differing_kib: u64) -> VerificationP
     let peer = &settings.peer;
     let consequence = match is_peer_trusted {
         true => format!("the volume will be copied from {peer}"),
-        false => format!("{peer} may have been rolled back instead, so an operator must choose: see `mfsctl docs snapshot image`"),
+        false => format!(
+            "{peer} may have been rolled back instead, so an operator must choose: see `mfsctl \
+             docs snapshot image`"
+        ),
     };
 
-    log_message(&format!("the verification after a crash has found that at least {differing_kib} KiB differ: {consequence}"));
+    log_message(&format!(
+        "the verification after a crash has found that at least {differing_kib} KiB differ: \
+         {consequence}"
+    ));
     VerificationProgress::Differs { is_peer_trusted }
 }

@@ -1,5 +1,5 @@
-//! Gathers what the failover core sees before each event: the machine's state, mfsmaster's liveness and the state files. The entry point is
-//! [`HaAgent::refresh_observation`].
+//! Gathers what the failover core sees before each event: the machine's state, mfsmaster's liveness
+//! and the state files. The entry point is [`HaAgent::refresh_observation`].
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -14,27 +14,36 @@ use crate::{preload, steps};
 #[derive(Default)]
 pub struct ObservationState {
     pub liveness: LivenessMonitor,
-    /// How long mfsmaster has neither answered nor worked. It is also measured during a hold, when the core is not shown it.
+    /// How long mfsmaster has neither answered nor worked. It is also measured during a hold, when
+    /// the core is not shown it.
     pub master_idle_for: Millis,
     on_hold: bool,
     pub masks: ObservationMasks,
 }
 
 impl HaAgent {
-    /// Observes the machine and loads the state files into the core, before `event` is passed to it. Cached data are used for routine
-    /// events while no step is running.
+    /// Observes the machine and loads the state files into the core, before `event` is passed to
+    /// it. Cached data are used for routine events while no step is running.
     pub(super) fn refresh_observation(&mut self, event: CoreEvent) {
         self.supervision.ping_systemd();
         // With DRBD 9, an uncached observation starts a process.
         let is_about_checkpoint = matches!(
             event,
-            CoreEvent::PeerReplied(_) | CoreEvent::DiskPositionRead(_) | CoreEvent::Notified(Notification::CheckpointSaved(_))
+            CoreEvent::PeerReplied(_)
+                | CoreEvent::DiskPositionRead(_)
+                | CoreEvent::Notified(Notification::CheckpointSaved(_))
         );
-        let is_routine =
-            is_about_checkpoint || matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. });
+        let is_routine = is_about_checkpoint
+            || matches!(
+                event,
+                CoreEvent::Tick | CoreEvent::DrbdChanged | CoreEvent::WitnessReplied { .. }
+            );
         let may_use_cache = is_routine && !self.steps.has_running_step();
-        self.drbd_state =
-            if may_use_cache { self.machine.cached_drbd_state(&self.settings) } else { self.machine.read_drbd_state(&self.settings) };
+        self.drbd_state = if may_use_cache {
+            self.machine.cached_drbd_state(&self.settings)
+        } else {
+            self.machine.read_drbd_state(&self.settings)
+        };
         self.supervision.ping_systemd();
         // A repair makes the disk Primary for a moment, which is no change of role to react to.
         if self.steps.is_repairing_rollback() {
@@ -44,41 +53,57 @@ impl HaAgent {
             self.machine.invalidate_tables();
         }
         self.observed = self.machine.observe(&self.settings, &self.drbd_state);
-        // A failed flush ends mfsmaster. The core then demotes this node instead of restarting it, as after a shutdown of XFS.
+        // A failed flush ends mfsmaster. The core then demotes this node instead of restarting it,
+        // as after a shutdown of XFS.
         if self.observed.writable && !self.observed.master_running {
             self.observed.writable = preload::find_flush_error(&self.settings).is_none();
         }
-        // The files are read after the machine, because a process that changes the machine writes its reason first.
+        // The files are read after the machine, because a process that changes the machine writes
+        // its reason first.
         self.files.load_core_state(&mut self.core, &self.tokens);
         self.follow_checkpoint_of_agent();
         // An agent that runs beside a `StateCommand` does not hold the lock between its steps.
         let manual_step_running = !self.steps.is_changing_role()
             && self.files.exists("busy")
-            && (self.mode == AgentMode::StateCommand || steps::is_manual_step_running(&self.settings));
-        self.core.externally_controlled = manual_step_running || self.mode == AgentMode::VotesCommand;
+            && (self.mode == AgentMode::StateCommand
+                || steps::is_manual_step_running(&self.settings));
+        self.core.externally_controlled =
+            manual_step_running || self.mode == AgentMode::VotesCommand;
         self.queries.set_peer_connected(self.observed.is_connected());
 
         if self.mode == AgentMode::Daemon {
             self.poll_master_liveness();
         }
         let has_own_address = || self.machine.has_address(&self.settings.address);
-        self.observation_state.masks.apply(uptime_ms(), &self.core, &mut self.observed, has_own_address);
+        self.observation_state.masks.apply(
+            uptime_ms(),
+            &self.core,
+            &mut self.observed,
+            has_own_address,
+        );
     }
 
-    /// Polls mfsmaster's liveness while it should be serving, and adds the result to the observation.
+    /// Polls mfsmaster's liveness while it should be serving, and adds the result to the
+    /// observation.
     fn poll_master_liveness(&mut self) {
         let now = uptime_ms();
         let runtime = &self.core.runtime;
         // The measurement starts over when a hold begins or ends.
-        let was_on_hold = std::mem::replace(&mut self.observation_state.on_hold, now < runtime.hold_until);
-        let busy = self.core.has_job() || self.core.externally_controlled || now < runtime.restarting_until;
+        let was_on_hold =
+            std::mem::replace(&mut self.observation_state.on_hold, now < runtime.hold_until);
+        let busy = self.core.has_job()
+            || self.core.externally_controlled
+            || now < runtime.restarting_until;
         let should_probe = runtime.requested_role == RequestedRole::Master
             && self.observed.master_listening
             && !busy
             && was_on_hold == self.observation_state.on_hold;
         if let Ok(vip) = self.settings.vip.parse::<IpAddr>() {
-            let (idle, hung) =
-                self.observation_state.liveness.poll(&mut self.machine, SocketAddr::new(vip, self.settings.master_port), should_probe);
+            let (idle, hung) = self.observation_state.liveness.poll(
+                &mut self.machine,
+                SocketAddr::new(vip, self.settings.master_port),
+                should_probe,
+            );
             self.observation_state.master_idle_for = idle;
             self.observed.master_unresponsive_for = idle;
             self.observed.master_hung = hung;

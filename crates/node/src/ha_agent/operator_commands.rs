@@ -1,9 +1,10 @@
-//! Passes operators' commands to the failover core, and stores and reports what it has decided. The entry points are
-//! [`HaAgent::start_operator_request`] and [`HaAgent::handle_operator_request_locally`] for holds, switchovers and planned stops, and
+//! Passes operators' commands to the failover core, and stores and reports what it has decided. The
+//! entry points are [`HaAgent::start_operator_request`] and
+//! [`HaAgent::handle_operator_request_locally`] for holds, switchovers and planned stops, and
 //! [`HaAgent::run_command`] for votes and faults.
 //!
-//! A decision is stored before any of its actions is executed. If it cannot be stored, it is dropped, and the core's state is loaded from
-//! the unchanged files before the next event.
+//! A decision is stored before any of its actions is executed. If it cannot be stored, it is
+//! dropped, and the core's state is loaded from the unchanged files before the next event.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -18,7 +19,8 @@ use crate::settings::HaSettings;
 use crate::subprocess::try_spawn_thread;
 use crate::{files, log_message};
 
-/// The line that a request has written to the journal, which may be empty, or the message of its refusal.
+/// The line that a request has written to the journal, which may be empty, or the message of its
+/// refusal.
 pub type OperatorOutcome = Result<String, String>;
 
 /// How far the HA agent has got with an [`OperatorRequest`] without waiting.
@@ -30,18 +32,23 @@ pub enum OperatorProgress {
     NoThread,
 }
 
-/// Makes the background writes of the stop marker run one at a time, and reach the event loop in that order.
+/// Makes the background writes of the stop marker run one at a time, and reach the event loop in
+/// that order.
 static STOP_MARKER_LOCK: Mutex<()> = Mutex::new(());
 
-/// Returns whether `request` may take effect only after the stop marker has been created or removed.
+/// Returns whether `request` may take effect only after the stop marker has been created or
+/// removed.
 fn needs_stop_marker(request: &OperatorRequest) -> bool {
     matches!(request, OperatorRequest::StayDown { .. } | OperatorRequest::ClearStayDown)
 }
 
-/// Creates the stop marker for `stay-down`, or removes it for `come-back`. Waits for the system disk.
+/// Creates the stop marker for `stay-down`, or removes it for `come-back`. Waits for the system
+/// disk.
 fn write_stop_marker(settings: &HaSettings, request: &OperatorRequest) -> StopMarkerResult {
     match request {
-        OperatorRequest::StayDown { version, reason, operator } => stop_marker::create_stop_marker(settings, *version, reason, operator),
+        OperatorRequest::StayDown { version, reason, operator } => {
+            stop_marker::create_stop_marker(settings, *version, reason, operator)
+        }
         OperatorRequest::ClearStayDown => stop_marker::remove_stop_marker(settings),
         _ => Ok(StopMarkerChange::Unchanged),
     }
@@ -53,8 +60,13 @@ fn text_or<'a>(text: &'a str, default: &'a str) -> &'a str {
 }
 
 impl HaAgent {
-    /// Passes `command` to the core. If the core accepts it, calls `store` and then carries the decision out.
-    pub(super) fn run_command(&mut self, command: OperatorCommand, store: impl FnOnce(&mut Self)) -> Result<(), RefusalReason> {
+    /// Passes `command` to the core. If the core accepts it, calls `store` and then carries the
+    /// decision out.
+    pub(super) fn run_command(
+        &mut self,
+        command: OperatorCommand,
+        store: impl FnOnce(&mut Self),
+    ) -> Result<(), RefusalReason> {
         self.prepare_command(command);
         let decision = self.decide_command(command)?;
         store(self);
@@ -79,20 +91,32 @@ impl HaAgent {
             let result = write_stop_marker(&settings, &request);
             let _ = sender.send(AgentMessage::StopMarkerWritten(write_id, request, result));
         };
-        try_spawn_thread(write).map_or(OperatorProgress::NoThread, |()| OperatorProgress::Writing(write_id))
+        try_spawn_thread(write)
+            .map_or(OperatorProgress::NoThread, |()| OperatorProgress::Writing(write_id))
     }
 
-    /// Finishes the request whose background write has ended, whether or not its client is still waiting.
-    pub(super) fn on_stop_marker_written(&mut self, write_id: u64, request: &OperatorRequest, result: StopMarkerResult) {
+    /// Finishes the request whose background write has ended, whether or not its client is still
+    /// waiting.
+    pub(super) fn on_stop_marker_written(
+        &mut self,
+        write_id: u64,
+        request: &OperatorRequest,
+        result: StopMarkerResult,
+    ) {
         let outcome = result.and_then(|change| self.run_stop_request(request, change));
         self.requests.complete_stop_marker_request(write_id, &outcome);
     }
 
-    /// Handles `request` in a command's own process, which may wait for the system disk. The error is the message for the operator.
-    pub(super) fn handle_operator_request_locally(&mut self, request: &OperatorRequest) -> Result<(), String> {
+    /// Handles `request` in a command's own process, which may wait for the system disk. The error
+    /// is the message for the operator.
+    pub(super) fn handle_operator_request_locally(
+        &mut self,
+        request: &OperatorRequest,
+    ) -> Result<(), String> {
         let outcome = if needs_stop_marker(request) {
             match self.check_command(request.command()) {
-                Ok(()) => write_stop_marker(&self.settings, request).and_then(|change| self.run_stop_request(request, change)),
+                Ok(()) => write_stop_marker(&self.settings, request)
+                    .and_then(|change| self.run_stop_request(request, change)),
                 Err(reason) => self.outcome_of_refusal(request, reason),
             }
         } else {
@@ -110,8 +134,13 @@ impl HaAgent {
         }
     }
 
-    /// Passes a `stay-down` or a `come-back` to the core once the stop marker has been written for it.
-    fn run_stop_request(&mut self, request: &OperatorRequest, change: StopMarkerChange) -> OperatorOutcome {
+    /// Passes a `stay-down` or a `come-back` to the core once the stop marker has been written for
+    /// it.
+    fn run_stop_request(
+        &mut self,
+        request: &OperatorRequest,
+        change: StopMarkerChange,
+    ) -> OperatorOutcome {
         let stop_message = match change {
             StopMarkerChange::Created(message) => message,
             StopMarkerChange::Removed => String::new(),
@@ -119,22 +148,37 @@ impl HaAgent {
         };
         let command = request.command();
         self.prepare_command(command);
-        // The marker was written ahead of the command, which applies to the state before that write.
+        // The marker was written ahead of the command, which applies to the state before that
+        // write.
         self.core.persistent.stay_down = command == OperatorCommand::ClearStayDown;
-        // If a pause has begun during the write, the stop is recorded all the same, and takes effect when the pause ends.
+        // If a pause has begun during the write, the stop is recorded all the same, and takes
+        // effect when the pause ends.
         let decision = self.decide_command(command).ok();
         self.complete_request(request, decision, &stop_message)
     }
 
-    /// Stores and reports an accepted request, and then carries the core's decision out. So its line precedes the consequences in the
-    /// journal.
-    fn complete_request(&mut self, request: &OperatorRequest, decision: Option<CoreDecision>, stop_message: &str) -> OperatorOutcome {
-        let line = self
-            .store_and_report(request, stop_message)
-            .map_err(|_| format!("{}: refused: {} cannot be written: is it full?", request.name(), self.settings.run_dir.display()))?;
+    /// Stores and reports an accepted request, and then carries the core's decision out. So its
+    /// line precedes the consequences in the journal.
+    fn complete_request(
+        &mut self,
+        request: &OperatorRequest,
+        decision: Option<CoreDecision>,
+        stop_message: &str,
+    ) -> OperatorOutcome {
+        let line = self.store_and_report(request, stop_message).map_err(|_| {
+            format!(
+                "{}: refused: {} cannot be written: is it full?",
+                request.name(),
+                self.settings.run_dir.display()
+            )
+        })?;
         if let Some(mut decision) = decision {
-            // These two have stored the health already, and their change of health is no problem to report.
-            if matches!(request, OperatorRequest::BeginSwitchover { .. } | OperatorRequest::StayDown { .. }) {
+            // These two have stored the health already, and their change of health is no problem to
+            // report.
+            if matches!(
+                request,
+                OperatorRequest::BeginSwitchover { .. } | OperatorRequest::StayDown { .. }
+            ) {
                 decision.actions.retain(|action| !matches!(action, CoreAction::SetHealthy(_)));
             }
             self.carry_out_command(decision);
@@ -142,32 +186,54 @@ impl HaAgent {
         Ok(line)
     }
 
-    /// Writes the run files of an accepted request, raises its alert, and logs and returns its line for the journal. `stop_message`
-    /// describes the stop for a `stay-down`.
-    fn store_and_report(&mut self, request: &OperatorRequest, stop_message: &str) -> std::io::Result<String> {
+    /// Writes the run files of an accepted request, raises its alert, and logs and returns its line
+    /// for the journal. `stop_message` describes the stop for a `stay-down`.
+    fn store_and_report(
+        &mut self,
+        request: &OperatorRequest,
+        stop_message: &str,
+    ) -> std::io::Result<String> {
         let runtime = &self.core.runtime;
         let peer = &self.settings.peer;
         let line = match request {
             OperatorRequest::Hold { seconds, reason, operator } => {
                 self.files.save_hold(runtime, reason, operator)?;
-                raise_alert(AlertSeverity::Notice, "hold", &format!("automatic failover paused for {seconds} s: {reason}"));
+                raise_alert(
+                    AlertSeverity::Notice,
+                    "hold",
+                    &format!("automatic failover paused for {seconds} s: {reason}"),
+                );
                 format!("automatic failover paused for {seconds} s: {reason} ({operator})")
             }
             OperatorRequest::ReleaseHold => {
                 let held = self.files.active_timer("hold", uptime_ms() / 1000);
                 self.files.remove("hold");
-                raise_alert(AlertSeverity::Notice, "hold-released", "the pause of automatic failover has ended");
-                held.map(|(left, _)| format!("pause of automatic failover ended, {left} s before its time")).unwrap_or_default()
+                raise_alert(
+                    AlertSeverity::Notice,
+                    "hold-released",
+                    "the pause of automatic failover has ended",
+                );
+                held.map(|(left, _)| {
+                    format!("pause of automatic failover ended, {left} s before its time")
+                })
+                .unwrap_or_default()
             }
             OperatorRequest::BeginSwitchover { seconds, run, store } => {
                 let requester = text_or(run, "by-hand");
                 let marker = format!("{peer} {requester}{}", if *store { " store" } else { "" });
                 self.files.save_switchover_begin(runtime, requester, &marker)?;
-                let _ = files::write_atomically(&self.settings.run_dir.join("timeline"), &format!("{} yield: begin", uptime_ms() / 10));
-                format!("yield: switchover to {peer} begins, for {seconds} s at most: {}", text_or(run, "by hand"))
+                let _ = files::write_atomically(
+                    &self.settings.run_dir.join("timeline"),
+                    &format!("{} yield: begin", uptime_ms() / 10),
+                );
+                format!(
+                    "yield: switchover to {peer} begins, for {seconds} s at most: {}",
+                    text_or(run, "by hand")
+                )
             }
             OperatorRequest::CommitSwitchover => {
-                // Another process may demote this node as soon as the file is gone, and this line must precede its steps.
+                // Another process may demote this node as soon as the file is gone, and this line
+                // must precede its steps.
                 let line = "yield: stepping down";
                 log_message(line);
                 self.files.remove("serve-on");
@@ -184,7 +250,11 @@ impl HaAgent {
             }
             OperatorRequest::ClearStayDown => {
                 self.files.save_cleared_faults();
-                raise_alert(AlertSeverity::Notice, "come-back", "no longer stopped: this node may serve and take over again");
+                raise_alert(
+                    AlertSeverity::Notice,
+                    "come-back",
+                    "no longer stopped: this node may serve and take over again",
+                );
                 "come-back: this node may serve and take over again".to_owned()
             }
         };
@@ -194,8 +264,8 @@ impl HaAgent {
         Ok(line)
     }
 
-    /// Brings the core up to date for `command`. A process that only stores decisions has just observed the machine, and leaves
-    /// keepalived's requests to the agent.
+    /// Brings the core up to date for `command`. A process that only stores decisions has just
+    /// observed the machine, and leaves keepalived's requests to the agent.
     fn prepare_command(&mut self, command: OperatorCommand) {
         if self.mode == AgentMode::StateCommand {
             self.files.load_core_state(&mut self.core, &self.tokens);
@@ -218,8 +288,8 @@ impl HaAgent {
         }
     }
 
-    /// Carries a stored decision out. A process that only stores decisions leaves that to the agent, which derives the same actions from
-    /// the state files.
+    /// Carries a stored decision out. A process that only stores decisions leaves that to the
+    /// agent, which derives the same actions from the state files.
     fn carry_out_command(&mut self, decision: CoreDecision) {
         if self.mode != AgentMode::StateCommand {
             self.carry_out(decision);
@@ -227,26 +297,47 @@ impl HaAgent {
         }
     }
 
-    /// Returns the outcome of a request that the core has refused. `come-back` on a node that is not stopped succeeds without a message.
-    fn outcome_of_refusal(&self, request: &OperatorRequest, reason: RefusalReason) -> OperatorOutcome {
-        if reason == RefusalReason::NotStopped { Ok(String::new()) } else { Err(self.describe_refusal(request.name(), reason)) }
+    /// Returns the outcome of a request that the core has refused. `come-back` on a node that is
+    /// not stopped succeeds without a message.
+    fn outcome_of_refusal(
+        &self,
+        request: &OperatorRequest,
+        reason: RefusalReason,
+    ) -> OperatorOutcome {
+        if reason == RefusalReason::NotStopped {
+            Ok(String::new())
+        } else {
+            Err(self.describe_refusal(request.name(), reason))
+        }
     }
 
-    /// Returns the message for the core's refusal of the command `name`, with the details that the core does not know.
+    /// Returns the message for the core's refusal of the command `name`, with the details that the
+    /// core does not know.
     pub(super) fn describe_refusal(&self, name: &str, reason: RefusalReason) -> String {
         match reason {
             RefusalReason::NotPrimary => {
-                format!("{name}: refused: this node is {}, not Primary", text_or(&self.drbd_state.role, "not configured"))
+                format!(
+                    "{name}: refused: this node is {}, not Primary",
+                    text_or(&self.drbd_state.role, "not configured")
+                )
             }
             RefusalReason::NotInSync | RefusalReason::PeerNotUpToDate => {
                 format!("{name}: refused: replication is {}", self.describe_replication())
             }
             RefusalReason::Paused => {
-                let pause_reason = self.files.active_pause(uptime_ms() / 1000).map(|(_, reason)| reason).unwrap_or_default();
+                let pause_reason = self
+                    .files
+                    .active_pause(uptime_ms() / 1000)
+                    .map(|(_, reason)| reason)
+                    .unwrap_or_default();
                 format!("{name}: refused: automatic failover is paused ({pause_reason})")
             }
             RefusalReason::WitnessListOutdated => {
-                format!("{name}: {}: first run `mfsctl provision --limit {}`", reason.message(), self.settings.node)
+                format!(
+                    "{name}: {}: first run `mfsctl provision --limit {}`",
+                    reason.message(),
+                    self.settings.node
+                )
             }
             RefusalReason::NoSwitchover => format!("{name}: there is no switchover (yield)"),
             _ => format!("{name}: {}", reason.message()),

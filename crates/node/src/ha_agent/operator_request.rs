@@ -1,10 +1,12 @@
-//! An operator's request for a hold, a switchover or a planned stop, and its form on the control socket: [`OperatorRequest`].
+//! An operator's request for a hold, a switchover or a planned stop, and its form on the control
+//! socket: [`OperatorRequest`].
 
 use failover_core::OperatorCommand;
 
 use crate::files::to_single_line;
 
-/// An [`OperatorCommand`] together with the details that the state files and the messages need, and the core does not know.
+/// An [`OperatorCommand`] together with the details that the state files and the messages need, and
+/// the core does not know.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OperatorRequest {
     Hold {
@@ -13,7 +15,8 @@ pub enum OperatorRequest {
         operator: String,
     },
     ReleaseHold,
-    /// `run` names the requester, and may be empty. `store` asks the demotion to save the whole metadata.
+    /// `run` names the requester, and may be empty. `store` asks the demotion to save the whole
+    /// metadata.
     BeginSwitchover {
         seconds: u64,
         run: String,
@@ -36,7 +39,9 @@ impl OperatorRequest {
         match self {
             Self::Hold { seconds, .. } => OperatorCommand::Hold(seconds * 1000),
             Self::ReleaseHold => OperatorCommand::ReleaseHold,
-            Self::BeginSwitchover { seconds, .. } => OperatorCommand::BeginSwitchover(seconds * 1000),
+            Self::BeginSwitchover { seconds, .. } => {
+                OperatorCommand::BeginSwitchover(seconds * 1000)
+            }
             Self::CommitSwitchover => OperatorCommand::CommitSwitchover,
             Self::EndSwitchover => OperatorCommand::EndSwitchover,
             Self::StayDown { .. } => OperatorCommand::StayDown,
@@ -44,7 +49,8 @@ impl OperatorRequest {
         }
     }
 
-    /// Returns the name of the `mfs-ha` command, which is also the request's keyword on the control socket.
+    /// Returns the name of the `mfs-ha` command, which is also the request's keyword on the control
+    /// socket.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Hold { .. } => "hold",
@@ -61,11 +67,21 @@ impl OperatorRequest {
     pub(super) fn encode(&self) -> String {
         let name = self.name();
         match self {
-            Self::Hold { seconds: number, reason, operator } | Self::StayDown { version: number, reason, operator } => {
-                format!("{name}\t{number}\t{}\t{}", to_single_line(reason), to_single_line(operator))
+            Self::Hold { seconds: number, reason, operator }
+            | Self::StayDown { version: number, reason, operator } => {
+                format!(
+                    "{name}\t{number}\t{}\t{}",
+                    to_single_line(reason),
+                    to_single_line(operator)
+                )
             }
-            Self::BeginSwitchover { seconds, run, store } => format!("{name}\t{seconds}\t{}\t{store}", to_single_line(run)),
-            Self::ReleaseHold | Self::CommitSwitchover | Self::EndSwitchover | Self::ClearStayDown => name.to_owned(),
+            Self::BeginSwitchover { seconds, run, store } => {
+                format!("{name}\t{seconds}\t{}\t{store}", to_single_line(run))
+            }
+            Self::ReleaseHold
+            | Self::CommitSwitchover
+            | Self::EndSwitchover
+            | Self::ClearStayDown => name.to_owned(),
         }
     }
 
@@ -74,18 +90,24 @@ impl OperatorRequest {
         // The narrow type keeps the core's arithmetic from overflowing.
         let parse_seconds = |text: &str| text.parse::<u32>().ok().map(u64::from);
         Some(match *line.split('\t').collect::<Vec<_>>() {
-            ["hold", seconds, reason, operator] => {
-                Self::Hold { seconds: parse_seconds(seconds)?, reason: reason.to_owned(), operator: operator.to_owned() }
-            }
+            ["hold", seconds, reason, operator] => Self::Hold {
+                seconds: parse_seconds(seconds)?,
+                reason: reason.to_owned(),
+                operator: operator.to_owned(),
+            },
             ["unhold"] => Self::ReleaseHold,
-            ["yield", seconds, run, store] => {
-                Self::BeginSwitchover { seconds: parse_seconds(seconds)?, run: run.to_owned(), store: store.parse().ok()? }
-            }
+            ["yield", seconds, run, store] => Self::BeginSwitchover {
+                seconds: parse_seconds(seconds)?,
+                run: run.to_owned(),
+                store: store.parse().ok()?,
+            },
             ["let-go"] => Self::CommitSwitchover,
             ["unyield"] => Self::EndSwitchover,
-            ["stay-down", version, reason, operator] => {
-                Self::StayDown { version: version.parse().ok()?, reason: reason.to_owned(), operator: operator.to_owned() }
-            }
+            ["stay-down", version, reason, operator] => Self::StayDown {
+                version: version.parse().ok()?,
+                reason: reason.to_owned(),
+                operator: operator.to_owned(),
+            },
             ["come-back"] => Self::ClearStayDown,
             _ => return None,
         })
@@ -99,17 +121,32 @@ mod tests {
     #[test]
     fn every_request_survives_the_socket_and_malformed_lines_are_rejected() {
         for request in [
-            OperatorRequest::Hold { seconds: 600, reason: "new switch".to_owned(), operator: r"CORP\tina".to_owned() },
+            OperatorRequest::Hold {
+                seconds: 600,
+                reason: "new switch".to_owned(),
+                operator: r"CORP\tina".to_owned(),
+            },
             OperatorRequest::ReleaseHold,
             OperatorRequest::BeginSwitchover { seconds: 60, run: String::new(), store: true },
             OperatorRequest::CommitSwitchover,
             OperatorRequest::EndSwitchover,
-            OperatorRequest::StayDown { version: u64::MAX, reason: "new rack".to_owned(), operator: "ann@desk".to_owned() },
+            OperatorRequest::StayDown {
+                version: u64::MAX,
+                reason: "new rack".to_owned(),
+                operator: "ann@desk".to_owned(),
+            },
             OperatorRequest::ClearStayDown,
         ] {
             assert_eq!(OperatorRequest::parse(&request.encode()), Some(request));
         }
-        for line in ["", "hold", "hold\t60\twhy", "hold\t18446744073709551615\twhy\twho", "yield\t60\trun\tperhaps", "unhold\tnow"] {
+        for line in [
+            "",
+            "hold",
+            "hold\t60\twhy",
+            "hold\t18446744073709551615\twhy\twho",
+            "yield\t60\trun\tperhaps",
+            "unhold\tnow",
+        ] {
             assert_eq!(OperatorRequest::parse(line), None, "{line:?}");
         }
     }

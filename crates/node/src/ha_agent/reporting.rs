@@ -1,8 +1,11 @@
-//! Turns the failover core's events into the messages of the journal, of faults and of alerts. Released versions of mfsctl and of this
-//! program still parse some of them. The entry point is [`HaAgent::log_report`].
+//! Turns the failover core's events into the messages of the journal, of faults and of alerts.
+//! Released versions of mfsctl and of this program still parse some of them. The entry point is
+//! [`HaAgent::log_report`].
 
 use agent_status::{FaultKind, UnhealthyReason};
-use failover_core::{DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent};
+use failover_core::{
+    DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent,
+};
 
 use super::HaAgent;
 use crate::alert::{AlertSeverity, raise_alert};
@@ -33,7 +36,8 @@ impl ReportDetails {
 }
 
 impl HaAgent {
-    /// Returns the core's current health problem and its message, which is empty for a healthy node.
+    /// Returns the core's current health problem and its message, which is empty for a healthy
+    /// node.
     pub(super) fn describe_health_problem(&self) -> (Option<HealthProblem>, String) {
         let settings = &self.settings;
         let now = uptime_ms();
@@ -41,16 +45,33 @@ impl HaAgent {
         let message = match problem {
             None => String::new(),
             Some(HealthProblem::PeerHasNewerData) => self.describe_newer_peer_data(),
-            Some(HealthProblem::VotesSeized) => format!("the witnesses name {}: a person let it take over", settings.peer),
+            Some(HealthProblem::VotesSeized) => {
+                format!("the witnesses name {}: a person let it take over", settings.peer)
+            }
             Some(HealthProblem::FileSystemShutDown) => {
-                format!("the file system on {} is shut down after an error: what mfsmaster writes is lost", settings.mount_point)
+                format!(
+                    "the file system on {} is shut down after an error: what mfsmaster writes is \
+                     lost",
+                    settings.mount_point
+                )
             }
             // The message must not change with every tick.
-            Some(HealthProblem::MasterUnresponsive) if self.health_problem == problem => self.health_message.clone(),
-            Some(HealthProblem::MasterUnresponsive) => {
-                format!("mfsmaster has not answered since uptime {}", self.master_unresponsive_since())
+            Some(HealthProblem::MasterUnresponsive) if self.health_problem == problem => {
+                self.health_message.clone()
             }
-            Some(_) => transitions::explain_health_problem(&self.core, settings, &self.files, &self.drbd_state, now / 1000),
+            Some(HealthProblem::MasterUnresponsive) => {
+                format!(
+                    "mfsmaster has not answered since uptime {}",
+                    self.master_unresponsive_since()
+                )
+            }
+            Some(_) => transitions::explain_health_problem(
+                &self.core,
+                settings,
+                &self.files,
+                &self.drbd_state,
+                now / 1000,
+            ),
         };
         (problem, message)
     }
@@ -60,14 +81,18 @@ impl HaAgent {
         match problem {
             HealthProblem::PeerHasNewerData => UnhealthyReason::PeerHasNewerData,
             // The message names the unreadable file instead of the problem.
-            _ if transitions::overriding_state_error(&self.files, &self.drbd_state).is_some() => UnhealthyReason::Other,
+            _ if transitions::overriding_state_error(&self.files, &self.drbd_state).is_some() => {
+                UnhealthyReason::Other
+            }
             HealthProblem::StoppedByOperator => UnhealthyReason::StoppedByOperator,
             HealthProblem::FaultActive => UnhealthyReason::Fault(self.files.fault_kind()),
             HealthProblem::Switchover => UnhealthyReason::Switchover,
             HealthProblem::NoQuorum => UnhealthyReason::NoQuorum,
-            // A `StandAlone` disk does not become consistent by itself, and the message names the connection instead.
+            // A `StandAlone` disk does not become consistent by itself, and the message names the
+            // connection instead.
             HealthProblem::ReplicaNotPromotable
-                if self.drbd_state.disk() == DrbdDiskState::Inconsistent && self.drbd_state.connection != "StandAlone" =>
+                if self.drbd_state.disk() == DrbdDiskState::Inconsistent
+                    && self.drbd_state.connection != "StandAlone" =>
             {
                 UnhealthyReason::DiskInconsistent
             }
@@ -87,15 +112,24 @@ impl HaAgent {
 
     /// Returns the message that mfsmaster hangs, with the time of its last answer.
     fn describe_master_hang(&self) -> String {
-        format!("mfsmaster hangs: it listens, but has not answered since uptime {}", self.master_unresponsive_since())
+        format!(
+            "mfsmaster hangs: it listens, but has not answered since uptime {}",
+            self.master_unresponsive_since()
+        )
     }
 
-    /// Returns the message that mfsmaster has stopped unexpectedly, with systemd's description of the exit.
+    /// Returns the message that mfsmaster has stopped unexpectedly, with systemd's description of
+    /// the exit.
     fn describe_master_exit(&self) -> String {
         if let Some(error) = crate::preload::find_flush_error(&self.settings) {
-            return format!("mfsmaster stopped unexpectedly (its changelog could not be flushed: {error})");
+            return format!(
+                "mfsmaster stopped unexpectedly (its changelog could not be flushed: {error})"
+            );
         }
-        format!("mfsmaster stopped unexpectedly ({})", self.report_details.master_exit.as_deref().unwrap_or("unknown"))
+        format!(
+            "mfsmaster stopped unexpectedly ({})",
+            self.report_details.master_exit.as_deref().unwrap_or("unknown")
+        )
     }
 
     /// Returns the kind and the message of a fault that the core has just raised.
@@ -103,39 +137,66 @@ impl HaAgent {
         let peer = &self.settings.peer;
         let failed = self.report_details.step_error_message();
         let (kind, why) = match cause {
-            FaultCause::Declined => return (FaultKind::Other, format!("declined: {}", self.report_details.decline_reason)),
+            FaultCause::Declined => {
+                return (
+                    FaultKind::Other,
+                    format!("declined: {}", self.report_details.decline_reason),
+                );
+            }
             FaultCause::MasterHung => return (FaultKind::Other, self.describe_master_hang()),
             FaultCause::MasterExited => return (FaultKind::Other, self.describe_master_exit()),
-            FaultCause::RestartFailed => return (FaultKind::Other, format!("{}: {failed}", cause.message())),
-            FaultCause::PromotionStepFailed if self.observed.role == DrbdRole::Unknown => {
-                (FaultKind::PromotionFailed, format!("resource {} is not up", self.settings.resource))
+            FaultCause::RestartFailed => {
+                return (FaultKind::Other, format!("{}: {failed}", cause.message()));
             }
-            FaultCause::PromotionStepFailed if matches!(self.report_details.last_step_error, Some(StepError::PeerLost(_))) => {
+            FaultCause::PromotionStepFailed if self.observed.role == DrbdRole::Unknown => (
+                FaultKind::PromotionFailed,
+                format!("resource {} is not up", self.settings.resource),
+            ),
+            FaultCause::PromotionStepFailed
+                if matches!(self.report_details.last_step_error, Some(StepError::PeerLost(_))) =>
+            {
                 (FaultKind::PeerLost, failed)
             }
             FaultCause::PromotionStepFailed => (FaultKind::PromotionFailed, failed),
-            FaultCause::PeerStaysPrimary => (FaultKind::PeerStaysPrimary, "the peer stays primary".to_owned()),
+            FaultCause::PeerStaysPrimary => {
+                (FaultKind::PeerStaysPrimary, "the peer stays primary".to_owned())
+            }
             FaultCause::LocalDataStale if self.observed.disk <= DrbdDiskState::Inconsistent => {
                 (FaultKind::DataMayBeStale, format!("the disk is {}", self.drbd_state.disk))
             }
-            FaultCause::LocalDataStale => (FaultKind::PeerHasNewerData, self.describe_newer_peer_data()),
+            FaultCause::LocalDataStale => {
+                (FaultKind::PeerHasNewerData, self.describe_newer_peer_data())
+            }
             FaultCause::VotesDenied => {
-                let named = self.monitors.last_claim_count(self.witnesses).is_some_and(|count| count.tally.refused);
-                let advice = "the data here may be older. Repair that disk; if it is lost, run mfsctl restore-meta --list";
+                let named = self
+                    .monitors
+                    .last_claim_count(self.witnesses)
+                    .is_some_and(|count| count.tally.refused);
+                let advice = "the data here may be older. Repair that disk; if it is lost, run \
+                              mfsctl restore-meta --list";
                 match (self.observed.is_connected(), named) {
-                    (false, _) => (FaultKind::DataMayBeStale, format!("the witnesses name {peer}, which may serve already")),
-                    (true, true) => (FaultKind::PeerDiskMissing, format!("the witnesses name {peer}, which has no disk now: {advice}")),
-                    (true, false) => {
-                        (FaultKind::DataMayBeStale, format!("the witnesses do not answer, and {peer} has no disk now: {advice}"))
-                    }
+                    (false, _) => (
+                        FaultKind::DataMayBeStale,
+                        format!("the witnesses name {peer}, which may serve already"),
+                    ),
+                    (true, true) => (
+                        FaultKind::PeerDiskMissing,
+                        format!("the witnesses name {peer}, which has no disk now: {advice}"),
+                    ),
+                    (true, false) => (
+                        FaultKind::DataMayBeStale,
+                        format!(
+                            "the witnesses do not answer, and {peer} has no disk now: {advice}"
+                        ),
+                    ),
                 }
             }
         };
         (kind, format!("promotion failed: {why}"))
     }
 
-    /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or contested votes. Faults and other changes of
-    /// health are logged elsewhere.
+    /// Logs a report of the core, and raises an alert for a hanging mfsmaster, a rollback or
+    /// contested votes. Faults and other changes of health are logged elsewhere.
     pub(super) fn log_report(&mut self, event: StatusEvent) {
         let log_and_alert = |severity, kind: &str, message: &str| {
             log_message(message);
@@ -143,25 +204,50 @@ impl HaAgent {
         };
         match event {
             StatusEvent::DiskRolledBack => {
-                let remedy = "DRBD stays down until the disk is copied from a peer that serves, or mfs-ha rollback discard|keep is run";
-                log_and_alert(AlertSeverity::Critical, "disk-rolled-back", &format!("{}: {remedy}", event.message()));
+                let remedy = "DRBD stays down until the disk is copied from a peer that serves, or \
+                              mfs-ha rollback discard|keep is run";
+                log_and_alert(
+                    AlertSeverity::Critical,
+                    "disk-rolled-back",
+                    &format!("{}: {remedy}", event.message()),
+                );
             }
-            StatusEvent::SystemRolledBack => log_and_alert(AlertSeverity::Warning, "system-rolled-back", event.message()),
+            StatusEvent::SystemRolledBack => {
+                log_and_alert(AlertSeverity::Warning, "system-rolled-back", event.message())
+            }
             StatusEvent::BecameUnhealthy(problem @ HealthProblem::VotesContested) => {
-                log_and_alert(AlertSeverity::Critical, "votes-contested", &format!("this node gives up serving: {}", problem.message()));
+                log_and_alert(
+                    AlertSeverity::Critical,
+                    "votes-contested",
+                    &format!("this node gives up serving: {}", problem.message()),
+                );
             }
             StatusEvent::Promoted => log_message(&format!("promote: {}", event.message())),
-            StatusEvent::MasterRestarting => log_message(&format!("{}: starting it again here", self.describe_master_exit())),
-            // An mfsmaster that waits for a disk in the kernel survives its kill, and is killed again every second. So this report is
-            // rate-limited.
+            StatusEvent::MasterRestarting => {
+                log_message(&format!("{}: starting it again here", self.describe_master_exit()))
+            }
+            // An mfsmaster that waits for a disk in the kernel survives its kill, and is killed
+            // again every second. So this report is rate-limited.
             StatusEvent::MasterHangs
-                if tick::claim_notification_slot(&self.settings.run_dir.join("told-hangs"), uptime_ms() / 1000, 600, "hangs") =>
+                if tick::claim_notification_slot(
+                    &self.settings.run_dir.join("told-hangs"),
+                    uptime_ms() / 1000,
+                    600,
+                    "hangs",
+                ) =>
             {
-                log_and_alert(AlertSeverity::Critical, "master-hangs", &self.describe_master_hang());
+                log_and_alert(
+                    AlertSeverity::Critical,
+                    "master-hangs",
+                    &self.describe_master_hang(),
+                );
             }
             _ => {}
         }
-        if matches!(event, StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited)) {
+        if matches!(
+            event,
+            StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited)
+        ) {
             self.report_details.master_exit = None;
             self.files.remove("told-hangs");
         }
@@ -170,12 +256,20 @@ impl HaAgent {
     /// Logs the answer to DRBD's fence request, with its reason.
     pub(super) fn log_fence_answer(&self, may_continue: bool) {
         let message = match (may_continue, self.witnesses.members() == 0) {
-            (true, _) if self.core.persistent.votes_forced => "a person has confirmed that the peer is dead".to_owned(),
+            (true, _) if self.core.persistent.votes_forced => {
+                "a person has confirmed that the peer is dead".to_owned()
+            }
             (true, true) => return,
             (true, false) => "this node has the votes".to_owned(),
-            (false, true) => "refused: there are no witnesses, so only a person can know that the peer is dead".to_owned(),
-            (false, false) if self.observed.is_connected() => format!("the peer is back ({})", self.drbd_state.connection),
-            (false, false) => format!("no majority of the witnesses for this {}", self.drbd_state.role),
+            (false, true) => "refused: there are no witnesses, so only a person can know that the \
+                              peer is dead"
+                .to_owned(),
+            (false, false) if self.observed.is_connected() => {
+                format!("the peer is back ({})", self.drbd_state.connection)
+            }
+            (false, false) => {
+                format!("no majority of the witnesses for this {}", self.drbd_state.role)
+            }
         };
         log_message(&format!("fence: {message}"));
     }
@@ -189,8 +283,8 @@ impl HaAgent {
         }
     }
 
-    /// Logs what the last event has changed in the core's state. The two flags describe the state before it: this node held no votes, and
-    /// it was not serving on after a lost election.
+    /// Logs what the last event has changed in the core's state. The two flags describe the state
+    /// before it: this node held no votes, and it was not serving on after a lost election.
     pub(super) fn log_state_changes(&mut self, had_no_votes: bool, was_outside_grace: bool) {
         let peer = &self.settings.peer;
         let drbd_state = &self.drbd_state;
@@ -198,31 +292,49 @@ impl HaAgent {
         let before = self.files.runtime_before();
         let runtime = &self.core.runtime;
         if std::mem::take(&mut self.report_details.fence_request_unlogged) {
-            log_message(&format!("fence: asked as {}, {}, {}", drbd_state.role, drbd_state.connection, drbd_state.disk));
+            log_message(&format!(
+                "fence: asked as {}, {}, {}",
+                drbd_state.role, drbd_state.connection, drbd_state.disk
+            ));
         }
         if before.fault.is_some() && runtime.fault.is_none() && observed.is_in_sync() {
             log_message(&format!("fault is over: in sync with {peer} again"));
         }
         if before.yield_until > 0 && runtime.yield_until == 0 {
-            let peer_state = if observed.peer_role == DrbdRole::Primary { "primary" } else { &drbd_state.peer_disk };
-            log_message(&format!("yield: {peer} is {}", if observed.is_connected() { peer_state } else { "lost" }));
+            let peer_state = if observed.peer_role == DrbdRole::Primary {
+                "primary"
+            } else {
+                &drbd_state.peer_disk
+            };
+            log_message(&format!(
+                "yield: {peer} is {}",
+                if observed.is_connected() { peer_state } else { "lost" }
+            ));
         }
         if runtime.votes_lost_to_peer && !before.votes_lost_to_peer {
             log_message(&format!("a majority of the witnesses names {peer} now"));
         }
-        let only_local_data = observed.has_diskless_peer() || observed.disk == DrbdDiskState::Diskless || observed.is_peer_known_stale();
+        let only_local_data = observed.has_diskless_peer()
+            || observed.disk == DrbdDiskState::Diskless
+            || observed.is_peer_known_stale();
         if had_no_votes && self.core.persistent.held_votes.is_some() && only_local_data {
             let disks = format!("{}, the peer's {}", drbd_state.disk, drbd_state.peer_disk);
             log_message(&format!(
-                "the newest data are on this node's disk only ({disks}): it holds the votes until both are in sync again"
+                "the newest data are on this node's disk only ({disks}): it holds the votes until \
+                 both are in sync again"
             ));
         }
         if was_outside_grace && self.core.is_in_reelection_grace() {
             let reason = match self.requested_role {
-                RequestedRole::Fault => format!("keepalived sees a fault, but this node is healthy and {peer} is away"),
+                RequestedRole::Fault => {
+                    format!("keepalived sees a fault, but this node is healthy and {peer} is away")
+                }
                 _ => format!("keepalived gives way to {peer}, which the witnesses do not name"),
             };
-            log_message(&format!("reconcile: {reason}: serving on for {} s at most", self.core.timeouts.reelection_timeout() / 1000));
+            log_message(&format!(
+                "reconcile: {reason}: serving on for {} s at most",
+                self.core.timeouts.reelection_timeout() / 1000
+            ));
         }
     }
 }

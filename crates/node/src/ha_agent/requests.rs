@@ -1,22 +1,26 @@
-//! Handles the requests that commands send to the HA agent, and responds when each is complete. The entry point is
-//! [`HaAgent::accept_request`].
+//! Handles the requests that commands send to the HA agent, and responds when each is complete. The
+//! entry point is [`HaAgent::accept_request`].
 
 use std::os::unix::net::UnixStream;
 
-use failover_core::{CoreEvent, Millis, Notification, OperatorCommand, RefusalReason, RequestedRole};
+use failover_core::{
+    CoreEvent, Millis, Notification, OperatorCommand, RefusalReason, RequestedRole,
+};
 
-use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS, RollbackRequest};
+use super::control_socket::{
+    self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS, RollbackRequest,
+};
 use super::operator_commands::{OperatorOutcome, OperatorProgress};
 use super::{AgentMode, HaAgent, rollback};
 use crate::log_message;
 use crate::machine::uptime_ms;
 use crate::monitors::vote_counts::VoteCount;
 
-/// How long a refusal stays valid. DRBD calls its fence-peer handler four times for one promotion. One refusal answers all four, or
-/// `drbdadm` would time out before it ends.
+/// How long a refusal stays valid. DRBD calls its fence-peer handler four times for one promotion.
+/// One refusal answers all four, or `drbdadm` would time out before it ends.
 const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
-/// How long a response waits for the state to be written or the virtual IP to move. The system disk may hang, and removing an address may
-/// fail.
+/// How long a response waits for the state to be written or the virtual IP to move. The system disk
+/// may hang, and removing an address may fail.
 const COMPLETION_TIMEOUT_MS: Millis = 5_000;
 
 /// The condition under which a request gets its response.
@@ -27,7 +31,8 @@ enum CompletionCondition {
     FenceAnswered,
     /// The persistent state has been written.
     StateSaved(ControlResponse),
-    /// The witnesses have answered the query with this id. The first response applies if a majority granted it, the second otherwise.
+    /// The witnesses have answered the query with this id. The first response applies if a majority
+    /// granted it, the second otherwise.
     VotesSeized(u64, ControlResponse, ControlResponse),
     /// All witnesses have replied, and the persistent state has been written.
     VotesReleased,
@@ -37,15 +42,18 @@ enum CompletionCondition {
     RollbackHandled(RollbackRequest),
     /// The first round of the rollback check has ended, so that the health can be evaluated.
     HealthKnown,
-    /// The background write with this id has ended, and the core has handled the `stay-down` or `come-back`.
+    /// The background write with this id has ended, and the core has handled the `stay-down` or
+    /// `come-back`.
     StopMarkerWritten(u64),
-    /// The agent cannot handle the request. It closes the connection, so that the client runs the core itself.
+    /// The agent cannot handle the request. It closes the connection, so that the client runs the
+    /// core itself.
     LeftToClient,
 }
 
 /// A request that has not had its response yet.
 struct PendingRequest {
-    /// The connection to the client, or `None` for the request of this process itself when it stands in for the agent.
+    /// The connection to the client, or `None` for the request of this process itself when it
+    /// stands in for the agent.
     stream: Option<UnixStream>,
     condition: CompletionCondition,
     since: Millis,
@@ -70,11 +78,20 @@ impl PendingRequests {
 
     /// Sends a heartbeat to every waiting client, and drops those that have disconnected.
     pub fn send_heartbeats(&mut self) {
-        self.waiting.retain(|waiting| waiting.stream.as_ref().is_none_or(|stream| control_socket::write_to_client(stream, "\n")));
+        self.waiting.retain(|waiting| {
+            waiting
+                .stream
+                .as_ref()
+                .is_none_or(|stream| control_socket::write_to_client(stream, "\n"))
+        });
     }
 
-    /// Replaces the condition of each request for which `next_condition` returns a new one, and restarts its timer.
-    fn advance_conditions(&mut self, next_condition: impl Fn(&CompletionCondition) -> Option<CompletionCondition>) {
+    /// Replaces the condition of each request for which `next_condition` returns a new one, and
+    /// restarts its timer.
+    fn advance_conditions(
+        &mut self,
+        next_condition: impl Fn(&CompletionCondition) -> Option<CompletionCondition>,
+    ) {
         for waiting in &mut self.waiting {
             if let Some(condition) = next_condition(&waiting.condition) {
                 waiting.condition = condition;
@@ -83,17 +100,20 @@ impl PendingRequests {
         }
     }
 
-    /// Completes the requests that wait for a change of role, because nothing more can be done for them.
+    /// Completes the requests that wait for a change of role, because nothing more can be done for
+    /// them.
     pub fn complete_role_requests(&mut self) {
         self.advance_conditions(|condition| {
-            (*condition == CompletionCondition::RoleReached).then(|| CompletionCondition::Immediately(success_response("")))
+            (*condition == CompletionCondition::RoleReached)
+                .then(|| CompletionCondition::Immediately(success_response("")))
         });
     }
 
     /// Completes the request that waits for the background write `write_id`.
     pub fn complete_stop_marker_request(&mut self, write_id: u64, outcome: &OperatorOutcome) {
         self.advance_conditions(|condition| {
-            (*condition == CompletionCondition::StopMarkerWritten(write_id)).then(|| immediate_outcome(outcome))
+            (*condition == CompletionCondition::StopMarkerWritten(write_id))
+                .then(|| immediate_outcome(outcome))
         });
     }
 }
@@ -117,8 +137,8 @@ fn immediate_refusal(message: &str) -> CompletionCondition {
 }
 
 impl HaAgent {
-    /// Starts to handle a request, and queues it until its response is ready. `stream` is `None` for this process's own request. Concurrent
-    /// fence requests share one decision.
+    /// Starts to handle a request, and queues it until its response is ready. `stream` is `None`
+    /// for this process's own request. Concurrent fence requests share one decision.
     pub(super) fn accept_request(&mut self, request: ControlRequest, stream: Option<UnixStream>) {
         // A client that has waited too long has disconnected, and has made the decision itself.
         if stream.as_ref().is_some_and(|stream| !control_socket::write_to_client(stream, "\n")) {
@@ -130,8 +150,9 @@ impl HaAgent {
         if condition == CompletionCondition::LeftToClient {
             return;
         }
-        let starts_fence =
-            is_fence && condition == CompletionCondition::FenceAnswered && !std::mem::replace(&mut self.requests.fence_pending, true);
+        let starts_fence = is_fence
+            && condition == CompletionCondition::FenceAnswered
+            && !std::mem::replace(&mut self.requests.fence_pending, true);
         self.requests.waiting.push(PendingRequest { stream, condition, since: uptime_ms() });
         if starts_fence {
             self.set_high_priority(self.observed.is_primary());
@@ -141,14 +162,20 @@ impl HaAgent {
         self.send_ready_responses();
     }
 
-    /// Executes or refuses the immediate part of `request`, and returns the condition under which it is complete.
+    /// Executes or refuses the immediate part of `request`, and returns the condition under which
+    /// it is complete.
     fn start_request(&mut self, request: ControlRequest) -> CompletionCondition {
         let observed = self.observed;
         let now = uptime_ms();
         match request {
             ControlRequest::Fence => {
-                let refusal = self.files.read_value("refusal").and_then(|centis| centis.parse::<Millis>().ok());
-                if !observed.is_primary() && refusal.is_some_and(|centis| now / 10 < centis + FENCE_REFUSAL_CACHE_MS / 10) {
+                let refusal = self
+                    .files
+                    .read_value("refusal")
+                    .and_then(|centis| centis.parse::<Millis>().ok());
+                if !observed.is_primary()
+                    && refusal.is_some_and(|centis| now / 10 < centis + FENCE_REFUSAL_CACHE_MS / 10)
+                {
                     immediate_refusal("")
                 } else {
                     CompletionCondition::FenceAnswered
@@ -156,52 +183,76 @@ impl HaAgent {
             }
             ControlRequest::SeizeVotes => {
                 let failed = (1, "seize: no majority of the witnesses answered".to_owned());
-                self.start_seize(OperatorCommand::SeizeVotes, success_response("this node has the votes"), failed)
-                    .unwrap_or_else(|reason| self.refuse_request("seize", reason))
+                self.start_seize(
+                    OperatorCommand::SeizeVotes,
+                    success_response("this node has the votes"),
+                    failed,
+                )
+                .unwrap_or_else(|reason| self.refuse_request("seize", reason))
             }
-            ControlRequest::ForceWithoutWitnesses => {
-                self.force_without_witnesses().unwrap_or_else(|reason| self.refuse_request("seize", reason))
-            }
-            ControlRequest::AcceptDataLoss => match self.run_command(OperatorCommand::AcceptDataLoss, |_| {}) {
-                Ok(()) => CompletionCondition::StateSaved(success_response("")),
-                Err(reason) => self.refuse_request("force-primary", reason),
-            },
-            ControlRequest::ReleaseVotes => match self.run_command(OperatorCommand::ReleaseVotes, |_| {}) {
-                Ok(()) => CompletionCondition::VotesReleased,
-                Err(_) => {
-                    log_message(&format!("votes kept: {}", self.describe_replication()));
-                    immediate_refusal("")
+            ControlRequest::ForceWithoutWitnesses => self
+                .force_without_witnesses()
+                .unwrap_or_else(|reason| self.refuse_request("seize", reason)),
+            ControlRequest::AcceptDataLoss => {
+                match self.run_command(OperatorCommand::AcceptDataLoss, |_| {}) {
+                    Ok(()) => CompletionCondition::StateSaved(success_response("")),
+                    Err(reason) => self.refuse_request("force-primary", reason),
                 }
-            },
+            }
+            ControlRequest::ReleaseVotes => {
+                match self.run_command(OperatorCommand::ReleaseVotes, |_| {}) {
+                    Ok(()) => CompletionCondition::VotesReleased,
+                    Err(_) => {
+                        log_message(&format!("votes kept: {}", self.describe_replication()));
+                        immediate_refusal("")
+                    }
+                }
+            }
             ControlRequest::ClearFault | ControlRequest::MetadataRestored => {
-                match self.run_command(OperatorCommand::ClearFault, |agent| agent.files.save_cleared_faults()) {
+                match self.run_command(OperatorCommand::ClearFault, |agent| {
+                    agent.files.save_cleared_faults()
+                }) {
                     Err(reason) => self.refuse_request("clear-fault", reason),
-                    Ok(()) if request == ControlRequest::ClearFault => CompletionCondition::Immediately(success_response("")),
-                    // A restore runs this on both masters, so it also succeeds where the core does not accept the local metadata.
+                    Ok(()) if request == ControlRequest::ClearFault => {
+                        CompletionCondition::Immediately(success_response(""))
+                    }
+                    // A restore runs this on both masters, so it also succeeds where the core does
+                    // not accept the local metadata.
                     Ok(()) => self
-                        .start_seize(OperatorCommand::MetadataRestored, success_response(""), success_response(""))
+                        .start_seize(
+                            OperatorCommand::MetadataRestored,
+                            success_response(""),
+                            success_response(""),
+                        )
                         .unwrap_or_else(|_| CompletionCondition::StateSaved(success_response(""))),
                 }
             }
             ControlRequest::DeclineElection(reason) => {
-                match self.run_command(OperatorCommand::DeclineElection, |agent| agent.report_details.decline_reason = reason) {
+                match self.run_command(OperatorCommand::DeclineElection, |agent| {
+                    agent.report_details.decline_reason = reason
+                }) {
                     Ok(()) => CompletionCondition::Immediately(success_response("")),
                     Err(reason) => self.refuse_request("decline", reason),
                 }
             }
             ControlRequest::Operator(request) => match self.start_operator_request(request) {
                 OperatorProgress::Finished(outcome) => immediate_outcome(&outcome),
-                OperatorProgress::Writing(write_id) => CompletionCondition::StopMarkerWritten(write_id),
+                OperatorProgress::Writing(write_id) => {
+                    CompletionCondition::StopMarkerWritten(write_id)
+                }
                 OperatorProgress::NoThread => CompletionCondition::LeftToClient,
             },
-            ControlRequest::CheckHealth if self.core.is_rollback_check_pending() => CompletionCondition::HealthKnown,
-            ControlRequest::CheckHealth => self.check_health(),
-            ControlRequest::Rollback(request) => {
-                self.start_rollback_request(request).map_or_else(immediate_refusal, |()| CompletionCondition::RollbackHandled(request))
+            ControlRequest::CheckHealth if self.core.is_rollback_check_pending() => {
+                CompletionCondition::HealthKnown
             }
+            ControlRequest::CheckHealth => self.check_health(),
+            ControlRequest::Rollback(request) => self
+                .start_rollback_request(request)
+                .map_or_else(immediate_refusal, |()| CompletionCondition::RollbackHandled(request)),
             ControlRequest::Reconcile | ControlRequest::StopAll => {
                 if request == ControlRequest::StopAll {
-                    // The command may have failed to write the requested role, because `/run` is full.
+                    // The command may have failed to write the requested role, because `/run` is
+                    // full.
                     self.files.update_value("wish", Some("stop"));
                 }
                 self.dispatch_event(CoreEvent::Wakeup);
@@ -227,8 +278,8 @@ impl HaAgent {
         immediate_refusal(&self.describe_refusal(name, reason))
     }
 
-    /// Evaluates the node's health now, and responds with the problem if there is one. A pause counts as healthy, but a step that an
-    /// operator is running does not.
+    /// Evaluates the node's health now, and responds with the problem if there is one. A pause
+    /// counts as healthy, but a step that an operator is running does not.
     fn check_health(&mut self) -> CompletionCondition {
         let externally_controlled = std::mem::take(&mut self.core.externally_controlled);
         let requested_role = self.core.runtime.requested_role;
@@ -243,8 +294,9 @@ impl HaAgent {
         CompletionCondition::Immediately((u8::from(problem.is_some()), why))
     }
 
-    /// Passes an operator command that may seize the votes to the core, and returns the condition that waits for the witnesses. If the core
-    /// starts no such query, the response is `on_failure`.
+    /// Passes an operator command that may seize the votes to the core, and returns the condition
+    /// that waits for the witnesses. If the core starts no such query, the response is
+    /// `on_failure`.
     fn start_seize(
         &mut self,
         command: OperatorCommand,
@@ -261,18 +313,22 @@ impl HaAgent {
         })
     }
 
-    /// Has the core grant this node the votes on the operator's authority, without contacting the witnesses.
+    /// Has the core grant this node the votes on the operator's authority, without contacting the
+    /// witnesses.
     fn force_without_witnesses(&mut self) -> Result<CompletionCondition, RefusalReason> {
         self.run_command(OperatorCommand::ForceWithoutWitnesses, |agent| {
             agent.files.remove("refusal");
-            agent.files.write_value("alone", &format!("{} confirmed by hand", agent.core.runtime.forced_votes_until / 1000));
+            agent.files.write_value(
+                "alone",
+                &format!("{} confirmed by hand", agent.core.runtime.forced_votes_until / 1000),
+            );
         })?;
         log_message("votes taken without the witnesses, by hand");
         Ok(CompletionCondition::StateSaved(success_response("this node continues alone")))
     }
 
-    /// Completes the requests that wait for the seizure `query_id`. Called when every witness has replied and the core has handled the
-    /// result.
+    /// Completes the requests that wait for the seizure `query_id`. Called when every witness has
+    /// replied and the core has handled the result.
     pub(super) fn on_seize_finished(&mut self, query_id: u64, count: &VoteCount) {
         let granted = count.tally.granted;
         if granted
@@ -286,22 +342,33 @@ impl HaAgent {
         }
         self.requests.advance_conditions(|condition| match condition {
             CompletionCondition::VotesSeized(id, on_success, on_failure) if *id == query_id => {
-                Some(CompletionCondition::StateSaved(if granted { on_success } else { on_failure }.clone()))
+                Some(CompletionCondition::StateSaved(
+                    if granted { on_success } else { on_failure }.clone(),
+                ))
             }
             _ => None,
         });
     }
 
-    /// Passes the core's answer to the waiting fence requests, and caches the refusal of a disconnected standby for DRBD's repeated calls.
+    /// Passes the core's answer to the waiting fence requests, and caches the refusal of a
+    /// disconnected standby for DRBD's repeated calls.
     pub(super) fn on_fence_answered(&mut self, may_continue: bool) {
         self.requests.fence_pending = false;
         self.set_high_priority(false);
-        if !may_continue && !self.observed.is_primary() && !self.observed.is_connected() && self.witnesses.members() != 0 {
+        if !may_continue
+            && !self.observed.is_primary()
+            && !self.observed.is_connected()
+            && self.witnesses.members() != 0
+        {
             self.files.write_value("refusal", &(uptime_ms() / 10).to_string());
         }
         self.requests.advance_conditions(|condition| {
-            (*condition == CompletionCondition::FenceAnswered)
-                .then(|| CompletionCondition::Immediately((if may_continue { FENCE_GRANTED_STATUS } else { 1 }, String::new())))
+            (*condition == CompletionCondition::FenceAnswered).then(|| {
+                CompletionCondition::Immediately((
+                    if may_continue { FENCE_GRANTED_STATUS } else { 1 },
+                    String::new(),
+                ))
+            })
         });
     }
 
@@ -309,47 +376,67 @@ impl HaAgent {
     pub(super) fn send_ready_responses(&mut self) {
         for mut waiting in std::mem::take(&mut self.requests.waiting) {
             if waiting.condition == CompletionCondition::HealthKnown
-                && (!self.core.is_rollback_check_pending() || uptime_ms() >= waiting.since + rollback::CHECK_TIMEOUT_MS)
+                && (!self.core.is_rollback_check_pending()
+                    || uptime_ms() >= waiting.since + rollback::CHECK_TIMEOUT_MS)
             {
                 waiting.condition = self.check_health();
             }
             match (self.response_if_ready(&waiting), &waiting.stream) {
                 (None, _) => self.requests.waiting.push(waiting),
                 (Some((status, message)), Some(stream)) => {
-                    let _ = control_socket::write_to_client(stream, &format!("{status} {}\n", crate::files::to_single_line(&message)));
+                    let _ = control_socket::write_to_client(
+                        stream,
+                        &format!("{status} {}\n", crate::files::to_single_line(&message)),
+                    );
                 }
                 (response, None) => self.requests.local_response = response,
             }
         }
     }
 
-    /// Returns the response to a request if its condition is met or has timed out, and `None` if it has to wait longer.
+    /// Returns the response to a request if its condition is met or has timed out, and `None` if it
+    /// has to wait longer.
     fn response_if_ready(&self, waiting: &PendingRequest) -> Option<ControlResponse> {
         let waited = uptime_ms().saturating_sub(waiting.since);
         let witnesses_timed_out = waited > 2 * self.core.timeouts.witness + COMPLETION_TIMEOUT_MS;
         match &waiting.condition {
             CompletionCondition::Immediately(response) => Some(response.clone()),
-            CompletionCondition::FenceAnswered | CompletionCondition::StopMarkerWritten(_) | CompletionCondition::LeftToClient => None,
-            CompletionCondition::StateSaved(_) if !self.files.is_persistent_state_saved() && waited < COMPLETION_TIMEOUT_MS => None,
+            CompletionCondition::FenceAnswered
+            | CompletionCondition::StopMarkerWritten(_)
+            | CompletionCondition::LeftToClient => None,
+            CompletionCondition::StateSaved(_)
+                if !self.files.is_persistent_state_saved() && waited < COMPLETION_TIMEOUT_MS =>
+            {
+                None
+            }
             // Only the daemon can remember votes that could not be written to any file.
             CompletionCondition::StateSaved(_)
-                if self.mode != AgentMode::Daemon && self.core.persistent.held_votes.is_some() && self.files.held_votes().is_none() =>
+                if self.mode != AgentMode::Daemon
+                    && self.core.persistent.held_votes.is_some()
+                    && self.files.held_votes().is_none() =>
             {
                 Some((1, "seize: neither the disk nor /run takes a note".to_owned()))
             }
             CompletionCondition::StateSaved(response) => Some(response.clone()),
-            CompletionCondition::VotesSeized(_, _, on_failure) => witnesses_timed_out.then(|| on_failure.clone()),
-            CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved())
+            CompletionCondition::VotesSeized(_, _, on_failure) => {
+                witnesses_timed_out.then(|| on_failure.clone())
+            }
+            CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0
+                && self.files.is_persistent_state_saved())
                 || witnesses_timed_out)
                 .then(|| success_response("")),
             CompletionCondition::HealthKnown => None,
-            CompletionCondition::RollbackHandled(request) => self.rollback_response(*request, waited),
-            CompletionCondition::RoleReached => self.is_role_settled(waited).then(|| success_response("")),
+            CompletionCondition::RollbackHandled(request) => {
+                self.rollback_response(*request, waited)
+            }
+            CompletionCondition::RoleReached => {
+                self.is_role_settled(waited).then(|| success_response(""))
+            }
         }
     }
 
-    /// Returns whether the agent has done all it can to reach the requested role: the node has that role, or a pause, a switchover or a
-    /// fault prevents it. `waited` is the age of the request.
+    /// Returns whether the agent has done all it can to reach the requested role: the node has that
+    /// role, or a pause, a switchover or a fault prevents it. `waited` is the age of the request.
     fn is_role_settled(&self, waited: Millis) -> bool {
         let core = &self.core;
         let now = uptime_ms() / 1000;
@@ -374,6 +461,7 @@ impl HaAgent {
             && waited < COMPLETION_TIMEOUT_MS;
         !core.externally_controlled
             && !vip_misplaced
-            && (core.has_requested_role() || (self.requested_role == RequestedRole::Master && reason("fault").is_some()))
+            && (core.has_requested_role()
+                || (self.requested_role == RequestedRole::Master && reason("fault").is_some()))
     }
 }

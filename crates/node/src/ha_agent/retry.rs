@@ -1,5 +1,6 @@
-//! Decides whether a retry or a longer wait that the core wants makes sense, in the cases in which only another program or the peer can
-//! tell. The entry points are [`HaAgent::is_step_due`] and [`HaAgent::start_standalone_cause_read`].
+//! Decides whether a retry or a longer wait that the core wants makes sense, in the cases in which
+//! only another program or the peer can tell. The entry points are [`HaAgent::is_step_due`] and
+//! [`HaAgent::start_standalone_cause_read`].
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -27,14 +28,15 @@ pub struct RetryState {
 }
 
 impl RetryState {
-    /// Makes the next tick save the cause of `StandAlone` again. A reconnect may be refused so fast that no tick sees another state.
+    /// Makes the next tick save the cause of `StandAlone` again. A reconnect may be refused so fast
+    /// that no tick sees another state.
     pub(super) fn reset_kernel_log_timer(&mut self) {
         self.next_kernel_log_check_at = 0;
     }
 }
 
-/// An exponential backoff that starts at one minute and doubles up to an hour. It starts over after 15 quiet minutes, so that an old
-/// network fault does not count against a new one.
+/// An exponential backoff that starts at one minute and doubles up to an hour. It starts over after
+/// 15 quiet minutes, so that an old network fault does not count against a new one.
 #[derive(Default)]
 struct RestartBackoff {
     next_attempt_at: Millis,
@@ -47,7 +49,11 @@ impl RestartBackoff {
         if now < self.next_attempt_at {
             return false;
         }
-        self.delay = if now >= self.next_attempt_at + 900_000 { 60_000 } else { (self.delay * 2).clamp(60_000, 3_600_000) };
+        self.delay = if now >= self.next_attempt_at + 900_000 {
+            60_000
+        } else {
+            (self.delay * 2).clamp(60_000, 3_600_000)
+        };
         // The core requests this once a minute, and a tick may come slightly early.
         self.next_attempt_at = now + self.delay - 1_000;
         true
@@ -55,13 +61,15 @@ impl RestartBackoff {
 }
 
 impl HaAgent {
-    /// Returns whether the agent should run a step that the core has requested. A restart of keepalived needs the node's address and is
-    /// subject to a backoff.
+    /// Returns whether the agent should run a step that the core has requested. A restart of
+    /// keepalived needs the node's address and is subject to a backoff.
     pub(super) fn is_step_due(&mut self, step: FailoverStep) -> bool {
         match step {
-            // Without the node's address a restart would be useless, and the backoff would be long by the time the address is back.
+            // Without the node's address a restart would be useless, and the backoff would be long
+            // by the time the address is back.
             FailoverStep::RestartKeepalived => {
-                self.machine.has_address(&self.settings.address) && self.retries.keepalived_backoff.try_begin_attempt(uptime_ms())
+                self.machine.has_address(&self.settings.address)
+                    && self.retries.keepalived_backoff.try_begin_attempt(uptime_ms())
             }
             _ => true,
         }
@@ -70,11 +78,14 @@ impl HaAgent {
     /// Reads in the background why DRBD is `StandAlone`, and passes the result to the core.
     pub(super) fn start_standalone_cause_read(&mut self) {
         let settings = Arc::clone(&self.settings);
-        self.answer_in_background(CoreEvent::StandAloneCauseRead, move || read_standalone_cause(&settings));
+        self.answer_in_background(CoreEvent::StandAloneCauseRead, move || {
+            read_standalone_cause(&settings)
+        });
     }
 
-    /// Saves the cause in the background as soon as DRBD is `StandAlone`, and forgets it when DRBD leaves that state. The core does not ask
-    /// for the cause during a hold or while the node's address is missing, and the kernel log may have lost it by then.
+    /// Saves the cause in the background as soon as DRBD is `StandAlone`, and forgets it when DRBD
+    /// leaves that state. The core does not ask for the cause during a hold or while the node's
+    /// address is missing, and the kernel log may have lost it by then.
     pub(super) fn save_standalone_cause(&mut self) {
         let now = uptime_ms();
         if self.drbd_state.connection != "StandAlone" {
@@ -91,8 +102,9 @@ impl HaAgent {
         }
     }
 
-    /// While a promotion waits for the peer's demotion, checks in the background whether the peer is saving its metadata, and notifies the
-    /// core if so. That is the case if it no longer serves but still sends data, and it may take any time.
+    /// While a promotion waits for the peer's demotion, checks in the background whether the peer
+    /// is saving its metadata, and notifies the core if so. That is the case if it no longer serves
+    /// but still sends data, and it may take any time.
     pub(super) fn check_peer_save_progress(&mut self) {
         let now = uptime_ms();
         if !self.core.is_waiting_for_peer_demotion() {
@@ -105,11 +117,19 @@ impl HaAgent {
             let last_received = Arc::clone(&self.retries.last_received);
             self.retries.peer_save_task.spawn_if_idle(move || {
                 let received = volume_view::received_counter(&settings);
-                let previous = last_received.lock().ok().and_then(|mut last_received| last_received.replace(received.clone()));
-                let peer_serves =
-                    || settings.vip.parse().is_ok_and(|vip| liveness::is_master_responding(SocketAddr::new(vip, settings.master_port)));
+                let previous = last_received
+                    .lock()
+                    .ok()
+                    .and_then(|mut last_received| last_received.replace(received.clone()));
+                let peer_serves = || {
+                    settings.vip.parse().is_ok_and(|vip| {
+                        liveness::is_master_responding(SocketAddr::new(vip, settings.master_port))
+                    })
+                };
                 if previous.is_some_and(|previous| previous != received) && !peer_serves() {
-                    let _ = sender.send(AgentMessage::ForCore(CoreEvent::Notified(Notification::PeerSavingMetadata)));
+                    let _ = sender.send(AgentMessage::ForCore(CoreEvent::Notified(
+                        Notification::PeerSavingMetadata,
+                    )));
                 }
             });
         }
@@ -125,6 +145,9 @@ mod tests {
     fn the_backoff_starts_over_after_a_quiet_period() {
         let mut backoff = RestartBackoff::default();
         let seconds = [1015, 1073, 1075, 1135, 1195, 3000, 3058, 3060];
-        assert_eq!(Vec::from_iter(seconds.into_iter().filter(|now| backoff.try_begin_attempt(now * 1000))), [1015, 1075, 1195, 3000, 3060]);
+        assert_eq!(
+            Vec::from_iter(seconds.into_iter().filter(|now| backoff.try_begin_attempt(now * 1000))),
+            [1015, 1075, 1195, 3000, 3060]
+        );
     }
 }

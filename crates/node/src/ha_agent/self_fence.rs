@@ -1,5 +1,5 @@
-//! Self-fencing, the last resort: a node that cannot demote itself, or has no right to continue, reboots so that it does not block its
-//! peer. The entry point is [`HaAgent::self_fence`].
+//! Self-fencing, the last resort: a node that cannot demote itself, or has no right to continue,
+//! reboots so that it does not block its peer. The entry point is [`HaAgent::self_fence`].
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -14,8 +14,8 @@ use crate::subprocess::try_spawn_thread;
 use crate::{alert, log_message, subprocess};
 
 impl HaAgent {
-    /// Records the cause and reboots this machine at once, without a shutdown. Returns only if self-fencing is disabled or the reboot
-    /// fails; a failed demotion then starts over.
+    /// Records the cause and reboots this machine at once, without a shutdown. Returns only if
+    /// self-fencing is disabled or the reboot fails; a failed demotion then starts over.
     pub(super) fn self_fence(&mut self, cause: RebootCause) {
         let failed = self.report_details.step_error_message();
         let reason = match cause {
@@ -33,7 +33,11 @@ impl HaAgent {
         let _ = try_spawn_thread(move || log_message(&message));
         let _ = try_spawn_thread(move || {
             if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(file) {
-                let _ = writeln!(file, "{} {reason}", jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S"));
+                let _ = writeln!(
+                    file,
+                    "{} {reason}",
+                    jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S")
+                );
                 let _ = file.sync_all();
             }
             alert::persist_self_fence_alert(&format!("fenced itself and reboots: {reason}"));

@@ -1,5 +1,5 @@
-//! Starts the HA agent and resumes what an earlier process has left unfinished, or runs one request in the agent's place. The entry points
-//! are [`run_daemon`] and [`handle_request_locally`].
+//! Starts the HA agent and resumes what an earlier process has left unfinished, or runs one request
+//! in the agent's place. The entry points are [`run_daemon`] and [`handle_request_locally`].
 
 use std::fs::{self, File};
 use std::sync::Arc;
@@ -27,8 +27,9 @@ pub struct ControlEndpoints {
     checked_at: Millis,
 }
 
-/// Tries to take the lock that entitles a process to run the failover core. It is a lock on the run directory itself, which needs no free
-/// space. Returns `Ok(None)` if that directory cannot be opened.
+/// Tries to take the lock that entitles a process to run the failover core. It is a lock on the run
+/// directory itself, which needs no free space. Returns `Ok(None)` if that directory cannot be
+/// opened.
 ///
 /// # Errors
 /// Another process holds the lock. The error is the open directory, on which the caller can wait.
@@ -40,8 +41,8 @@ pub fn try_lock_core(settings: &HaSettings) -> Result<Option<File>, File> {
     }
 }
 
-/// Makes a panic in any thread exit the process, which systemd then restarts. A thread that ended in a panic would leave its step in
-/// progress for ever.
+/// Makes a panic in any thread exit the process, which systemd then restarts. A thread that ended
+/// in a panic would leave its step in progress for ever.
 fn install_exit_on_panic_hook() {
     std::panic::set_hook(Box::new(|info| {
         log_message(&format!("mfs-ha: {info}"));
@@ -71,7 +72,9 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     disk_worker::enable();
     agent.ensure_control_endpoints();
     let sender = agent.sender.clone();
-    agent.machine.subscribe_to_changes(settings, move || drop(sender.send(AgentMessage::DrbdEvent)));
+    agent
+        .machine
+        .subscribe_to_changes(settings, move || drop(sender.send(AgentMessage::DrbdEvent)));
     agent.clear_interrupted_repair();
     steps::resume_after_restart(&agent.settings);
     log_message("begins");
@@ -82,17 +85,25 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     }
 }
 
-/// Handles `request` by running the failover core in this process, in place of the HA agent. Before it returns the response, it waits
-/// briefly for the state to be saved, for running steps to end and for the witnesses to reply.
+/// Handles `request` by running the failover core in this process, in place of the HA agent. Before
+/// it returns the response, it waits briefly for the state to be saved, for running steps to end
+/// and for the witnesses to reply.
 pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
     install_exit_on_panic_hook();
     state_files::prepare_run_directory(settings);
-    let is_role_command = matches!(request, ControlRequest::Reconcile | ControlRequest::StopAll | ControlRequest::CheckHealth);
-    let mut agent = HaAgent::new(settings, if is_role_command { AgentMode::RoleCommand } else { AgentMode::VotesCommand });
+    let is_role_command = matches!(
+        request,
+        ControlRequest::Reconcile | ControlRequest::StopAll | ControlRequest::CheckHealth
+    );
+    let mut agent = HaAgent::new(
+        settings,
+        if is_role_command { AgentMode::RoleCommand } else { AgentMode::VotesCommand },
+    );
     if request == ControlRequest::Reconcile {
         agent.apply_initial_role();
     }
-    // The answer comes at once and changes nothing, so it does not wait for a round of the rollback check.
+    // The answer comes at once and changes nothing, so it does not wait for a round of the rollback
+    // check.
     agent.core.runtime.rollback_check.confirmed |= request == ControlRequest::CheckHealth;
     agent.accept_request(request, None);
     let response = loop {
@@ -101,12 +112,13 @@ pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) ->
             None => agent.run_once(),
         }
     };
-    // The state is still being written, and votes released. DRBD waits for this process to exit, so a successful fence request hardly waits
-    // for witnesses that it does not need.
+    // The state is still being written, and votes released. DRBD waits for this process to exit, so
+    // a successful fence request hardly waits for witnesses that it does not need.
     let started_at = uptime_ms();
     let witness_wait = if response.0 == control_socket::FENCE_GRANTED_STATUS { 300 } else { 2_000 };
     let has_pending_work = |agent: &HaAgent, elapsed: Millis| {
-        (elapsed < 5_000 && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
+        (elapsed < 5_000
+            && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
             || (elapsed < witness_wait && agent.queries.outstanding_replies > 0)
     };
     while has_pending_work(&agent, uptime_ms() - started_at) {
@@ -125,7 +137,13 @@ impl HaAgent {
         let requested_role = files.requested_role();
         let mut runtime = RuntimeState { requested_role, ..RuntimeState::default() };
         files.restore_runtime_state(&mut runtime);
-        let mut core = FailoverCore::new(1, std::process::id(), witnesses, files.checkpoints.restore(mode == AgentMode::Daemon), runtime);
+        let mut core = FailoverCore::new(
+            1,
+            std::process::id(),
+            witnesses,
+            files.checkpoints.restore(mode == AgentMode::Daemon),
+            runtime,
+        );
         core.timeouts = core_timeouts(settings);
         let mut agent = Self {
             settings: Arc::new(settings.clone()),
@@ -166,8 +184,8 @@ impl HaAgent {
         agent
     }
 
-    /// Passes keepalived's current request to the core, and starts to reconcile. The request is read again, because it may have changed
-    /// since the agent was created.
+    /// Passes keepalived's current request to the core, and starts to reconcile. The request is
+    /// read again, because it may have changed since the agent was created.
     fn apply_initial_role(&mut self) {
         self.refresh_observation(CoreEvent::Wakeup);
         self.requested_role = self.files.requested_role();
@@ -175,23 +193,33 @@ impl HaAgent {
         self.dispatch_event(CoreEvent::Wakeup);
     }
 
-    /// Converts the first release's record of votes that an operator forced without the witnesses. That release wrote only the file
-    /// `alone`, right after the votes. So it refers to the votes held now, unless they are newer than that file.
+    /// Converts the first release's record of votes that an operator forced without the witnesses.
+    /// That release wrote only the file `alone`, right after the votes. So it refers to the votes
+    /// held now, unless they are newer than that file.
     fn migrate_legacy_forced_votes(&mut self) {
         let alone = self.files.read_value("alone").unwrap_or_default();
-        let (Some(until), Some(votes)) = (agent_status::legacy::parse_forced_votes_expiry(&alone), self.files.held_votes()) else { return };
+        let (Some(until), Some(votes)) =
+            (agent_status::legacy::parse_forced_votes_expiry(&alone), self.files.held_votes())
+        else {
+            return;
+        };
         let modified_at = |file| fs::metadata(file).and_then(|file| file.modified()).ok();
-        if modified_at(self.settings.var_dir.join("holding")) <= modified_at(self.settings.run_dir.join("alone")) {
+        if modified_at(self.settings.var_dir.join("holding"))
+            <= modified_at(self.settings.run_dir.join("alone"))
+        {
             self.files.write_value("forced", &votes);
         }
         self.files.write_value("alone", &format!("{until} confirmed by hand"));
     }
 
-    /// Creates the control socket and the wake-up pipe if they are missing or their threads have ended, and renews the watch on the state
-    /// files once a minute. Called every second, because space or threads may have been lacking, or somebody may have removed a file.
+    /// Creates the control socket and the wake-up pipe if they are missing or their threads have
+    /// ended, and renews the watch on the state files once a minute. Called every second, because
+    /// space or threads may have been lacking, or somebody may have removed a file.
     pub(super) fn ensure_control_endpoints(&mut self) {
         let now = uptime_ms();
-        let has_ended = |listener: &Option<JoinHandle<()>>| listener.as_ref().is_none_or(JoinHandle::is_finished);
+        let has_ended = |listener: &Option<JoinHandle<()>>| {
+            listener.as_ref().is_none_or(JoinHandle::is_finished)
+        };
         let needs_socket = has_ended(&self.endpoints.socket) || !self.files.exists("socket");
         let needs_pipe = has_ended(&self.endpoints.pipe) || !self.files.exists("wake");
         if needs_socket || needs_pipe || now >= self.endpoints.checked_at + 60_000 {
@@ -199,10 +227,12 @@ impl HaAgent {
             let _ = fs::create_dir_all(&self.settings.run_dir);
             state_files::prepare_run_directory(&self.settings);
             if needs_socket {
-                self.endpoints.socket = control_socket::spawn_socket_listener(&self.settings, self.sender.clone());
+                self.endpoints.socket =
+                    control_socket::spawn_socket_listener(&self.settings, self.sender.clone());
             }
             if needs_pipe {
-                self.endpoints.pipe = control_socket::spawn_pipe_listener(&self.settings, self.sender.clone());
+                self.endpoints.pipe =
+                    control_socket::spawn_pipe_listener(&self.settings, self.sender.clone());
             }
             self.files.watch_and_retry_writes();
         }

@@ -1,9 +1,11 @@
-//! Runs the steps that the core requests, each in its own thread, which reports the result to the event loop. The entry point is
-//! [`HaAgent::start_step`].
+//! Runs the steps that the core requests, each in its own thread, which reports the result to the
+//! event loop. The entry point is [`HaAgent::start_step`].
 
 use std::sync::Arc;
 
-use failover_core::{CoreEvent, FailoverStep, Millis, Notification, OperatorCommand, RequestedRole};
+use failover_core::{
+    CoreEvent, FailoverStep, Millis, Notification, OperatorCommand, RequestedRole,
+};
 
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::log_message;
@@ -27,15 +29,18 @@ type StepThreadFn = Box<dyn FnOnce() + Send>;
 pub struct StepRunner {
     pub role_change: RoleChangeTimeline,
     running: Vec<FailoverStep>,
-    /// Those running steps that have no thread yet, with the time since which they have been waiting.
+    /// Those running steps that have no thread yet, with the time since which they have been
+    /// waiting.
     awaiting_thread: Vec<(FailoverStep, Millis, StepThreadFn)>,
     /// Whether mfsmaster is being restarted so that it saves its complete metadata.
     repair_restart_running: bool,
-    /// Whether the virtual IP was removed from this Primary while neither the peer nor the witnesses answered.
+    /// Whether the virtual IP was removed from this Primary while neither the peer nor the
+    /// witnesses answered.
     vip_withdrawn: bool,
 }
 
-/// Returns whether `step` is part of a promotion or demotion. `RemoveVip` does not count, because it also runs on its own.
+/// Returns whether `step` is part of a promotion or demotion. `RemoveVip` does not count, because
+/// it also runs on its own.
 fn is_role_change_step(step: FailoverStep) -> bool {
     matches!(
         step,
@@ -56,25 +61,32 @@ impl StepRunner {
 
     /// Returns whether a step is repairing a rolled-back disk.
     pub fn is_repairing_rollback(&self) -> bool {
-        self.running.iter().any(|step| matches!(step, FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk))
+        self.running
+            .iter()
+            .any(|step| matches!(step, FailoverStep::FullResync | FailoverStep::KeepRolledBackDisk))
     }
 
-    /// Returns whether a step of a promotion or demotion is running. A restart of keepalived does not count, because it waits for this node
-    /// to become passive.
+    /// Returns whether a step of a promotion or demotion is running. A restart of keepalived does
+    /// not count, because it waits for this node to become passive.
     pub fn is_changing_role(&self) -> bool {
         self.running.iter().copied().any(is_role_change_step)
     }
 }
 
 impl HaAgent {
-    /// Starts a step in a new thread, unless it is a duplicate of a running one, is not due, or is not allowed in this mode.
+    /// Starts a step in a new thread, unless it is a duplicate of a running one, is not due, or is
+    /// not allowed in this mode.
     pub(super) fn start_step(&mut self, step: FailoverStep) {
         let is_vip_step = matches!(step, FailoverStep::AddVip | FailoverStep::RemoveVip);
-        // The core requests some steps at every tick. The end of the running one answers all of these requests.
-        let is_duplicate = (is_vip_step || !is_role_change_step(step)) && self.steps.running.contains(&step);
+        // The core requests some steps at every tick. The end of the running one answers all of
+        // these requests.
+        let is_duplicate =
+            (is_vip_step || !is_role_change_step(step)) && self.steps.running.contains(&step);
         let allowed = match self.mode {
             AgentMode::Daemon => self.is_step_due(step),
-            AgentMode::RoleCommand => is_vip_step || is_role_change_step(step) || step == FailoverStep::KillMaster,
+            AgentMode::RoleCommand => {
+                is_vip_step || is_role_change_step(step) || step == FailoverStep::KillMaster
+            }
             AgentMode::VotesCommand => is_vip_step,
             AgentMode::StateCommand => false,
         };
@@ -84,17 +96,31 @@ impl HaAgent {
         // An mfsmaster that hangs would ignore a request to stop, so it is marked to be killed.
         if step == FailoverStep::KillMaster
             || (step == FailoverStep::StopMaster
-                && (self.observed.master_hung || self.observation_state.master_idle_for >= KILL_IF_IDLE_FOR_MS))
+                && (self.observed.master_hung
+                    || self.observation_state.master_idle_for >= KILL_IF_IDLE_FOR_MS))
         {
-            self.files.write_value("hung", &(uptime_ms().saturating_sub(self.observation_state.master_idle_for) / 1000).to_string());
+            self.files.write_value(
+                "hung",
+                &(uptime_ms().saturating_sub(self.observation_state.master_idle_for) / 1000)
+                    .to_string(),
+            );
         }
-        self.steps.vip_withdrawn =
-            (self.steps.vip_withdrawn || step == FailoverStep::RemoveVip) && self.observed.is_primary() && step != FailoverStep::AddVip;
+        self.steps.vip_withdrawn = (self.steps.vip_withdrawn || step == FailoverStep::RemoveVip)
+            && self.observed.is_primary()
+            && step != FailoverStep::AddVip;
         // Restoring a lost virtual IP is not a change of role either.
-        let in_place = self.steps.repair_restart_running || (step == FailoverStep::AddVip && !self.core.has_job());
+        let in_place = self.steps.repair_restart_running
+            || (step == FailoverStep::AddVip && !self.core.has_job());
         if matches!(step, FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd) {
-            let connection = if self.drbd_state.connection.is_empty() { "not configured" } else { &self.drbd_state.connection };
-            log_message(&format!("resource {} is {connection}: trying again", self.settings.resource));
+            let connection = if self.drbd_state.connection.is_empty() {
+                "not configured"
+            } else {
+                &self.drbd_state.connection
+            };
+            log_message(&format!(
+                "resource {} is {connection}: trying again",
+                self.settings.resource
+            ));
         }
         let run_step = self.steps.role_change.prepare_step(step, in_place, &self.settings);
         let sender = self.sender.clone();
@@ -107,19 +133,24 @@ impl HaAgent {
         self.spawn_waiting_steps();
     }
 
-    /// Tries to start a thread for each step that has none, and fails those that have waited too long. A machine that is out of memory or
-    /// processes may allow a thread later.
+    /// Tries to start a thread for each step that has none, and fails those that have waited too
+    /// long. A machine that is out of memory or processes may allow a thread later.
     pub(super) fn spawn_waiting_steps(&mut self) {
         for (step, since, run) in std::mem::take(&mut self.steps.awaiting_thread) {
             match try_spawn_thread(run) {
                 Ok(()) => {}
-                Err(run) if uptime_ms() < since + THREAD_SPAWN_TIMEOUT_MS => self.steps.awaiting_thread.push((step, since, run)),
-                Err(_) => drop(self.sender.send(AgentMessage::StepFinished(step, Err(StepError::NoThread)))),
+                Err(run) if uptime_ms() < since + THREAD_SPAWN_TIMEOUT_MS => {
+                    self.steps.awaiting_thread.push((step, since, run))
+                }
+                Err(_) => drop(
+                    self.sender.send(AgentMessage::StepFinished(step, Err(StepError::NoThread))),
+                ),
             }
         }
     }
 
-    /// Records the end of a step, logs its error unless that is reported elsewhere, and passes the result to the core.
+    /// Records the end of a step, logs its error unless that is reported elsewhere, and passes the
+    /// result to the core.
     pub(super) fn on_step_finished(&mut self, step: FailoverStep, result: Result<(), StepError>) {
         if let Some(index) = self.steps.running.iter().position(|running| *running == step) {
             self.steps.running.remove(index);
@@ -129,11 +160,15 @@ impl HaAgent {
             self.retries.reset_kernel_log_timer();
         }
         self.steps.role_change.on_step_finished(step, succeeded, &self.settings);
-        if self.steps.repair_restart_running && (step == FailoverStep::StartMaster || (step == FailoverStep::StopMaster && !succeeded)) {
+        if self.steps.repair_restart_running
+            && (step == FailoverStep::StartMaster
+                || (step == FailoverStep::StopMaster && !succeeded))
+        {
             self.steps.repair_restart_running = false;
             self.files.remove("mending");
             let settings = Arc::clone(&self.settings);
-            let _ = succeeded && try_spawn_thread(move || after_full::verify_after_restart(&settings)).is_ok();
+            let _ = succeeded
+                && try_spawn_thread(move || after_full::verify_after_restart(&settings)).is_ok();
         }
         self.report_rollback_repair(step, &result);
         self.report_details.last_step_error = result.err();
@@ -152,8 +187,8 @@ impl HaAgent {
         self.dispatch_event(CoreEvent::StepFinished { step, succeeded });
     }
 
-    /// Adds the withdrawn virtual IP again as soon as the fence request is granted or the peer is back. During a pause, the core would not
-    /// do it.
+    /// Adds the withdrawn virtual IP again as soon as the fence request is granted or the peer is
+    /// back. During a pause, the core would not do it.
     pub(super) fn restore_withdrawn_vip(&mut self) {
         let core = &self.core;
         let observed = self.observed;
@@ -173,23 +208,28 @@ impl HaAgent {
         }
     }
 
-    /// Restarts mfsmaster on an idle active master if changes are missing on the volume. They are still in mfsmaster's memory, and it saves
-    /// them when it stops.
+    /// Restarts mfsmaster on an idle active master if changes are missing on the volume. They are
+    /// still in mfsmaster's memory, and it saves them when it stops.
     pub(super) fn restart_master_if_changes_missing(&mut self) {
         let is_active = self.requested_role == RequestedRole::Master
             && self.observed.is_primary()
             && self.observed.mounted
             && self.observed.master_listening;
-        let is_idle = !self.core.has_job() && !self.steps.has_running_step() && !self.core.is_paused();
-        if is_active && is_idle && self.files.exists("mend") && after_full::take_restart_request(&self.settings).is_some() {
+        let is_idle =
+            !self.core.has_job() && !self.steps.has_running_step() && !self.core.is_paused();
+        if is_active
+            && is_idle
+            && self.files.exists("mend")
+            && after_full::take_restart_request(&self.settings).is_some()
+        {
             self.steps.repair_restart_running = true;
             self.files.write_value("mending", "");
             self.run_core(CoreEvent::Operator(OperatorCommand::RestartMaster));
         }
     }
 
-    /// Removes the markers of a repairing restart that the end of the previous agent process has interrupted. Its pause would keep
-    /// mfsmaster from being started for minutes.
+    /// Removes the markers of a repairing restart that the end of the previous agent process has
+    /// interrupted. Its pause would keep mfsmaster from being started for minutes.
     pub(super) fn clear_interrupted_repair(&self) {
         if self.files.exists("mending") {
             self.files.remove("restarting");

@@ -1,8 +1,9 @@
-//! Creates and removes the durable file `down`, which keeps a node stopped after a boot: [`create_stop_marker`] and [`remove_stop_marker`].
-//! Both wait for the system disk, so the event loop must not call them.
+//! Creates and removes the durable file `down`, which keeps a node stopped after a boot:
+//! [`create_stop_marker`] and [`remove_stop_marker`]. Both wait for the system disk, so the event
+//! loop must not call them.
 //!
-//! The file's three lines hold the time (seconds since 1970) and the reason, the operator, and the version that mfsmaster reported before
-//! it was stopped.
+//! The file's three lines hold the time (seconds since 1970) and the reason, the operator, and the
+//! version that mfsmaster reported before it was stopped.
 
 use jiff::Timestamp;
 
@@ -22,17 +23,35 @@ pub enum StopMarkerChange {
 /// The result of a write of the stop marker. The error is the message for the operator.
 pub type StopMarkerResult = Result<StopMarkerChange, String>;
 
-/// Durably creates the stop marker. An existing one is kept, with the operator and the version of the first stop.
-pub fn create_stop_marker(settings: &HaSettings, version: u64, reason: &str, operator: &str) -> StopMarkerResult {
+/// Durably creates the stop marker. An existing one is kept, with the operator and the version of
+/// the first stop.
+pub fn create_stop_marker(
+    settings: &HaSettings,
+    version: u64,
+    reason: &str,
+    operator: &str,
+) -> StopMarkerResult {
     let var = &settings.var_dir;
     let marker = settings.var_dir.join("down");
-    if files::read_optional(&marker).map_err(|error| format!("stay-down: refused: cannot read {}: {error}", marker.display()))?.is_some() {
+    if files::read_optional(&marker)
+        .map_err(|error| format!("stay-down: refused: cannot read {}: {error}", marker.display()))?
+        .is_some()
+    {
         return Ok(StopMarkerChange::Unchanged);
     }
     let _ = files::remove_if_exists(&var.join("stored"));
-    if files::write_durably(&marker, &format!("{} {reason}\n{operator}\n{version}", Timestamp::now().as_second())).is_err() {
+    if files::write_durably(
+        &marker,
+        &format!("{} {reason}\n{operator}\n{version}", Timestamp::now().as_second()),
+    )
+    .is_err()
+    {
         let _ = files::remove_if_exists(&marker);
-        return Err(format!("stay-down: refused: {} cannot be written, so a boot would start it again: is the disk full?", var.display()));
+        return Err(format!(
+            "stay-down: refused: {} cannot be written, so a boot would start it again: is the disk \
+             full?",
+            var.display()
+        ));
     }
     Ok(StopMarkerChange::Created(describe_planned_stop(settings)))
 }
@@ -46,7 +65,11 @@ pub fn remove_stop_marker(settings: &HaSettings) -> StopMarkerResult {
     }
     let _ = files::remove_if_exists(&marker);
     if files::may_exist(&marker) {
-        return Err(format!("come-back: {}/down cannot be removed, so this node stays stopped: is the disk read-only?", var.display()));
+        return Err(format!(
+            "come-back: {}/down cannot be removed, so this node stays stopped: is the disk \
+             read-only?",
+            var.display()
+        ));
     }
     // A durable write to the same directory also makes the removal durable.
     let _ = files::write_durably(&var.join("came-back"), &Timestamp::now().as_second().to_string());

@@ -1,5 +1,5 @@
-//! Sends the core's requests to the witnesses, concurrently and each in its own thread. The entry point is
-//! [`HaAgent::send_witness_request`].
+//! Sends the core's requests to the witnesses, concurrently and each in its own thread. The entry
+//! point is [`HaAgent::send_witness_request`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,14 +15,16 @@ use crate::settings::HaSettings;
 use crate::subprocess::try_spawn_thread;
 use crate::witness_client::{self, WitnessRequest};
 
-/// The longest wait for a witness if no thread can be started, so that the event loop itself has to wait.
+/// The longest wait for a witness if no thread can be started, so that the event loop itself has to
+/// wait.
 const INLINE_REQUEST_TIMEOUT_MS: Millis = 1_000;
 
 /// The witnesses' addresses, and the agent's record of the requests in flight.
 #[derive(Default)]
 pub struct WitnessQueries {
     addresses: Vec<SocketAddr>,
-    /// Read by delayed requests before they are sent: the peer may be back by then, and will need the votes.
+    /// Read by delayed requests before they are sent: the peer may be back by then, and will need
+    /// the votes.
     peer_connected: Arc<AtomicBool>,
     /// The number of requests whose replies have not been handled yet.
     pub outstanding_replies: usize,
@@ -47,25 +49,46 @@ impl WitnessQueries {
 }
 
 impl HaAgent {
-    /// Sends the request of a `QueryWitness` action from a new thread, which posts the reply to the event loop. Ignores any other action.
+    /// Sends the request of a `QueryWitness` action from a new thread, which posts the reply to the
+    /// event loop. Ignores any other action.
     pub(super) fn send_witness_request(&mut self, action: CoreAction) {
-        let CoreAction::QueryWitness { query_id, witness, verb, token, context, not_before, timeout } = action else { return };
+        let CoreAction::QueryWitness {
+            query_id,
+            witness,
+            verb,
+            token,
+            context,
+            not_before,
+            timeout,
+        } = action
+        else {
+            return;
+        };
         self.queries.outstanding_replies += 1;
         let witnesses = self.witnesses;
         self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
         let Some(address) = self.queries.addresses.get(usize::from(witness)).copied() else {
-            return self.queued_events.push_back(CoreEvent::WitnessReplied { query_id, witness, reply: WitnessReply::Silent });
+            return self.queued_events.push_back(CoreEvent::WitnessReplied {
+                query_id,
+                witness,
+                reply: WitnessReply::Silent,
+            });
         };
         match verb {
             WitnessVerb::Claim | WitnessVerb::Seize => {
-                // The token's text is generated now, because witnesses order claims by the uptime in it.
+                // The token's text is generated now, because witnesses order claims by the uptime
+                // in it.
                 let token_text = self.tokens.text_for(token);
-                // The agent script of an earlier version may still be running, and would release these votes as left over.
+                // The agent script of an earlier version may still be running, and would release
+                // these votes as left over.
                 if self.mode != AgentMode::Daemon {
-                    self.files.write_value("claiming", &format!("{} {token_text}", uptime_ms() / 1000));
+                    self.files
+                        .write_value("claiming", &format!("{} {token_text}", uptime_ms() / 1000));
                 }
             }
-            WitnessVerb::Release if self.queries.last_held_token == Some(token) => self.queries.release_query_id = Some(query_id),
+            WitnessVerb::Release if self.queries.last_held_token == Some(token) => {
+                self.queries.release_query_id = Some(query_id)
+            }
             _ => {}
         }
         if verb == WitnessVerb::Seize {
@@ -76,18 +99,37 @@ impl HaAgent {
         let sender = self.sender.clone();
         let connected = Arc::clone(&self.queries.peer_connected);
         let send = move |timeout: Millis| {
-            // Connecting in advance would use up the head start of the peer, which has to open its own connection.
+            // Connecting in advance would use up the head start of the peer, which has to open its
+            // own connection.
             thread::sleep(Duration::from_millis(not_before.saturating_sub(uptime_ms())));
             let HaSettings { resource, node, witness_secret: secret, .. } = &*settings;
-            let request = WitnessRequest { resource, node, secret, verb, token, context: Some(context) };
+            let request =
+                WitnessRequest { resource, node, secret, verb, token, context: Some(context) };
             let timeout = Duration::from_millis(timeout);
-            // A claim that a standby began during a network outage may get through when its peer is back. That peer serves, and will need
-            // the votes.
+            // A claim that a standby began during a network outage may get through when its peer is
+            // back. That peer serves, and will need the votes.
             let is_still_needed = || not_before == 0 || !connected.load(Ordering::Relaxed);
-            let reply = witness_client::query_witness_if_needed(is_still_needed, address, timeout, &request, &tokens);
-            let _ = sender.send(AgentMessage::ForCore(CoreEvent::WitnessReplied { query_id, witness, reply }));
-            if verb == WitnessVerb::ReportInSync && matches!(reply, WitnessReply::Answered { held_by_other: true, .. }) {
-                witness_client::clear_vote_of_former_master(address, timeout, &request, &settings.peer);
+            let reply = witness_client::query_witness_if_needed(
+                is_still_needed,
+                address,
+                timeout,
+                &request,
+                &tokens,
+            );
+            let _ = sender.send(AgentMessage::ForCore(CoreEvent::WitnessReplied {
+                query_id,
+                witness,
+                reply,
+            }));
+            if verb == WitnessVerb::ReportInSync
+                && matches!(reply, WitnessReply::Answered { held_by_other: true, .. })
+            {
+                witness_client::clear_vote_of_former_master(
+                    address,
+                    timeout,
+                    &request,
+                    &settings.peer,
+                );
             }
         };
         let send_inline = send.clone();
@@ -96,12 +138,20 @@ impl HaAgent {
         }
     }
 
-    /// Raises the scheduling priority of this thread and the threads that it starts, or restores it. While a Primary's writes are frozen,
-    /// the requests to the witnesses must run before other work on a busy machine.
+    /// Raises the scheduling priority of this thread and the threads that it starts, or restores
+    /// it. While a Primary's writes are frozen, the requests to the witnesses must run before other
+    /// work on a busy machine.
     pub(super) fn set_high_priority(&mut self, raised: bool) {
-        let normal = self.queries.normal_niceness.take().or_else(|| rustix::process::getpriority_process(None).ok());
+        let normal = self
+            .queries
+            .normal_niceness
+            .take()
+            .or_else(|| rustix::process::getpriority_process(None).ok());
         if let Some(normal) = normal {
-            let _ = rustix::process::setpriority_process(None, if raised { normal.min(-15) } else { normal });
+            let _ = rustix::process::setpriority_process(
+                None,
+                if raised { normal.min(-15) } else { normal },
+            );
         }
         self.queries.normal_niceness = normal.filter(|_| raised);
     }

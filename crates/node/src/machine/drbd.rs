@@ -1,9 +1,10 @@
-//! Parses the state of the DRBD resource into a [`DrbdResourceState`]: from `/proc/drbd` for DRBD 8, and from `drbdsetup events2` for DRBD
-//! 9.
+//! Parses the state of the DRBD resource into a [`DrbdResourceState`]: from `/proc/drbd` for DRBD
+//! 8, and from `drbdsetup events2` for DRBD 9.
 
 use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
 
-/// The connection state, roles and disk states of the DRBD resource, in the terms that DRBD 8 prints.
+/// The connection state, roles and disk states of the DRBD resource, in the terms that DRBD 8
+/// prints.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrbdResourceState {
     pub connection: String,
@@ -17,7 +18,13 @@ impl Default for DrbdResourceState {
     /// Returns the state of a resource that is not up.
     fn default() -> Self {
         let none = String::new;
-        Self { connection: none(), role: none(), peer_role: "Unknown".to_owned(), disk: none(), peer_disk: "DUnknown".to_owned() }
+        Self {
+            connection: none(),
+            role: none(),
+            peer_role: "Unknown".to_owned(),
+            disk: none(),
+            peer_disk: "DUnknown".to_owned(),
+        }
     }
 }
 
@@ -30,13 +37,15 @@ impl DrbdResourceState {
         parse_drbd_role(&self.peer_role)
     }
 
-    /// Maps DRBD's connection state to the cases that the failover core distinguishes. An unknown state counts as `StandAlone`, which
-    /// permits the least: nothing is assumed to reach the peer, and a standby is promotable only if it already holds the votes.
+    /// Maps DRBD's connection state to the cases that the failover core distinguishes. An unknown
+    /// state counts as `StandAlone`, which permits the least: nothing is assumed to reach the peer,
+    /// and a standby is promotable only if it already holds the votes.
     pub fn link(&self) -> DrbdLinkState {
         parse_drbd_link_state(&self.connection).unwrap_or(DrbdLinkState::StandAlone)
     }
 
-    /// Returns whether DRBD is connected to its peer or in an unknown state, so that the peer's writes may reach the local disk.
+    /// Returns whether DRBD is connected to its peer or in an unknown state, so that the peer's
+    /// writes may reach the local disk.
     pub fn may_be_connected(&self) -> bool {
         self.is_connected() || parse_drbd_link_state(&self.connection).is_none()
     }
@@ -55,18 +64,24 @@ impl DrbdResourceState {
     }
 }
 
-/// Parses a connection state of DRBD 8.4 or 9, or a replication state of DRBD 9, as named in DRBD's `drbd_strings.c`. Returns `None` for any
-/// other text. [`parse_drbd9_state`] has already replaced `Established` and `Off`.
+/// Parses a connection state of DRBD 8.4 or 9, or a replication state of DRBD 9, as named in DRBD's
+/// `drbd_strings.c`. Returns `None` for any other text. [`parse_drbd9_state`] has already replaced
+/// `Established` and `Off`.
 fn parse_drbd_link_state(name: &str) -> Option<DrbdLinkState> {
     match name {
-        // `Disconnecting` counts too, so that a resource that an operator disconnects is not seen as waiting for its peer.
+        // `Disconnecting` counts too, so that a resource that an operator disconnects is not seen
+        // as waiting for its peer.
         "StandAlone" | "Disconnecting" => Some(DrbdLinkState::StandAlone),
         // An online verification only reads. Both disks stay up to date, and get every write.
         "Connected" | "VerifyS" | "VerifyT" => Some(DrbdLinkState::Connected),
-        "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown" | "WFConnection"
-        | "WFReportParams" | "Connecting" | "Unconfigured" => Some(DrbdLinkState::Connecting),
-        "StartingSyncS" | "StartingSyncT" | "WFBitMapS" | "WFBitMapT" | "WFSyncUUID" | "SyncSource" | "SyncTarget" | "PausedSyncS"
-        | "PausedSyncT" | "Ahead" | "Behind" => Some(DrbdLinkState::Syncing),
+        "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError"
+        | "TearDown" | "WFConnection" | "WFReportParams" | "Connecting" | "Unconfigured" => {
+            Some(DrbdLinkState::Connecting)
+        }
+        "StartingSyncS" | "StartingSyncT" | "WFBitMapS" | "WFBitMapT" | "WFSyncUUID"
+        | "SyncSource" | "SyncTarget" | "PausedSyncS" | "PausedSyncT" | "Ahead" | "Behind" => {
+            Some(DrbdLinkState::Syncing)
+        }
         _ => None,
     }
 }
@@ -94,17 +109,25 @@ fn parse_drbd_disk_state(name: &str) -> DrbdDiskState {
 
 /// Returns whether this text of `/proc/drbd` comes from DRBD 9, which lists no resources there.
 pub fn is_drbd9(proc_drbd: &str) -> bool {
-    proc_drbd.lines().find_map(|line| line.strip_prefix("version: ")).is_some_and(|version| !version.starts_with("8."))
+    proc_drbd
+        .lines()
+        .find_map(|line| line.strip_prefix("version: "))
+        .is_some_and(|version| !version.starts_with("8."))
 }
 
-/// Parses the state of the device `minor` from DRBD 8's `/proc/drbd`, whose lines look like ` 0: cs:Connected ro:Primary/Secondary
-/// ds:UpToDate/UpToDate C r-----`. Without such a line, the resource is not up.
+/// Parses the state of the device `minor` from DRBD 8's `/proc/drbd`, whose lines look like ` 0:
+/// cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----`. Without such a line, the
+/// resource is not up.
 pub fn parse_drbd8_state(proc_drbd: &str, minor: &str) -> DrbdResourceState {
     let mut state = DrbdResourceState::default();
-    let line = proc_drbd.lines().find_map(|line| line.trim_start().strip_prefix(minor)?.strip_prefix(':'));
+    let line =
+        proc_drbd.lines().find_map(|line| line.trim_start().strip_prefix(minor)?.strip_prefix(':'));
     for field in line.unwrap_or_default().split_whitespace() {
-        let split_pair =
-            |pair: &str| pair.split_once('/').map_or((pair.to_owned(), String::new()), |(local, peer)| (local.to_owned(), peer.to_owned()));
+        let split_pair = |pair: &str| {
+            pair.split_once('/').map_or((pair.to_owned(), String::new()), |(local, peer)| {
+                (local.to_owned(), peer.to_owned())
+            })
+        };
         match field.split_once(':') {
             Some(("cs", connection)) => connection.clone_into(&mut state.connection),
             Some(("ro", roles)) => (state.role, state.peer_role) = split_pair(roles),
@@ -115,8 +138,9 @@ pub fn parse_drbd8_state(proc_drbd: &str, minor: &str) -> DrbdResourceState {
     state
 }
 
-/// Parses the state of the resource and of its connection to `peer` from the output of `drbdsetup events2 --now RESOURCE`. If no connection
-/// has that name, any connection is used, because a renamed peer keeps its old name for a while.
+/// Parses the state of the resource and of its connection to `peer` from the output of
+/// `drbdsetup events2 --now RESOURCE`. If no connection has that name, any connection is used,
+/// because a renamed peer keeps its old name for a while.
 pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
     let renamed = !events.contains(&format!(" conn-name:{peer} "));
     let mut state = DrbdResourceState::default();
@@ -127,7 +151,9 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
         let values: Vec<(&str, &str)> = fields.filter_map(|field| field.split_once(':')).collect();
         let get = |name: &str| values.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
         let is_our_peer = renamed || get("conn-name") == Some(peer);
-        let set = |target: &mut String, name: &str| get(name).into_iter().for_each(|value| value.clone_into(target));
+        let set = |target: &mut String, name: &str| {
+            get(name).into_iter().for_each(|value| value.clone_into(target))
+        };
         match kind {
             "resource" => set(&mut state.role, "role"),
             "device" => set(&mut state.disk, "disk"),
@@ -142,8 +168,14 @@ pub fn parse_drbd9_state(events: &str, peer: &str) -> DrbdResourceState {
             _ => {}
         }
     }
-    // While it comes up, the resource has neither a disk nor a connection, which DRBD 8 calls `Unconfigured`. No disk has failed.
-    if state.role == "Secondary" && matches!((state.disk.as_str(), state.connection.as_str()), ("" | "Diskless", "" | "StandAlone")) {
+    // While it comes up, the resource has neither a disk nor a connection, which DRBD 8 calls
+    // `Unconfigured`. No disk has failed.
+    if state.role == "Secondary"
+        && matches!(
+            (state.disk.as_str(), state.connection.as_str()),
+            ("" | "Diskless", "" | "StandAlone")
+        )
+    {
         return DrbdResourceState::default();
     }
     // Operators and mfsctl expect the terms of DRBD 8.
@@ -162,50 +194,95 @@ mod tests {
 
     #[test]
     fn parses_the_state_of_drbd_8() {
-        let text = "version: 8.4.11 (api:1/proto:86-101)\nsrcversion: DA6B55A41DED5E58CDBAB30\n 0: cs:Connected ro:Primary/Secondary ds:UpToDate/Outdated C r-----\n    ns:0 nr:0\n";
+        let text = "version: 8.4.11 (api:1/proto:86-101)\n\
+                    srcversion: DA6B55A41DED5E58CDBAB30\n 0: cs:Connected ro:Primary/Secondary \
+                    ds:UpToDate/Outdated C r-----\n    ns:0 nr:0\n";
         assert!(!is_drbd9(text));
         let state = parse_drbd8_state(text, "0");
-        assert_eq!((state.role(), state.peer_role(), state.link()), (DrbdRole::Primary, DrbdRole::Secondary, DrbdLinkState::Connected));
-        assert_eq!((state.disk(), state.peer_disk()), (DrbdDiskState::UpToDate, DrbdDiskState::Outdated));
+        assert_eq!(
+            (state.role(), state.peer_role(), state.link()),
+            (DrbdRole::Primary, DrbdRole::Secondary, DrbdLinkState::Connected)
+        );
+        assert_eq!(
+            (state.disk(), state.peer_disk()),
+            (DrbdDiskState::UpToDate, DrbdDiskState::Outdated)
+        );
         assert_eq!(parse_drbd8_state(text, "1"), DrbdResourceState::default());
-        assert_eq!(parse_drbd8_state("version: 8.4.11\n 0: cs:Unconfigured\n", "0").role(), DrbdRole::Unknown);
+        assert_eq!(
+            parse_drbd8_state("version: 8.4.11\n 0: cs:Unconfigured\n", "0").role(),
+            DrbdRole::Unknown
+        );
     }
 
     #[test]
     fn only_a_known_state_counts_as_connected() {
-        let state = |name: &str| parse_drbd8_state(&format!(" 0: cs:{name} ro:Secondary/Primary ds:UpToDate/UpToDate C r-----"), "0");
-        let syncing =
-            "StartingSyncS StartingSyncT WFBitMapS WFBitMapT WFSyncUUID SyncSource SyncTarget PausedSyncS PausedSyncT Ahead Behind";
-        assert_eq!(["VerifyS", "VerifyT"].map(|name| state(name).link()), [DrbdLinkState::Connected; 2]);
-        syncing.split(' ').for_each(|name| assert_eq!(state(name).link(), DrbdLinkState::Syncing, "{name}"));
+        let state = |name: &str| {
+            parse_drbd8_state(
+                &format!(" 0: cs:{name} ro:Secondary/Primary ds:UpToDate/UpToDate C r-----"),
+                "0",
+            )
+        };
+        let syncing = "StartingSyncS StartingSyncT WFBitMapS WFBitMapT WFSyncUUID SyncSource \
+                       SyncTarget PausedSyncS PausedSyncT Ahead Behind";
+        assert_eq!(
+            ["VerifyS", "VerifyT"].map(|name| state(name).link()),
+            [DrbdLinkState::Connected; 2]
+        );
+        syncing
+            .split(' ')
+            .for_each(|name| assert_eq!(state(name).link(), DrbdLinkState::Syncing, "{name}"));
         // DRBD itself prints the first two for a value that it has no name for.
         for unknown in ["TOO_LARGE", "?", "Conn"].map(state) {
-            assert_eq!((unknown.link(), unknown.is_connected(), unknown.may_be_connected()), (DrbdLinkState::StandAlone, false, true));
+            assert_eq!(
+                (unknown.link(), unknown.is_connected(), unknown.may_be_connected()),
+                (DrbdLinkState::StandAlone, false, true)
+            );
         }
-        assert!(!state("StandAlone").may_be_connected() && !state("WFConnection").may_be_connected());
+        assert!(
+            !state("StandAlone").may_be_connected() && !state("WFConnection").may_be_connected()
+        );
     }
 
     #[test]
     fn parses_the_state_of_drbd_9() {
         let text = "exists resource name:mfs role:Secondary suspended:no\n\
-                    exists connection name:mfs peer-node-id:1 conn-name:m2 connection:Connected role:Primary\n\
-                    exists device name:mfs volume:0 minor:0 disk:Inconsistent client:no quorum:yes\n\
-                    exists peer-device name:mfs peer-node-id:1 conn-name:m2 volume:0 replication:SyncTarget peer-disk:UpToDate\n\
+                    exists connection name:mfs peer-node-id:1 conn-name:m2 connection:Connected \
+                    role:Primary\n\
+                    exists device name:mfs volume:0 minor:0 disk:Inconsistent client:no \
+                    quorum:yes\n\
+                    exists peer-device name:mfs peer-node-id:1 conn-name:m2 volume:0 \
+                    replication:SyncTarget peer-disk:UpToDate\n\
                     exists -\n";
         assert!(is_drbd9("version: 9.2.8 (api:2/proto:86-122)\n"));
         let state = parse_drbd9_state(text, "m2");
-        assert_eq!((state.role(), state.peer_role(), state.link()), (DrbdRole::Secondary, DrbdRole::Primary, DrbdLinkState::Syncing));
-        assert_eq!((state.disk(), state.peer_disk()), (DrbdDiskState::Inconsistent, DrbdDiskState::UpToDate));
+        assert_eq!(
+            (state.role(), state.peer_role(), state.link()),
+            (DrbdRole::Secondary, DrbdRole::Primary, DrbdLinkState::Syncing)
+        );
+        assert_eq!(
+            (state.disk(), state.peer_disk()),
+            (DrbdDiskState::Inconsistent, DrbdDiskState::UpToDate)
+        );
         assert_eq!(parse_drbd9_state(text, "another"), state);
-        assert_eq!(parse_drbd9_state(&text.replace("connection:Connected", "connection:Connecting"), "m2").connection, "WFConnection");
+        assert_eq!(
+            parse_drbd9_state(&text.replace("connection:Connected", "connection:Connecting"), "m2")
+                .connection,
+            "WFConnection"
+        );
     }
 
     #[test]
     fn drbd_9_is_not_up_until_it_has_a_disk_or_a_connection() {
         let resource = "exists resource name:mfs role:Secondary suspended:no\n";
         let shown = |disk: &str, connection: &str| {
-            let peer = format!("exists connection name:mfs peer-node-id:1 conn-name:m2 connection:{connection} role:Unknown\n");
-            parse_drbd9_state(&format!("{resource}{peer}exists device name:mfs volume:0 minor:0 disk:{disk}\n"), "m2")
+            let peer = format!(
+                "exists connection name:mfs peer-node-id:1 conn-name:m2 connection:{connection} \
+                 role:Unknown\n"
+            );
+            parse_drbd9_state(
+                &format!("{resource}{peer}exists device name:mfs volume:0 minor:0 disk:{disk}\n"),
+                "m2",
+            )
         };
         assert_eq!(
             [parse_drbd9_state(resource, "m2"), shown("Diskless", "StandAlone")],

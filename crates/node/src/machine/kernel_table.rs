@@ -1,5 +1,6 @@
-//! Caches the kernel's tables of mounts and routes: [`KernelTableCache`]. Generating such a table is the most expensive part of a tick, so
-//! the HA agent keeps its text while the kernel reports no change.
+//! Caches the kernel's tables of mounts and routes: [`KernelTableCache`]. Generating such a table
+//! is the most expensive part of a tick, so the HA agent keeps its text while the kernel reports no
+//! change.
 
 use std::fs::File;
 use std::os::fd::OwnedFd;
@@ -14,7 +15,8 @@ use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, bind, recv,
 
 /// The age at which a table is read again even if the kernel has reported no change.
 const TABLE_MAX_AGE_MS: Millis = 60_000;
-/// How long nothing is cached after a notification. The kernel reports a new address before its routing table has changed.
+/// How long nothing is cached after a notification. The kernel reports a new address before its
+/// routing table has changed.
 const SETTLING_TIME_MS: Millis = 5_000;
 /// `RTMGRP_LINK`, `RTMGRP_IPV4_IFADDR` and `RTMGRP_IPV4_ROUTE`.
 const NETLINK_GROUPS: u32 = 0x1 | 0x10 | 0x40;
@@ -26,19 +28,28 @@ enum TableChangeSource {
 }
 
 impl TableChangeSource {
-    /// Consumes the notifications since the last call, and returns whether there were any. An error counts as a change.
+    /// Consumes the notifications since the last call, and returns whether there were any. An error
+    /// counts as a change.
     fn poll_changes(&self) -> bool {
         match self {
-            Self::Mounts(file) => poll(&mut [PollFd::new(file, PollFlags::PRI)], Some(&Timespec::default())) != Ok(0),
+            Self::Mounts(file) => {
+                poll(&mut [PollFd::new(file, PollFlags::PRI)], Some(&Timespec::default())) != Ok(0)
+            }
             // The rest of a flood of messages is consumed by the next call.
             Self::Routes(socket) => {
-                (0..256).take_while(|_| recv(socket, &mut [0; 16], RecvFlags::DONTWAIT).err() != Some(Errno::AGAIN)).count() > 0
+                (0..256)
+                    .take_while(|_| {
+                        recv(socket, &mut [0; 16], RecvFlags::DONTWAIT).err() != Some(Errno::AGAIN)
+                    })
+                    .count()
+                    > 0
             }
         }
     }
 }
 
-/// The cached text of one table in `/proc`. Without a source of change notifications, it caches nothing.
+/// The cached text of one table in `/proc`. Without a source of change notifications, it caches
+/// nothing.
 #[derive(Default)]
 pub struct KernelTableCache {
     changes: Option<TableChangeSource>,
@@ -55,13 +66,20 @@ fn is_on_procfs(file: &Path) -> bool {
 impl KernelTableCache {
     /// Creates a cache for the mount table `file`, whose changes are detected by polling that file.
     pub fn for_mounts(file: &Path, now: Millis) -> Self {
-        Self::with_change_source(File::open(file).ok().filter(|_| is_on_procfs(file)).map(TableChangeSource::Mounts), now)
+        Self::with_change_source(
+            File::open(file).ok().filter(|_| is_on_procfs(file)).map(TableChangeSource::Mounts),
+            now,
+        )
     }
 
-    /// Creates a cache for the routing table `file`, whose changes are detected through a netlink socket.
+    /// Creates a cache for the routing table `file`, whose changes are detected through a netlink
+    /// socket.
     pub fn for_routes(file: &Path, now: Millis) -> Self {
-        let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None).ok();
-        let subscribe = |socket: &OwnedFd| is_on_procfs(file) && bind(socket, &SocketAddrNetlink::new(0, NETLINK_GROUPS)).is_ok();
+        let socket =
+            socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None).ok();
+        let subscribe = |socket: &OwnedFd| {
+            is_on_procfs(file) && bind(socket, &SocketAddrNetlink::new(0, NETLINK_GROUPS)).is_ok()
+        };
         Self::with_change_source(socket.filter(subscribe).map(TableChangeSource::Routes), now)
     }
 
@@ -74,14 +92,17 @@ impl KernelTableCache {
         self.cached = None;
     }
 
-    /// Returns the cached text of the table, or calls `read` if it may have changed. An empty text means that the read failed, and is not
-    /// reused.
+    /// Returns the cached text of the table, or calls `read` if it may have changed. An empty text
+    /// means that the read failed, and is not reused.
     pub fn get_or_read(&mut self, now: Millis, read: impl FnOnce() -> String) -> &str {
-        // Notifications are consumed before the read, so that a change during the read is noticed the next time.
+        // Notifications are consumed before the read, so that a change during the read is noticed
+        // the next time.
         if self.changes.as_ref().is_none_or(TableChangeSource::poll_changes) {
             self.settled_at = now + SETTLING_TIME_MS;
         }
-        self.cached.take_if(|(at, text)| *at < self.settled_at || now >= *at + TABLE_MAX_AGE_MS || text.is_empty());
+        self.cached.take_if(|(at, text)| {
+            *at < self.settled_at || now >= *at + TABLE_MAX_AGE_MS || text.is_empty()
+        });
         &self.cached.get_or_insert_with(|| (now, read())).1
     }
 }
@@ -105,7 +126,8 @@ mod tests {
     #[test]
     fn a_table_is_read_while_a_change_settles_and_once_a_minute() {
         let (kernel, socket) = UnixDatagram::pair().unwrap();
-        let mut table = KernelTableCache::with_change_source(Some(TableChangeSource::Routes(socket.into())), 0);
+        let mut table =
+            KernelTableCache::with_change_source(Some(TableChangeSource::Routes(socket.into())), 0);
         let read_at = |second: &Millis| {
             match second {
                 10 => assert_eq!(kernel.send(&[1; 100]).unwrap(), 100),
@@ -114,15 +136,20 @@ mod tests {
             }
             is_read_at(&mut table, *second)
         };
-        assert_eq!((0..100).filter(read_at).collect::<Vec<_>>(), [0, 1, 2, 3, 4, 5, 10, 11, 12, 13, 14, 15, 75, 80]);
+        assert_eq!(
+            (0..100).filter(read_at).collect::<Vec<_>>(),
+            [0, 1, 2, 3, 4, 5, 10, 11, 12, 13, 14, 15, 75, 80]
+        );
     }
 
     #[test]
     fn only_tables_on_procfs_are_cached() {
         let other = tempfile::NamedTempFile::new().unwrap();
-        for mut table in
-            [KernelTableCache::default(), KernelTableCache::for_mounts(other.path(), 0), KernelTableCache::for_routes(other.path(), 0)]
-        {
+        for mut table in [
+            KernelTableCache::default(),
+            KernelTableCache::for_mounts(other.path(), 0),
+            KernelTableCache::for_routes(other.path(), 0),
+        ] {
             assert!((0..20).all(|second| is_read_at(&mut table, second)));
         }
         assert!(KernelTableCache::for_mounts(Path::new("/proc/mounts"), 0).changes.is_some());

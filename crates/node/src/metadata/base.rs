@@ -1,4 +1,5 @@
-//! Finds and reads metadata files, each of which holds a complete state of the file system. The entry point is [`try_find_newest_base`].
+//! Finds and reads metadata files, each of which holds a complete state of the file system. The
+//! entry point is [`try_find_newest_base`].
 
 use std::fs::{self, File};
 use std::io;
@@ -17,8 +18,8 @@ pub struct BaseMetadata {
     pub is_fresh: bool,
 }
 
-/// Returns the names of the metadata files that a master has saved in `data`, in order of precedence: of two with the same version, the
-/// first counts.
+/// Returns the names of the metadata files that a master has saved in `data`, in order of
+/// precedence: of two with the same version, the first counts.
 pub fn list_metadata_files(data: &Path) -> io::Result<Vec<String>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(data)? {
@@ -30,7 +31,8 @@ pub fn list_metadata_files(data: &Path) -> io::Result<Vec<String>> {
     Ok(files.into_iter().map(|(_, name)| name).collect())
 }
 
-/// Reads the header of a metadata file. Returns `None` if the file could be read but is incomplete or damaged.
+/// Reads the header of a metadata file. Returns `None` if the file could be read but is incomplete
+/// or damaged.
 pub fn try_read_base(data: &Path, name: &str) -> io::Result<Option<BaseMetadata>> {
     let metadata = MetadataSummary::read(File::open(data.join(name))?)?;
     Ok(metadata.version().map(|version| BaseMetadata {
@@ -40,37 +42,53 @@ pub fn try_read_base(data: &Path, name: &str) -> io::Result<Option<BaseMetadata>
     }))
 }
 
-/// Reads the header of a metadata file, and returns `None` for an unreadable file as well as for an invalid one. So only [`try_read_base`]
-/// can justify deleting a file.
+/// Reads the header of a metadata file, and returns `None` for an unreadable file as well as for an
+/// invalid one. So only [`try_read_base`] can justify deleting a file.
 pub fn read_base(data: &Path, name: &str) -> Option<BaseMetadata> {
     try_read_base(data, name).ok().flatten()
 }
 
-/// Returns the newest valid metadata file, and `metadata.mfs` if that is valid. With `below`, the first is the newest one before that
-/// version.
+/// Returns the newest valid metadata file, and `metadata.mfs` if that is valid. With `below`, the
+/// first is the newest one before that version.
 ///
 /// # Errors
 /// A file that may be the newest one cannot be read.
-pub fn try_find_newest_base(data: &Path, below: Option<u64>) -> Result<(Option<BaseMetadata>, Option<BaseMetadata>), String> {
+pub fn try_find_newest_base(
+    data: &Path,
+    below: Option<u64>,
+) -> Result<(Option<BaseMetadata>, Option<BaseMetadata>), String> {
     let mut bases: Vec<BaseMetadata> = Vec::new();
-    for name in list_metadata_files(data).map_err(|e| format!("cannot read {}: {e}", data.display()))? {
+    for name in
+        list_metadata_files(data).map_err(|e| format!("cannot read {}: {e}", data.display()))?
+    {
         match try_read_base(data, &name) {
             Ok(base) => bases.extend(base),
             // This file was saved before one that is valid, so it is not needed.
             Err(_) if !bases.is_empty() => {}
             Err(e) => {
                 let path = data.join(name);
-                return Err(format!("cannot read {}: {e}: mfsctl restore-meta can use another copy of the metadata", path.display()));
+                return Err(format!(
+                    "cannot read {}: {e}: mfsctl restore-meta can use another copy of the metadata",
+                    path.display()
+                ));
             }
         }
     }
     let clean_metadata = bases.iter().find(|base| base.name == "metadata.mfs").cloned();
-    let candidates = bases.into_iter().filter(|base| below.is_none_or(|below| base.version < below));
-    Ok((candidates.reduce(|best, base| if base.version > best.version { base } else { best }), clean_metadata))
+    let candidates =
+        bases.into_iter().filter(|base| below.is_none_or(|below| base.version < below));
+    Ok((
+        candidates.reduce(|best, base| if base.version > best.version { base } else { best }),
+        clean_metadata,
+    ))
 }
 
-/// Like [`try_find_newest_base`], but finds nothing after an error. It is only for callers to which that is the cautious answer.
-pub fn find_newest_base(data: &Path, below: Option<u64>) -> (Option<BaseMetadata>, Option<BaseMetadata>) {
+/// Like [`try_find_newest_base`], but finds nothing after an error. It is only for callers to which
+/// that is the cautious answer.
+pub fn find_newest_base(
+    data: &Path,
+    below: Option<u64>,
+) -> (Option<BaseMetadata>, Option<BaseMetadata>) {
     try_find_newest_base(data, below).unwrap_or_default()
 }
 
@@ -82,8 +100,8 @@ pub struct MetadataSection {
     pub length: u64,
 }
 
-/// Finds a section of a metadata file by its name. Sections follow the file's header, each with a name, a version and a length in front of
-/// its content.
+/// Finds a section of a metadata file by its name. Sections follow the file's header, each with a
+/// name, a version and a length in front of its content.
 pub fn find_section(file: &File, name: &[u8; 4]) -> io::Result<Option<MetadataSection>> {
     let size = file.metadata()?.len();
     let mut offset = 24_u64;
@@ -95,7 +113,11 @@ pub fn find_section(file: &File, name: &[u8; 4]) -> io::Result<Option<MetadataSe
         let [.., major, dot, minor] = title;
         let length = u64::from_be_bytes(length);
         if title.starts_with(name) {
-            return Ok(Some(MetadataSection { version: [major, dot, minor], offset: offset + 16, length }));
+            return Ok(Some(MetadataSection {
+                version: [major, dot, minor],
+                offset: offset + 16,
+                length,
+            }));
         }
         offset = (offset + 16).saturating_add(length);
     }

@@ -1,15 +1,18 @@
-//! Lists a master's changelogs, and finds the changes that follow a version of the metadata without a gap. Start with
-//! [`try_list_changelogs`] and [`read_change_sequence`].
+//! Lists a master's changelogs, and finds the changes that follow a version of the metadata without
+//! a gap. Start with [`try_list_changelogs`] and [`read_change_sequence`].
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use moosefs::metadata::{ChangeRange, ChangelogLine, ChangelogReader, MAX_LINE_LENGTH, MetadataFileKind};
+use moosefs::metadata::{
+    ChangeRange, ChangelogLine, ChangelogReader, MAX_LINE_LENGTH, MetadataFileKind,
+};
 
 use crate::readers::InterruptibleFile;
 
-/// A master's changelog with its rotation number. Number 0 is being written, and becomes number 1 at each full hour.
+/// A master's changelog with its rotation number. Number 0 is being written, and becomes number 1
+/// at each full hour.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangelogFile {
     pub number: u32,
@@ -53,8 +56,8 @@ pub struct ChangelogGap {
     pub following_changelog: u32,
 }
 
-/// Like [`try_list_changelogs`], but returns none if the directory cannot be read. It is only for callers to which that is the cautious
-/// answer.
+/// Like [`try_list_changelogs`], but returns none if the directory cannot be read. It is only for
+/// callers to which that is the cautious answer.
 pub fn list_changelogs(data: &Path) -> Vec<ChangelogFile> {
     try_list_changelogs(data).unwrap_or_default()
 }
@@ -64,7 +67,8 @@ pub fn try_list_changelogs(data: &Path) -> io::Result<Vec<ChangelogFile>> {
     let mut logs = Vec::new();
     for entry in fs::read_dir(data)? {
         let entry = entry?;
-        if let MetadataFileKind::Changelog(number) = MetadataFileKind::from_name(&entry.file_name().to_string_lossy())
+        if let MetadataFileKind::Changelog(number) =
+            MetadataFileKind::from_name(&entry.file_name().to_string_lossy())
             && !entry.metadata().is_ok_and(|meta| meta.is_file() && meta.len() == 0)
         {
             logs.push(ChangelogFile { number, path: entry.path() });
@@ -76,33 +80,39 @@ pub fn try_list_changelogs(data: &Path) -> io::Result<Vec<ChangelogFile>> {
 
 /// Reverses the rotation with which mfsmaster has begun a save that it did not finish.
 ///
-/// Metaloggers and the warm standby can download only the last two changelogs, so those must reach back to the last complete save. An
-/// interruption leaves a gap in the numbers, and the changelogs in their order.
+/// Metaloggers and the warm standby can download only the last two changelogs, so those must reach
+/// back to the last complete save. An interruption leaves a gap in the numbers, and the changelogs
+/// in their order.
 pub fn undo_rotation(data: &Path) -> io::Result<()> {
     let logs = try_list_changelogs(data)?;
     if logs.first().is_none_or(|newest| newest.number == 0) {
         return Ok(());
     }
-    logs.iter().try_for_each(|log| fs::rename(&log.path, data.join(format!("changelog.{}.mfs", log.number - 1))))
+    logs.iter().try_for_each(|log| {
+        fs::rename(&log.path, data.join(format!("changelog.{}.mfs", log.number - 1)))
+    })
 }
 
-/// Returns the offset and the content of the last line of a file, including its newline if it has one.
+/// Returns the offset and the content of the last line of a file, including its newline if it has
+/// one.
 pub fn read_last_line(path: &Path) -> io::Result<(u64, Vec<u8>)> {
     read_line_before(path, fs::metadata(path)?.len())
 }
 
-/// Returns the ID and the time of the change in a changelog's last line. Returns `None` if that line is incomplete, damaged or unreadable.
+/// Returns the ID and the time of the change in a changelog's last line. Returns `None` if that
+/// line is incomplete, damaged or unreadable.
 pub fn read_last_change(path: &Path) -> Option<(u64, u64)> {
     parse_change_stamp(&read_last_line(path).ok()?.1)
 }
 
-/// Returns the ID and the time of a changelog line, or `None` if it is invalid or lacks its newline.
+/// Returns the ID and the time of a changelog line, or `None` if it is invalid or lacks its
+/// newline.
 fn parse_change_stamp(line: &[u8]) -> Option<(u64, u64)> {
     ChangelogLine::parse(line.strip_suffix(b"\n")?).map(|line| (line.id, line.time))
 }
 
-/// Returns the offset and the content of the line that ends at `end_offset`. Of a line that is far longer than any valid one, only the end
-/// is returned.
+/// Returns the offset and the content of the line that ends at `end_offset`. Of a line that is far
+/// longer than any valid one, only the end is returned.
 fn read_line_before(path: &Path, end_offset: u64) -> io::Result<(u64, Vec<u8>)> {
     let mut file = File::open(path)?;
     let mut window = 4096;
@@ -123,30 +133,35 @@ fn read_line_before(path: &Path, end_offset: u64) -> io::Result<(u64, Vec<u8>)> 
     }
 }
 
-/// Returns whether a changelog may contain change `id` or a later one. The result is true if that cannot be determined.
+/// Returns whether a changelog may contain change `id` or a later one. The result is true if that
+/// cannot be determined.
 ///
-/// IDs ascend, so only the last line is read, or the line before an incomplete one. That matters because fifty hours of changes are kept,
-/// gigabytes of them, and only the last are needed.
+/// IDs ascend, so only the last line is read, or the line before an incomplete one. That matters
+/// because fifty hours of changes are kept, gigabytes of them, and only the last are needed.
 pub fn may_reach_change(path: &Path, id: u64) -> bool {
-    let last = read_last_line(path)
-        .ok()
-        .and_then(|(at, line)| parse_change_stamp(&line).or_else(|| parse_change_stamp(&read_line_before(path, at).ok()?.1)));
+    let last = read_last_line(path).ok().and_then(|(at, line)| {
+        parse_change_stamp(&line)
+            .or_else(|| parse_change_stamp(&read_line_before(path, at).ok()?.1))
+    });
     last.is_none_or(|(last, _)| last >= id)
 }
 
-/// Returns the ID with which a changelog begins, or `None` if the file is unreadable or begins with anything else.
+/// Returns the ID with which a changelog begins, or `None` if the file is unreadable or begins with
+/// anything else.
 pub fn first_change_id(path: &Path) -> Option<u64> {
     let mut begin = Vec::new();
     File::open(path).ok()?.take(40).read_to_end(&mut begin).ok()?;
     std::str::from_utf8(begin.split(|byte| *byte == b':').next()?).ok()?.parse().ok()
 }
 
-/// Reads the changelogs in `data` and returns the sequence of changes that follows metadata of `version`. Damaged lines are ignored.
+/// Reads the changelogs in `data` and returns the sequence of changes that follows metadata of
+/// `version`. Damaged lines are ignored.
 ///
 /// # Errors
 /// The first range of changes that is missing.
 pub fn read_change_sequence(data: &Path, version: u64) -> Result<ChangeSequence, ChangelogGap> {
-    // Go back to the first changelog that begins at that version or earlier. The metadata contain the changes of older ones.
+    // Go back to the first changelog that begins at that version or earlier. The metadata contain
+    // the changes of older ones.
     let mut needed = Vec::new();
     for log in list_changelogs(data) {
         let begins = first_change_id(&log.path);
@@ -163,15 +178,19 @@ pub fn read_change_sequence(data: &Path, version: u64) -> Result<ChangeSequence,
             Err(missing) => return Err(ChangelogGap { missing, following_changelog: log.number }),
         }
     }
-    Ok(ChangeSequence { next_id: next, changelog_numbers: needed.into_iter().map(|log| log.number).collect() })
+    Ok(ChangeSequence {
+        next_id: next,
+        changelog_numbers: needed.into_iter().map(|log| log.number).collect(),
+    })
 }
 
-/// Follows the consecutive changes in one changelog from ID `next` on, and returns the ID after the last of them. The error is the first
-/// missing range. A read error counts as the end of the file.
+/// Follows the consecutive changes in one changelog from ID `next` on, and returns the ID after the
+/// last of them. The error is the first missing range. A read error counts as the end of the file.
 fn follow_consecutive_changes(path: &Path, mut next: u64) -> Result<u64, ChangeRange> {
     let Ok(file) = InterruptibleFile::open(path) else { return Ok(next) };
     let mut lines = ChangelogReader::new(file, u64::MAX);
-    // IDs ascend. So a line that is followed by a lower ID is no gap: the first digits of another ID were left in front of its own.
+    // IDs ascend. So a line that is followed by a lower ID is no gap: the first digits of another
+    // ID were left in front of its own.
     let mut ahead: Option<u64> = None;
     while let Ok(Some(line)) = lines.next_change() {
         if ahead.is_some_and(|ahead| line.id >= ahead) {

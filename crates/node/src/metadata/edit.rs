@@ -1,4 +1,5 @@
-//! Edits changelogs of any size without holding them in memory. The entry point is [`apply_changelog_edits`].
+//! Edits changelogs of any size without holding them in memory. The entry point is
+//! [`apply_changelog_edits`].
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
@@ -20,9 +21,11 @@ pub struct ByteRangeEdit {
 /// All edits of one changelog.
 pub struct ChangelogEdits {
     pub log: ChangelogFile,
-    /// Edits in front of the last readable change. With any, the changelog is replaced by an edited copy.
+    /// Edits in front of the last readable change. With any, the changelog is replaced by an edited
+    /// copy.
     pub body: Vec<ByteRangeEdit>,
-    /// The edit of everything behind that change. Alone it is made in place, because the volume may have no space for a copy.
+    /// The edit of everything behind that change. Alone it is made in place, because the volume may
+    /// have no space for a copy.
     pub tail: Option<ByteRangeEdit>,
     /// The name under which a replaced changelog is kept.
     pub backup_name: String,
@@ -30,8 +33,8 @@ pub struct ChangelogEdits {
 
 /// Applies the edits of several changelogs, and keeps what is removed in `quarantine`.
 ///
-/// All steps that need space come first, and are undone if one fails. A new changelog gets the owner of `owner_reference`. The error names
-/// the changelog.
+/// All steps that need space come first, and are undone if one fails. A new changelog gets the
+/// owner of `owner_reference`. The error names the changelog.
 pub fn apply_changelog_edits<'a>(
     all: &'a [ChangelogEdits],
     quarantine: &QuarantineDirectory,
@@ -41,7 +44,8 @@ pub fn apply_changelog_edits<'a>(
         all.iter().try_for_each(|edits| step(edits).map_err(|e| (edits.log.path.as_path(), e)))
     };
     // Only the last changes extend a changelog in place, so no other extension has to be undone.
-    let prepared = for_each(&|edits| edits.prepare(quarantine)).and_then(|()| for_each(&|edits| edits.extend_in_place(owner_reference)));
+    let prepared = for_each(&|edits| edits.prepare(quarantine))
+        .and_then(|()| for_each(&|edits| edits.extend_in_place(owner_reference)));
     let result = prepared.and_then(|()| for_each(&ChangelogEdits::commit));
     if result.is_err() {
         all.iter().for_each(|edits| drop(files::remove_if_exists(&edits.draft_path())));
@@ -61,7 +65,11 @@ impl ChangelogEdits {
         if let Some(tail) = self.tail.as_ref().filter(|tail| tail.length > 0) {
             quarantine.create()?;
             let mut source = no_follow::open(path)?;
-            let mut copy = File::create(quarantine.path().join(format!("{}.cut-at-{}", self.log.file_name(), tail.offset)))?;
+            let mut copy = File::create(quarantine.path().join(format!(
+                "{}.cut-at-{}",
+                self.log.file_name(),
+                tail.offset
+            )))?;
             source.seek(SeekFrom::Start(tail.offset))?;
             io::copy(&mut source, &mut copy)?;
             copy.sync_all()?;
@@ -80,25 +88,33 @@ impl ChangelogEdits {
         quarantine.create()?;
         let backup = quarantine.path().join(&self.backup_name);
         // An attempt that failed within the same second has made this link already.
-        if crate::machine::config::is_same_file(path, &backup) { Ok(()) } else { fs::hard_link(path, backup) }
+        if crate::machine::config::is_same_file(path, &backup) {
+            Ok(())
+        } else {
+            fs::hard_link(path, backup)
+        }
     }
 
-    /// Appends the part of a new tail that lies beyond the end of the file. The damage stays until then: it is what makes a later start look for the
-    /// missing changes again.
+    /// Appends the part of a new tail that lies beyond the end of the file. The damage stays until
+    /// then: it is what makes a later start look for the missing changes again.
     fn extend_in_place(&self, owner_reference: &Path) -> io::Result<()> {
-        let beyond_end = self.tail.as_ref().and_then(|tail| tail.text.get(usize::try_from(tail.length).ok()?..));
+        let beyond_end =
+            self.tail.as_ref().and_then(|tail| tail.text.get(usize::try_from(tail.length).ok()?..));
         match beyond_end {
-            Some(text) if self.body.is_empty() && !text.is_empty() => append_all_or_nothing(&self.log.path, owner_reference, text),
+            Some(text) if self.body.is_empty() && !text.is_empty() => {
+                append_all_or_nothing(&self.log.path, owner_reference, text)
+            }
             _ => Ok(()),
         }
     }
 
-    /// Makes the prepared edits take effect: renames the edited copy over the changelog, or else overwrites and truncates its tail in
-    /// place.
+    /// Makes the prepared edits take effect: renames the edited copy over the changelog, or else
+    /// overwrites and truncates its tail in place.
     fn commit(&self) -> io::Result<()> {
         let path = &self.log.path;
         if !self.body.is_empty() {
-            return fs::rename(self.draft_path(), path).and_then(|()| files::sync_parent_directory(path));
+            return fs::rename(self.draft_path(), path)
+                .and_then(|()| files::sync_parent_directory(path));
         }
         let Some(tail) = self.tail.as_ref().filter(|tail| tail.length > 0) else { return Ok(()) };
         let file = no_follow::options().write(true).open(path)?;
@@ -111,12 +127,14 @@ impl ChangelogEdits {
     }
 }
 
-/// Appends `text` to a file and syncs it, or truncates the file to its old size after a failure. The file is created if necessary, and gets
-/// the owner of `owner_reference`.
+/// Appends `text` to a file and syncs it, or truncates the file to its old size after a failure.
+/// The file is created if necessary, and gets the owner of `owner_reference`.
 pub fn append_all_or_nothing(path: &Path, owner_reference: &Path, text: &[u8]) -> io::Result<()> {
     let mut file = no_follow::options().append(true).create(true).open(path)?;
     let size = file.seek(SeekFrom::End(0))?;
-    let result = files::copy_ownership(path, owner_reference).and_then(|()| file.write_all(text)).and_then(|()| file.sync_all());
+    let result = files::copy_ownership(path, owner_reference)
+        .and_then(|()| file.write_all(text))
+        .and_then(|()| file.sync_all());
     if result.is_err() {
         let _ = file.set_len(size);
     }
@@ -124,7 +142,11 @@ pub fn append_all_or_nothing(path: &Path, owner_reference: &Path, text: &[u8]) -
 }
 
 /// Writes the file `from` to `to` with `edits` applied, which must be ordered by offset.
-pub fn write_edited_copy(from: &Path, edits: impl Iterator<Item = io::Result<ByteRangeEdit>>, to: &Path) -> io::Result<()> {
+pub fn write_edited_copy(
+    from: &Path,
+    edits: impl Iterator<Item = io::Result<ByteRangeEdit>>,
+    to: &Path,
+) -> io::Result<()> {
     let mut source = no_follow::open(from)?;
     let mut out = BufWriter::new(no_follow::create(to)?);
     let mut offset = 0;

@@ -1,5 +1,5 @@
-//! Keeps the files that mfsmaster must not use, and hard links to all files as they were before a recovery. The entry point is
-//! [`QuarantineDirectory`].
+//! Keeps the files that mfsmaster must not use, and hard links to all files as they were before a
+//! recovery. The entry point is [`QuarantineDirectory`].
 
 use std::fs;
 use std::io;
@@ -9,18 +9,19 @@ use moosefs::metadata::MetadataSummary;
 
 use crate::{files, no_follow};
 
-/// The number of quarantine directories that are kept. Their hard links take no space until mfsmaster has replaced the files.
+/// The number of quarantine directories that are kept. Their hard links take no space until
+/// mfsmaster has replaced the files.
 const MAX_QUARANTINE_DIRECTORIES: usize = 3;
 
-/// The directory for the files that one start of mfsmaster sets aside. It is named after the time of that start, and is created on first
-/// use.
+/// The directory for the files that one start of mfsmaster sets aside. It is named after the time
+/// of that start, and is created on first use.
 pub struct QuarantineDirectory {
     dir: PathBuf,
 }
 
 impl QuarantineDirectory {
-    /// Names the directory `parent/name` without creating it. `parent` is private to root. `name` is a timestamp, so that the oldest
-    /// directory sorts first.
+    /// Names the directory `parent/name` without creating it. `parent` is private to root. `name`
+    /// is a timestamp, so that the oldest directory sorts first.
     pub fn new(parent: &Path, name: &str) -> Self {
         Self { dir: parent.join(name) }
     }
@@ -47,30 +48,34 @@ impl QuarantineDirectory {
         let moved = self.create().and_then(|()| {
             let to = self.dir.join(name);
             // The quarantine is on another disk if the volume has no space for a directory entry.
-            fs::rename(file, &to).or_else(|_| no_follow::copy(file, &to).and_then(|()| fs::remove_file(file)))
+            fs::rename(file, &to)
+                .or_else(|_| no_follow::copy(file, &to).and_then(|()| fs::remove_file(file)))
         });
         moved.map_err(|e| format!("cannot move {} away: {e}", file.display()))
     }
 
-    /// Creates hard links in the quarantine to the metadata files and changelogs in `data`, ignoring errors. With `prune_older` it also
-    /// removes the oldest quarantine directories.
+    /// Creates hard links in the quarantine to the metadata files and changelogs in `data`,
+    /// ignoring errors. With `prune_older` it also removes the oldest quarantine directories.
     ///
-    /// Once mfsmaster refuses the files, the caller keeps all directories: each start adds one, and only the first ones show the files as
-    /// the crash left them.
+    /// Once mfsmaster refuses the files, the caller keeps all directories: each start adds one, and
+    /// only the first ones show the files as the crash left them.
     pub fn link_current_files(&self, data: &Path, prune_older: bool) {
         if self.create().is_err() {
             return;
         }
         for entry in fs::read_dir(data).into_iter().flatten().flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
-            let changelog = name.starts_with("changelog.") && Path::new(&name).extension().is_some_and(|end| end == "mfs");
+            let changelog = name.starts_with("changelog.")
+                && Path::new(&name).extension().is_some_and(|end| end == "mfs");
             if !(name.starts_with("metadata.mfs") || changelog) {
                 continue;
             }
-            // Skip metadata that were half saved when mfsmaster ended. mfsmaster removes that file itself, but a link here would keep its
-            // space in use.
+            // Skip metadata that were half saved when mfsmaster ended. mfsmaster removes that file
+            // itself, but a link here would keep its space in use.
             let is_incomplete = name == "metadata.mfs.back.tmp"
-                && fs::File::open(entry.path()).and_then(MetadataSummary::read).is_ok_and(|m| m.version().is_none());
+                && fs::File::open(entry.path())
+                    .and_then(MetadataSummary::read)
+                    .is_ok_and(|m| m.version().is_none());
             if !is_incomplete {
                 let _ = fs::hard_link(entry.path(), self.dir.join(&name));
             }
@@ -80,12 +85,15 @@ impl QuarantineDirectory {
         }
     }
 
-    /// Removes all quarantine directories except this one and the newest [`MAX_QUARANTINE_DIRECTORIES`].
+    /// Removes all quarantine directories except this one and the newest
+    /// [`MAX_QUARANTINE_DIRECTORIES`].
     fn prune_old_directories(&self) {
         let directories = list_quarantine_directories(self.dir.parent().unwrap_or(&self.dir));
         let surplus = directories.len().saturating_sub(MAX_QUARANTINE_DIRECTORIES);
         // The current directory may not be the newest by name, because clocks jump.
-        for directory in directories.iter().take(surplus).filter(|directory| **directory != self.dir) {
+        for directory in
+            directories.iter().take(surplus).filter(|directory| **directory != self.dir)
+        {
             let _ = fs::remove_dir_all(directory).or_else(|_| files::remove_if_exists(directory));
         }
     }
@@ -96,7 +104,9 @@ pub fn list_quarantine_directories(parent: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(parent).into_iter().flatten().flatten().map(|entry| entry.path());
     let has_timestamp_name = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        path.is_dir() && name.contains('T') && name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T')
+        path.is_dir()
+            && name.contains('T')
+            && name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T')
     };
     let mut directories: Vec<PathBuf> = entries.filter(has_timestamp_name).collect();
     directories.sort();

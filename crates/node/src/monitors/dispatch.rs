@@ -1,4 +1,5 @@
-//! Calls all monitors of the HA agent, each second and after each event of the core. The main type is [`AgentMonitors`].
+//! Calls all monitors of the HA agent, each second and after each event of the core. The main type
+//! is [`AgentMonitors`].
 
 use failover_core::{CoreAction, CoreEvent, FailoverCore, Millis, WitnessSet, WitnessVerb};
 
@@ -6,7 +7,9 @@ use super::drbd_resource::DrbdResourceMonitor;
 use super::election::ElectionMonitor;
 use super::group_commit::GroupCommitMonitor;
 use super::readiness::ReadinessMonitor;
-use super::transitions::{self, MasterFailureReporter, ReplicationReporter, RoleChangeReporter, StateFileErrorReporter};
+use super::transitions::{
+    self, MasterFailureReporter, ReplicationReporter, RoleChangeReporter, StateFileErrorReporter,
+};
 use super::vip_command::VipCommandMonitor;
 use super::vote_counts::{self, VoteCount, VoteCounter};
 use crate::connections::ConnectionTracker;
@@ -54,22 +57,40 @@ impl AgentMonitors {
         transitions::report_end_of_refusals(tick);
     }
 
-    /// Reports changes of the replication, of the node's role and of mfsmaster. Called after the core has handled an event.
-    pub fn after_core_event(&mut self, tick: &TickContext, core: &FailoverCore, witnesses: WitnessSet, master_unanswered_for: Millis) {
+    /// Reports changes of the replication, of the node's role and of mfsmaster. Called after the
+    /// core has handled an event.
+    pub fn after_core_event(
+        &mut self,
+        tick: &TickContext,
+        core: &FailoverCore,
+        witnesses: WitnessSet,
+        master_unanswered_for: Millis,
+    ) {
         self.vip_command.advance(tick);
         self.replication.report_changes(tick, witnesses.members() != 0);
         self.role_changes.report_changes(tick, core.is_paused());
         self.master.report_changes(tick, core.runtime.master_restarted_at, master_unanswered_for);
     }
 
-    /// Counts a witness's reply before the core handles it. Returns the verb and the count of the query once all witnesses have replied,
-    /// and `None` for any other event.
-    pub fn before_core_event(&mut self, tick: &TickContext, event: CoreEvent, witnesses: WitnessSet) -> Option<(WitnessVerb, VoteCount)> {
+    /// Counts a witness's reply before the core handles it. Returns the verb and the count of the
+    /// query once all witnesses have replied, and `None` for any other event.
+    pub fn before_core_event(
+        &mut self,
+        tick: &TickContext,
+        event: CoreEvent,
+        witnesses: WitnessSet,
+    ) -> Option<(WitnessVerb, VoteCount)> {
         if event == CoreEvent::FenceRequested {
             self.vote_counter.clear_last_claim();
         }
         let CoreEvent::WitnessReplied { query_id, witness, reply } = event else { return None };
-        let (verb, count) = self.vote_counter.record_reply(query_id, witness, reply, witnesses, tick.observation.is_primary())?;
+        let (verb, count) = self.vote_counter.record_reply(
+            query_id,
+            witness,
+            reply,
+            witnesses,
+            tick.observation.is_primary(),
+        )?;
         if verb == WitnessVerb::ReportInSync {
             vote_counts::report_witness_quorum(tick, &count);
         }
@@ -81,13 +102,24 @@ impl AgentMonitors {
         self.vote_counter.last_claim_count(witnesses, false)
     }
 
-    /// Registers a query that the core has started, or reports its answer to a fence request or a change of health.
-    pub fn on_core_action(&mut self, tick: &TickContext, action: CoreAction, witnesses: WitnessSet) {
+    /// Registers a query that the core has started, or reports its answer to a fence request or a
+    /// change of health.
+    pub fn on_core_action(
+        &mut self,
+        tick: &TickContext,
+        action: CoreAction,
+        witnesses: WitnessSet,
+    ) {
         match action {
-            CoreAction::QueryWitness { query_id, verb, .. } => self.vote_counter.register_query(query_id, verb),
+            CoreAction::QueryWitness { query_id, verb, .. } => {
+                self.vote_counter.register_query(query_id, verb)
+            }
             CoreAction::AnswerFence(may_continue) => {
                 let peer_connected = tick.observation.is_connected();
-                let count = self.vote_counter.last_claim_count(witnesses, tick.observation.is_primary()).filter(|_| !peer_connected);
+                let count = self
+                    .vote_counter
+                    .last_claim_count(witnesses, tick.observation.is_primary())
+                    .filter(|_| !peer_connected);
                 transitions::report_fence_result(tick, may_continue, count.as_ref());
             }
             CoreAction::SetHealthy(_) => transitions::report_health_change(tick),

@@ -1,8 +1,10 @@
-//! Recovers from a lost notification of keepalived. The entry point is [`ElectionMonitor::on_tick`].
+//! Recovers from a lost notification of keepalived. The entry point is
+//! [`ElectionMonitor::on_tick`].
 //!
-//! keepalived starts a process for each notification, and on an overloaded machine the later one may be lost. keepalived has then elected
-//! this node, while the recorded role says otherwise for ever. If two checks in a row find this with the same recorded role, the marker
-//! address that keepalived adds on election decides.
+//! keepalived starts a process for each notification, and on an overloaded machine the later one
+//! may be lost. keepalived has then elected this node, while the recorded role says otherwise for
+//! ever. If two checks in a row find this with the same recorded role, the marker address that
+//! keepalived adds on election decides.
 
 use std::process::Command;
 use std::time::Duration;
@@ -25,15 +27,22 @@ pub struct ElectionMonitor {
 }
 
 impl ElectionMonitor {
-    /// Checks every five seconds whether keepalived's marker address is on this machine although the recorded role is `backup` or `fault`.
-    /// After two such checks, records the role `master`, or removes the address if the peer is Primary.
-    pub fn on_tick(&mut self, tick: &TickContext, paused: bool, has_address: impl Fn(&str) -> bool) {
+    /// Checks every five seconds whether keepalived's marker address is on this machine although
+    /// the recorded role is `backup` or `fault`. After two such checks, records the role `master`,
+    /// or removes the address if the peer is Primary.
+    pub fn on_tick(
+        &mut self,
+        tick: &TickContext,
+        paused: bool,
+        has_address: impl Fn(&str) -> bool,
+    ) {
         if tick.now < self.next_check_at {
             return;
         }
         self.next_check_at = tick.now + CHECK_INTERVAL_SECS;
         let marker_address = &tick.settings.election_address;
-        let must_wait = tick.busy || paused || tick.files.active_timer("serve-on", tick.now).is_some();
+        let must_wait =
+            tick.busy || paused || tick.files.active_timer("serve-on", tick.now).is_some();
         if !matches!(tick.requested_role, RequestedRole::Backup | RequestedRole::Fault)
             || marker_address.is_empty()
             || must_wait
@@ -43,19 +52,29 @@ impl ElectionMonitor {
         } else if self.suspect_role.replace(tick.requested_role) != Some(tick.requested_role) {
             // A single check may fall between the election and its notification.
         } else if tick.observation.is_connected() && tick.volume.peer_role == "Primary" {
-            // keepalived 1 leaves its address behind when it is killed. This node was not elected while the peer serves.
+            // keepalived 1 leaves its address behind when it is killed. This node was not elected
+            // while the peer serves.
             self.suspect_role = None;
             let cidr = format!("{marker_address}/32");
             let marker_address = marker_address.clone();
             self.task.spawn_if_idle(move || {
-                let _ = run_with_timeout(Duration::from_secs(5), Command::new("ip").args(["addr", "flush", "to", &cidr]));
-                log_message(&format!("{marker_address} removed: a keepalived that was killed had left it here"));
+                let _ = run_with_timeout(
+                    Duration::from_secs(5),
+                    Command::new("ip").args(["addr", "flush", "to", &cidr]),
+                );
+                log_message(&format!(
+                    "{marker_address} removed: a keepalived that was killed had left it here"
+                ));
             });
         } else {
             self.suspect_role = None;
-            let previous_role = if tick.requested_role == RequestedRole::Backup { "backup" } else { "fault" };
+            let previous_role =
+                if tick.requested_role == RequestedRole::Backup { "backup" } else { "fault" };
             tick.files.write_value("wish", "master");
-            log_message(&format!("keepalived has elected this node, but its message was lost: requested role {previous_role} -> master"));
+            log_message(&format!(
+                "keepalived has elected this node, but its message was lost: requested role \
+                 {previous_role} -> master"
+            ));
         }
     }
 }

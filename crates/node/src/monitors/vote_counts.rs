@@ -1,11 +1,13 @@
-//! Counts the witnesses' replies for log messages and alerts. The core decides from the same replies, independently of this module. The
-//! main type is [`VoteCounter`].
+//! Counts the witnesses' replies for log messages and alerts. The core decides from the same
+//! replies, independently of this module. The main type is [`VoteCounter`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use failover_core::{RequestContext, VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
+use failover_core::{
+    RequestContext, VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb,
+};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::log_message;
@@ -60,14 +62,19 @@ impl QueryReplies {
 impl VoteCounter {
     /// Starts to collect the replies to a query. At most 32 queries are kept.
     pub fn register_query(&mut self, query_id: u64, verb: WitnessVerb) {
-        self.pending.entry(query_id).or_insert(QueryReplies { verb, granted_by: 0, refused_by: 0, silent: 0 });
+        self.pending.entry(query_id).or_insert(QueryReplies {
+            verb,
+            granted_by: 0,
+            refused_by: 0,
+            silent: 0,
+        });
         while self.pending.len() > 32 {
             self.pending.pop_first();
         }
     }
 
-    /// Records one witness's reply. Returns the verb and the count once every witness has answered or timed out, and `None` before that or
-    /// for an unknown query.
+    /// Records one witness's reply. Returns the verb and the count once every witness has answered
+    /// or timed out, and `None` before that or for an unknown query.
     pub fn record_reply(
         &mut self,
         query_id: u64,
@@ -87,7 +94,9 @@ impl VoteCounter {
         if matches!(replies.verb, WitnessVerb::Claim | WitnessVerb::Hold) {
             self.last_claim = Some(replies);
         }
-        let all_replied = (replies.granted_by | replies.refused_by | replies.silent) & witness_set.members() == witness_set.members();
+        let all_replied = (replies.granted_by | replies.refused_by | replies.silent)
+            & witness_set.members()
+            == witness_set.members();
         if all_replied {
             self.pending.remove(&query_id);
         }
@@ -104,8 +113,8 @@ impl VoteCounter {
     }
 }
 
-/// Records how many witnesses answer. Raises an alert when the active master has had no quorum for a minute, then once a day, and again
-/// when the quorum is back.
+/// Records how many witnesses answer. Raises an alert when the active master has had no quorum for
+/// a minute, then once a day, and again when the quorum is back.
 pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
     let VoteCount { answered, total, .. } = count;
     tick.files.write_value("witnesses", &format!("{} {answered} {total}", tick.now));
@@ -115,57 +124,98 @@ pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
         tick.files.remove("minority-grace");
         tick.files.remove("told-minority");
         if previous == "told" {
-            let message = format!("a majority of the witnesses answers again ({answered} of {total})");
+            let message =
+                format!("a majority of the witnesses answers again ({answered} of {total})");
             raise_alert(AlertSeverity::Notice, "witnesses-back", &message);
         }
     } else if tick.observation.is_primary() {
         if previous.is_empty() {
             tick.files.write_value("minority", "once");
-            tick.files.write_value("minority-grace", &(tick.now + QUORUM_LOSS_GRACE_SECS).to_string());
+            tick.files
+                .write_value("minority-grace", &(tick.now + QUORUM_LOSS_GRACE_SECS).to_string());
         }
         if tick.files.active_timer("minority-grace", tick.now).is_some() {
             return;
         }
         tick.files.update_value("minority", Some("told"));
-        if claim_notification_slot(&tick.settings.run_dir.join("told-minority"), tick.now, SECONDS_PER_DAY, "minority") {
+        if claim_notification_slot(
+            &tick.settings.run_dir.join("told-minority"),
+            tick.now,
+            SECONDS_PER_DAY,
+            "minority",
+        ) {
             let peer = &tick.settings.peer;
             let message = format!(
-                "{answered} of {total} witnesses answer, no majority: clients are served, but if {peer} is lost now, this node freezes and reboots"
+                "{answered} of {total} witnesses answer, no majority: clients are served, but if \
+                 {peer} is lost now, this node freezes and reboots"
             );
             log_message(&format!("votes: {message}"));
-            raise_alert(AlertSeverity::Critical, "witnesses-lost", &format!("{message} (mfsctl status shows what to do)"));
+            raise_alert(
+                AlertSeverity::Critical,
+                "witnesses-lost",
+                &format!("{message} (mfsctl status shows what to do)"),
+            );
         }
     }
 }
 
 /// Queries all witnesses concurrently for the holder of their vote.
-pub fn query_vote_holders(settings: &HaSettings, timeout: Duration) -> Vec<(SocketAddr, VoteStatus)> {
+pub fn query_vote_holders(
+    settings: &HaSettings,
+    timeout: Duration,
+) -> Vec<(SocketAddr, VoteStatus)> {
     let HaSettings { resource, node, witness_secret: secret, .. } = settings;
     let checkpoints = &CheckpointStore::new(settings);
     std::thread::scope(|scope| {
         let query_holder = move |witness: SocketAddr| {
-            let context = Some(RequestContext { report: None, ..checkpoints.request_context(witness.ip()) });
+            let context =
+                Some(RequestContext { report: None, ..checkpoints.request_context(witness.ip()) });
             witness_client::query_vote_status(
                 witness,
                 timeout,
-                &WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0, context },
+                &WitnessRequest {
+                    resource,
+                    node,
+                    secret,
+                    verb: WitnessVerb::Get,
+                    token: 0,
+                    context,
+                },
             )
         };
-        let spawn_query = |witness| (witness, std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness)));
-        let queries: Vec<_> = configured_witnesses(settings).1.into_iter().map(spawn_query).collect();
+        let spawn_query = |witness| {
+            (
+                witness,
+                std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness)),
+            )
+        };
+        let queries: Vec<_> =
+            configured_witnesses(settings).1.into_iter().map(spawn_query).collect();
         queries
             .into_iter()
             .map(|(witness, queries)| {
-                (witness, queries.map_or_else(|_| query_holder(witness), |queries| queries.join().unwrap_or(VoteStatus::Silent)))
+                (
+                    witness,
+                    queries.map_or_else(
+                        |_| query_holder(witness),
+                        |queries| queries.join().unwrap_or(VoteStatus::Silent),
+                    ),
+                )
             })
             .collect()
     })
 }
 
-/// Counts the witnesses that answered in the result of [`query_vote_holders`], and tallies whether they form a quorum.
-pub fn count_answering_witnesses(settings: &HaSettings, holders: &[(SocketAddr, VoteStatus)]) -> VoteCount {
+/// Counts the witnesses that answered in the result of [`query_vote_holders`], and tallies whether
+/// they form a quorum.
+pub fn count_answering_witnesses(
+    settings: &HaSettings,
+    holders: &[(SocketAddr, VoteStatus)],
+) -> VoteCount {
     let answering = holders.iter().enumerate().filter(|(_, (_, holder))| holder.is_voting());
-    let answered_by = answering.filter_map(|(number, _)| WitnessMask::checked_shl(1, u32::try_from(number).ok()?)).sum();
+    let answered_by = answering
+        .filter_map(|(number, _)| WitnessMask::checked_shl(1, u32::try_from(number).ok()?))
+        .sum();
     QueryReplies { verb: WitnessVerb::Get, granted_by: answered_by, refused_by: 0, silent: 0 }
         .count(configured_witnesses(settings).0, false)
 }
@@ -178,18 +228,27 @@ mod tests {
     fn a_query_is_counted_only_when_all_witnesses_have_replied() {
         let witness_set = WitnessSet { current: 0b111, ..WitnessSet::default() };
         let mut counter = VoteCounter::default();
-        let granted =
-            WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, revision: 0, known_report: Default::default() };
+        let granted = WitnessReply::Answered {
+            granted: true,
+            own_token: None,
+            held_by_other: false,
+            revision: 0,
+            known_report: Default::default(),
+        };
         counter.register_query(7, WitnessVerb::ReportInSync);
         assert!(
             counter.record_reply(7, 0, granted, witness_set, true).is_none()
                 && counter.record_reply(7, 1, WitnessReply::Silent, witness_set, true).is_none()
         );
-        let (_, count) = counter.record_reply(7, 2, WitnessReply::Silent, witness_set, true).unwrap();
+        let (_, count) =
+            counter.record_reply(7, 2, WitnessReply::Silent, witness_set, true).unwrap();
         assert_eq!((count.answered, count.total, count.tally.quorate), (1, 3, false));
         counter.register_query(8, WitnessVerb::Claim);
         assert!(counter.record_reply(8, 1, granted, witness_set, true).is_none());
         assert_eq!(counter.last_claim_count(witness_set, true).unwrap().granted, 1);
-        assert!(counter.record_reply(9, 1, granted, witness_set, true).is_none(), "nobody asked that");
+        assert!(
+            counter.record_reply(9, 1, granted, witness_set, true).is_none(),
+            "nobody asked that"
+        );
     }
 }

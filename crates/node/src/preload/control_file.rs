@@ -1,4 +1,5 @@
-//! The node program's side of the file that it shares with the library. The main type is [`ControlFile`].
+//! The node program's side of the file that it shares with the library. The main type is
+//! [`ControlFile`].
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -13,8 +14,8 @@ use crate::files;
 use crate::machine::uptime_ms;
 
 const WORD_BYTES: usize = size_of::<u64>();
-/// How long the permission to batch lasts unless the HA agent renews it. It thus ends after a downgrade to an agent that cannot recover
-/// a torn batch.
+/// How long the permission to batch lasts unless the HA agent renews it. It thus ends after a
+/// downgrade to an agent that cannot recover a torn batch.
 const BATCHING_LEASE_MS: u64 = 300_000;
 
 /// An open control file of one mfsmaster.
@@ -23,9 +24,11 @@ pub struct ControlFile(File);
 impl ControlFile {
     /// Creates a new control file that does not allow batching yet.
     pub fn create(path: &Path, lacks_fsync: bool) -> io::Result<Self> {
-        // A process gets SIGBUS if its mapped file is truncated, or has a hole on a full file system.
+        // A process gets SIGBUS if its mapped file is truncated, or has a hole on a full file
+        // system.
         files::remove_if_exists(path)?;
-        let mut file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
+        let mut file =
+            File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(&[0; CONTROL_WORDS * WORD_BYTES])?;
 
         let control = Self(file);
@@ -46,7 +49,10 @@ impl ControlFile {
 
     /// Renews or withdraws the permission to batch.
     pub fn allow_batching(&self, is_allowed: bool) -> io::Result<()> {
-        self.write(ControlField::BatchUntil, if is_allowed { uptime_ms() + BATCHING_LEASE_MS } else { 0 })
+        self.write(
+            ControlField::BatchUntil,
+            if is_allowed { uptime_ms() + BATCHING_LEASE_MS } else { 0 },
+        )
     }
 
     /// Returns the flushes since the start of the process.

@@ -1,14 +1,20 @@
-//! Checks that an mfsmaster has no way to send past the library. The entry point is [`check_imports`].
+//! Checks that an mfsmaster has no way to send past the library. The entry point is
+//! [`check_imports`].
 
 use elf::abi::DT_NEEDED;
 use elf::endian::AnyEndian;
 use elf::{ElfBytes, ParseError};
 
-/// The prefixes of the functions that can send without a wrapper, start a thread or another program, or load more code.
-const UNSAFE_FUNCTIONS: &str = "aio_ clone copy_file_range dlmopen dlopen dlsym dprintf fdopen io_submit io_uring lio_listio popen posix_spawn \
-    pthread_create pwritev2 pwritev64v2 sendfile sendmmsg splice syscall system tee thrd_create vdprintf vfork vmsplice";
-/// The prefixes of the libraries that mfsmaster may use. Any other one could send, or start threads.
-const KNOWN_LIBRARIES: &str = "ld-linux libc.so libdl.so libgcc_s.so libm.so libpthread.so librt.so libz.so";
+/// The prefixes of the functions that can send without a wrapper, start a thread or another
+/// program, or load more code.
+const UNSAFE_FUNCTIONS: &str = "aio_ clone copy_file_range dlmopen dlopen dlsym dprintf fdopen \
+                                io_submit io_uring lio_listio popen posix_spawn pthread_create \
+                                pwritev2 pwritev64v2 sendfile sendmmsg splice syscall system tee \
+                                thrd_create vdprintf vfork vmsplice";
+/// The prefixes of the libraries that mfsmaster may use. Any other one could send, or start
+/// threads.
+const KNOWN_LIBRARIES: &str =
+    "ld-linux libc.so libdl.so libgcc_s.so libm.so libpthread.so librt.so libz.so";
 
 /// Why group commit cannot be trusted with an executable.
 #[derive(Debug, thiserror::Error)]
@@ -24,21 +30,27 @@ pub enum ImportProblem {
 /// Checks the functions and the libraries that an executable imports.
 pub fn check_imports(executable: &[u8]) -> Result<(), ImportProblem> {
     let file = ElfBytes::<AnyEndian>::minimal_parse(executable)?;
-    let ((symbols, names), entries) = file.dynamic_symbol_table()?.zip(file.dynamic()?).ok_or(ImportProblem::NoGlibc)?;
+    let ((symbols, names), entries) =
+        file.dynamic_symbol_table()?.zip(file.dynamic()?).ok_or(ImportProblem::NoGlibc)?;
 
     let needed = entries.iter().filter(|entry| entry.d_tag == DT_NEEDED);
-    let libraries: Vec<&str> = needed.map(|entry| names.get(entry.d_val().try_into()?)).collect::<Result<_, _>>()?;
+    let libraries: Vec<&str> =
+        needed.map(|entry| names.get(entry.d_val().try_into()?)).collect::<Result<_, _>>()?;
     if !libraries.contains(&"libc.so.6") {
         return Err(ImportProblem::NoGlibc);
     }
 
     let undefined = symbols.iter().filter(|symbol| symbol.is_undefined());
-    let functions: Vec<&str> = undefined.map(|symbol| names.get(symbol.st_name.try_into()?)).collect::<Result<_, _>>()?;
+    let functions: Vec<&str> =
+        undefined.map(|symbol| names.get(symbol.st_name.try_into()?)).collect::<Result<_, _>>()?;
 
     // Hardened builds import `__dprintf_chk` for `dprintf`.
-    let unsafe_function = functions.iter().find(|name| has_prefix_in(UNSAFE_FUNCTIONS, name.trim_start_matches('_')));
+    let unsafe_function =
+        functions.iter().find(|name| has_prefix_in(UNSAFE_FUNCTIONS, name.trim_start_matches('_')));
     let unknown_library = libraries.iter().find(|name| !has_prefix_in(KNOWN_LIBRARIES, name));
-    unsafe_function.or(unknown_library).map_or(Ok(()), |name| Err(ImportProblem::Bypass((*name).to_owned())))
+    unsafe_function
+        .or(unknown_library)
+        .map_or(Ok(()), |name| Err(ImportProblem::Bypass((*name).to_owned())))
 }
 
 fn has_prefix_in(prefixes: &str, name: &str) -> bool {
@@ -49,7 +61,8 @@ fn has_prefix_in(prefixes: &str, name: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// A versioned symbol or a dependency would tie the library to the C library of the machine that has built it.
+    /// A versioned symbol or a dependency would tie the library to the C library of the machine
+    /// that has built it.
     #[test]
     fn the_library_has_no_dependency_and_no_symbol_version() {
         let file = ElfBytes::<AnyEndian>::minimal_parse(group_commit::LIBRARY).unwrap();

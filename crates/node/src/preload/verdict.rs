@@ -1,6 +1,8 @@
-//! The result of the trial of group commit. It is kept on disk, because mfsmaster starts before the first trial after a boot.
+//! The result of the trial of group commit. It is kept on disk, because mfsmaster starts before the
+//! first trial after a boot.
 //!
-//! The file has two lines: the identity of mfsmaster and the library, and `passed fsync`, `passed no-fsync` or `failed REASON`.
+//! The file has two lines: the identity of mfsmaster and the library, and `passed fsync`,
+//! `passed no-fsync` or `failed REASON`.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -31,7 +33,14 @@ pub fn verdict_path(settings: &HaSettings) -> PathBuf {
 /// Returns a text that changes whenever mfsmaster or the embedded library is replaced.
 pub fn read_identity(settings: &HaSettings) -> io::Result<String> {
     let master = fs::metadata(&settings.master_bin)?;
-    Ok(format!("{} {} {}.{} {}", master.ino(), master.len(), master.mtime(), master.mtime_nsec(), *LIBRARY_CHECKSUM))
+    Ok(format!(
+        "{} {} {}.{} {}",
+        master.ino(),
+        master.len(),
+        master.mtime(),
+        master.mtime_nsec(),
+        *LIBRARY_CHECKSUM
+    ))
 }
 
 /// Returns the verdict on the installed mfsmaster, or `None` if there is no readable one.
@@ -51,11 +60,17 @@ pub fn read_verdict(settings: &HaSettings) -> Option<TrialVerdict> {
 }
 
 /// Stores the verdict on the mfsmaster that had `identity` when the trial began.
-pub fn store_verdict(settings: &HaSettings, identity: &str, verdict: &TrialVerdict) -> io::Result<()> {
+pub fn store_verdict(
+    settings: &HaSettings,
+    identity: &str,
+    verdict: &TrialVerdict,
+) -> io::Result<()> {
     let text = match verdict {
         TrialVerdict::Passed { lacks_fsync: false } => format!("{identity}\npassed fsync"),
         TrialVerdict::Passed { lacks_fsync: true } => format!("{identity}\npassed no-fsync"),
-        TrialVerdict::Failed(reason) => format!("{identity}\nfailed {}", files::to_single_line(reason)),
+        TrialVerdict::Failed(reason) => {
+            format!("{identity}\nfailed {}", files::to_single_line(reason))
+        }
     };
 
     let path = verdict_path(settings);

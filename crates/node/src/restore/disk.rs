@@ -1,5 +1,5 @@
-//! File operations for a restore. They let one command run at a time ([`with_work_directory_lock`]), check the free space before a write,
-//! and sync afterwards.
+//! File operations for a restore. They let one command run at a time
+//! ([`with_work_directory_lock`]), check the free space before a write, and sync afterwards.
 
 use std::fs::{self, File};
 use std::io::{self, Read};
@@ -36,22 +36,35 @@ fn env_number_or(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// Creates the directory `work` and runs `command` while holding its lock. Fails if an earlier command still holds the lock after two
-/// minutes.
+/// Creates the directory `work` and runs `command` while holding its lock. Fails if an earlier
+/// command still holds the lock after two minutes.
 ///
-/// Child processes inherit the lock, so commands do not overlap even if the previous one has lost its operator.
-pub fn with_work_directory_lock<T>(work: &str, command: impl FnOnce(&Path) -> RestoreResult<T>) -> RestoreResult<T> {
+/// Child processes inherit the lock, so commands do not overlap even if the previous one has lost
+/// its operator.
+pub fn with_work_directory_lock<T>(
+    work: &str,
+    command: impl FnOnce(&Path) -> RestoreResult<T>,
+) -> RestoreResult<T> {
     let work = Path::new(work);
     create_traversable_directory(work)?;
     let lock = File::create(work.join(".lock")).with_path(work, "cannot be written")?;
-    fcntl_setfd(&lock, FdFlags::empty()).map_err(io::Error::from).with_path(work, "cannot be locked")?;
-    if !files::try_lock_within(&lock, Duration::from_secs(env_number_or("MFS_RESTORE_WAIT", LOCK_TIMEOUT_SECONDS))) {
-        return Err(format!("an earlier run still works in {}: wait until it has ended", work.display()));
+    fcntl_setfd(&lock, FdFlags::empty())
+        .map_err(io::Error::from)
+        .with_path(work, "cannot be locked")?;
+    if !files::try_lock_within(
+        &lock,
+        Duration::from_secs(env_number_or("MFS_RESTORE_WAIT", LOCK_TIMEOUT_SECONDS)),
+    ) {
+        return Err(format!(
+            "an earlier run still works in {}: wait until it has ended",
+            work.display()
+        ));
     }
     command(work)
 }
 
-/// Creates a directory and its parents with mode 0711, so that mfsmaster's account can reach its scratch directory below them.
+/// Creates a directory and its parents with mode 0711, so that mfsmaster's account can reach its
+/// scratch directory below them.
 pub fn create_traversable_directory(dir: &Path) -> RestoreResult<()> {
     let before = umask(Mode::from_raw_mode(0o066));
     let result = create_directory(dir);
@@ -70,10 +83,12 @@ pub fn recreate_empty_directory(dir: &Path) -> RestoreResult<()> {
     create_directory(dir)
 }
 
-/// Removes a file, or a directory with all its content, without following links. It is no error if nothing is there.
+/// Removes a file, or a directory with all its content, without following links. It is no error if
+/// nothing is there.
 pub fn remove_recursively(path: &Path) -> RestoreResult<()> {
     let is_dir = fs::symlink_metadata(path).is_ok_and(|metadata| metadata.is_dir());
-    if is_dir { fs::remove_dir_all(path) } else { files::remove_if_exists(path) }.with_path(path, "cannot be removed")
+    if is_dir { fs::remove_dir_all(path) } else { files::remove_if_exists(path) }
+        .with_path(path, "cannot be removed")
 }
 
 /// Returns `path` with `suffix` appended to its last component.
@@ -88,27 +103,39 @@ pub fn parent_or_self(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-/// Returns all names in a directory, sorted. A directory that does not exist has none. One that cannot be listed to its end is an error.
+/// Returns all names in a directory, sorted. A directory that does not exist has none. One that
+/// cannot be listed to its end is an error.
 pub fn list_entry_names(dir: &Path) -> RestoreResult<Vec<String>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if files::means_absent(&error) => return Ok(Vec::new()),
-        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).with_path(dir, "cannot be listed")?,
+        entries => entries
+            .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+            .with_path(dir, "cannot be listed")?,
     };
-    let mut names: Vec<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    let mut names: Vec<String> =
+        entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort();
     Ok(names)
 }
 
-/// Returns whether a path is a regular file, or cannot be examined and so may be one. A link is followed, as mfsmaster follows it.
+/// Returns whether a path is a regular file, or cannot be examined and so may be one. A link is
+/// followed, as mfsmaster follows it.
 pub fn may_be_file(path: &Path) -> bool {
-    fs::metadata(path).map_or_else(|error| !files::means_absent(&error), |metadata| metadata.is_file())
+    fs::metadata(path)
+        .map_or_else(|error| !files::means_absent(&error), |metadata| metadata.is_file())
 }
 
-/// Returns the sorted names of the files in `dir` that are not hidden and consist of the characters that MooseFS uses in names. Files that
-/// cannot be examined are included.
+/// Returns the sorted names of the files in `dir` that are not hidden and consist of the characters
+/// that MooseFS uses in names. Files that cannot be examined are included.
 pub fn list_plain_files(dir: &Path) -> RestoreResult<Vec<String>> {
-    let plain = |name: &str| !name.starts_with('.') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    Ok(list_entry_names(dir)?.into_iter().filter(|name| plain(name) && may_be_file(&dir.join(name))).collect())
+    let plain = |name: &str| {
+        !name.starts_with('.')
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+    };
+    Ok(list_entry_names(dir)?
+        .into_iter()
+        .filter(|name| plain(name) && may_be_file(&dir.join(name)))
+        .collect())
 }
 
 /// Returns the size of a file in bytes, or 0 if it is missing or cannot be examined.
@@ -131,15 +158,18 @@ pub fn unix_time() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
-/// Replaces a file with `text` and a newline. A reader sees either the old or the new content, even after a power cut.
+/// Replaces a file with `text` and a newline. A reader sees either the old or the new content, even
+/// after a power cut.
 pub fn write_text_durably(file: &Path, text: &str) -> RestoreResult<()> {
     files::write_durably(file, text).with_path(file, "cannot be written")
 }
 
-/// Syncs one file, or the entries of one directory. It never syncs all file systems of the machine, because I/O on the volume may be
-/// frozen.
+/// Syncs one file, or the entries of one directory. It never syncs all file systems of the machine,
+/// because I/O on the volume may be frozen.
 pub fn sync_path(path: &Path) -> RestoreResult<()> {
-    File::open(path).and_then(|file| file.sync_all()).with_path(path, "cannot be written to the disk")
+    File::open(path)
+        .and_then(|file| file.sync_all())
+        .with_path(path, "cannot be written to the disk")
 }
 
 /// Syncs a directory and each entry directly in it.
@@ -154,7 +184,8 @@ pub fn rename_draft_directory(dir: &Path) -> RestoreResult<()> {
     sync_path(parent_or_self(dir))
 }
 
-/// Fails unless `bytes` and a margin fit into the file system of `dir`. The error states the free and the needed space.
+/// Fails unless `bytes` and a margin fit into the file system of `dir`. The error states the free
+/// and the needed space.
 pub fn check_free_space(dir: &Path, bytes: u64) -> RestoreResult<()> {
     check_free_space_after_freeing(dir, bytes, 0)
 }
@@ -163,8 +194,13 @@ pub fn check_free_space(dir: &Path, bytes: u64) -> RestoreResult<()> {
 pub fn check_free_space_after_freeing(dir: &Path, bytes: u64, freed: u64) -> RestoreResult<()> {
     let stats = statvfs(dir).map_err(io::Error::from).with_path(dir, "cannot be read")?;
     let free = stats.f_bavail.saturating_mul(stats.f_frsize).saturating_add(freed) >> 20;
-    let need = (bytes >> 20).saturating_add(env_number_or("MFS_RESTORE_MARGIN", FREE_SPACE_MARGIN_MIB));
-    if free >= need { Ok(()) } else { Err(format!("{} has {free} MiB free, {need} MiB are needed", dir.display())) }
+    let need =
+        (bytes >> 20).saturating_add(env_number_or("MFS_RESTORE_MARGIN", FREE_SPACE_MARGIN_MIB));
+    if free >= need {
+        Ok(())
+    } else {
+        Err(format!("{} has {free} MiB free, {need} MiB are needed", dir.display()))
+    }
 }
 
 /// Like [`check_free_space`], but the error also advises the operator to free space.

@@ -1,7 +1,8 @@
-//! Reads the complete lines of many changelogs in the order of their IDs, in little memory and without a temporary file. The entry point is
-//! [`ChangelogIndex`].
+//! Reads the complete lines of many changelogs in the order of their IDs, in little memory and
+//! without a temporary file. The entry point is [`ChangelogIndex`].
 //!
-//! A changelog is mostly one run of consecutive IDs. All runs are indexed first, and each is open only while its IDs are being read.
+//! A changelog is mostly one run of consecutive IDs. All runs are indexed first, and each is open
+//! only while its IDs are being read.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -33,15 +34,18 @@ pub struct SourcedChange {
     pub text: Vec<u8>,
 }
 
-/// Returns the changelogs in `dir` that may contain change `from` or a later one. Those that a metalogger has downloaded come after those
-/// that it wrote from the master's stream.
+/// Returns the changelogs in `dir` that may contain change `from` or a later one. Those that a
+/// metalogger has downloaded come after those that it wrote from the master's stream.
 pub fn list_changelogs_reaching(dir: &Path, from: u64) -> super::RestoreResult<Vec<PathBuf>> {
-    let logs =
-        disk::list_plain_files(dir)?.into_iter().filter(|name| MetadataFileKind::from_name(name).is_changelog()).map(|name| dir.join(name));
+    let logs = disk::list_plain_files(dir)?
+        .into_iter()
+        .filter(|name| MetadataFileKind::from_name(name).is_changelog())
+        .map(|name| dir.join(name));
     Ok(logs.filter(|log| disk::file_size_or_zero(log) > 0 && may_reach_change(log, from)).collect())
 }
 
-/// A byte range of a changelog in which each complete line has the same ID as the previous line, or the next ID.
+/// A byte range of a changelog in which each complete line has the same ID as the previous line, or
+/// the next ID.
 struct ConsecutiveRun {
     log_index: usize,
     first_id: u64,
@@ -50,7 +54,8 @@ struct ConsecutiveRun {
     end: u64,
 }
 
-/// An index of the runs of consecutive IDs in several changelogs, by which their changes can be read in order.
+/// An index of the runs of consecutive IDs in several changelogs, by which their changes can be
+/// read in order.
 pub struct ChangelogIndex {
     logs: Vec<(MergeSide, PathBuf)>,
     runs: Vec<ConsecutiveRun>,
@@ -67,7 +72,12 @@ impl ChangelogIndex {
             while let Some(taken) = lines.read_line()? {
                 let begin = end;
                 end += taken.bytes;
-                let Some(id) = ChangelogLine::parse(&lines.line).filter(|_| taken.has_newline).map(|line| line.id) else { continue };
+                let Some(id) = ChangelogLine::parse(&lines.line)
+                    .filter(|_| taken.has_newline)
+                    .map(|line| line.id)
+                else {
+                    continue;
+                };
                 match &mut open {
                     Some(run) if id == run.last_id || id == run.last_id + 1 => {
                         run.last_id = id;
@@ -75,7 +85,13 @@ impl ChangelogIndex {
                     }
                     _ => runs.extend(std::mem::replace(
                         &mut open,
-                        (id >= from).then_some(ConsecutiveRun { log_index: log, first_id: id, last_id: id, begin, end }),
+                        (id >= from).then_some(ConsecutiveRun {
+                            log_index: log,
+                            first_id: id,
+                            last_id: id,
+                            begin,
+                            end,
+                        }),
                     )),
                 }
             }
@@ -84,11 +100,20 @@ impl ChangelogIndex {
         Ok(Self { logs, runs })
     }
 
-    /// Returns a reader of all changes in the order of their IDs. Lines with the same ID come in the order of the changelogs, and then of
-    /// their lines.
+    /// Returns a reader of all changes in the order of their IDs. Lines with the same ID come in
+    /// the order of the changelogs, and then of their lines.
     pub fn sorted_changes(&self) -> SortedChangeReader<'_> {
-        let heap = self.runs.iter().enumerate().map(|(index, run)| Reverse((run.first_id, index))).collect();
-        SortedChangeReader { index: self, heap, open_runs: self.runs.iter().map(|_| None).collect() }
+        let heap = self
+            .runs
+            .iter()
+            .enumerate()
+            .map(|(index, run)| Reverse((run.first_id, index)))
+            .collect();
+        SortedChangeReader {
+            index: self,
+            heap,
+            open_runs: self.runs.iter().map(|_| None).collect(),
+        }
     }
 }
 
@@ -119,11 +144,14 @@ impl SortedChangeReader<'_> {
                 let mut file = File::open(path)?;
                 file.seek(SeekFrom::Start(run.begin))?;
                 let mut lines = ChangelogReader::new(file, run.end - run.begin);
-                let next = read_next_change(&mut lines, *side)?.ok_or_else(|| io::Error::other("each read gives other data"))?;
+                let next = read_next_change(&mut lines, *side)?
+                    .ok_or_else(|| io::Error::other("each read gives other data"))?;
                 Box::new(OpenRun { lines, next })
             }
         };
-        let Some(after) = read_next_change(&mut open.lines, *side)? else { return Ok(Some(open.next)) };
+        let Some(after) = read_next_change(&mut open.lines, *side)? else {
+            return Ok(Some(open.next));
+        };
         self.heap.push(Reverse((after.id, run_index)));
         let change = std::mem::replace(&mut open.next, after);
         *slot = Some(open);
@@ -132,8 +160,13 @@ impl SortedChangeReader<'_> {
 }
 
 /// Reads the next valid change from `lines` and labels it with `side`. Returns `None` at the end.
-fn read_next_change(lines: &mut ChangelogReader<File>, side: MergeSide) -> io::Result<Option<SourcedChange>> {
-    let Some((id, time)) = lines.next_change()?.map(|line| (line.id, line.time)) else { return Ok(None) };
+fn read_next_change(
+    lines: &mut ChangelogReader<File>,
+    side: MergeSide,
+) -> io::Result<Option<SourcedChange>> {
+    let Some((id, time)) = lines.next_change()?.map(|line| (line.id, line.time)) else {
+        return Ok(None);
+    };
     Ok(Some(SourcedChange { id, time, side, text: lines.line.clone() }))
 }
 
@@ -153,14 +186,21 @@ mod tests {
             let mut logs = Vec::new();
             let mut all = Vec::new();
             let from = random(12);
-            for (log, side) in [MergeSide::Base, MergeSide::Base, MergeSide::Extension].into_iter().enumerate() {
+            for (log, side) in
+                [MergeSide::Base, MergeSide::Base, MergeSide::Extension].into_iter().enumerate()
+            {
                 let mut text = String::new();
                 let mut id = random(20);
                 for time in 0..random(30) {
                     id = if random(5) == 0 { random(40) } else { id + random(2) };
                     let line = format!("{id}: {time}|ACCESS({log})");
                     text += &format!("{}{line}\n", if random(9) == 0 { "9: 1|TOR\n" } else { "" });
-                    all.extend((id >= from).then(|| SourcedChange { id, time, side, text: line.into_bytes() }));
+                    all.extend((id >= from).then(|| SourcedChange {
+                        id,
+                        time,
+                        side,
+                        text: line.into_bytes(),
+                    }));
                 }
                 let path = dir.path().join(log.to_string());
                 std::fs::write(&path, text + "41: 1|ACCESS(1)").unwrap();
@@ -169,7 +209,10 @@ mod tests {
             all.sort_by_key(|change| change.id);
             let sorted = ChangelogIndex::build(logs, from).unwrap();
             let mut changes = sorted.sorted_changes();
-            assert_eq!(std::iter::from_fn(|| changes.next_change().unwrap()).collect::<Vec<_>>(), all);
+            assert_eq!(
+                std::iter::from_fn(|| changes.next_change().unwrap()).collect::<Vec<_>>(),
+                all
+            );
         }
     }
 }

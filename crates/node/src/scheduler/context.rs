@@ -1,4 +1,5 @@
-//! What all jobs need: the configuration, the node's role, the stored state and access to the master. The main type is [`JobContext`].
+//! What all jobs need: the configuration, the node's role, the stored state and access to the
+//! master. The main type is [`JobContext`].
 
 use std::fs;
 use std::io;
@@ -49,10 +50,17 @@ pub struct JobContext {
 impl JobContext {
     /// Reads the configuration, and creates the run directory.
     pub fn load() -> Result<Self, JobError> {
-        let [file, run_dir, var_dir] = [jobs::CONFIG_FILE, jobs::RUN_DIR, jobs::VAR_DIR].map(system_path);
+        let [file, run_dir, var_dir] =
+            [jobs::CONFIG_FILE, jobs::RUN_DIR, jobs::VAR_DIR].map(system_path);
         // The parser's own message could quote a secret.
-        let config = serde_json::from_slice(&fs::read(&file).map_err(failed_at(&file))?)
-            .map_err(|error| failed_at(&file)(format!("line {} is invalid: run `mfsctl provision`", error.line())))?;
+        let config = serde_json::from_slice(&fs::read(&file).map_err(failed_at(&file))?).map_err(
+            |error| {
+                failed_at(&file)(format!(
+                    "line {} is invalid: run `mfsctl provision`",
+                    error.line()
+                ))
+            },
+        )?;
         fs::create_dir_all(&run_dir).map_err(failed_at(&run_dir))?;
         Ok(Self { config, run_dir, var_dir })
     }
@@ -60,11 +68,13 @@ impl JobContext {
     /// Reads the settings of the HA agent, which only masters have.
     pub fn ha_settings(&self) -> Result<HaSettings, JobError> {
         let file = system_path(crate::CONFIG_PATH);
-        HaSettings::parse(&fs::read_to_string(&file).map_err(failed_at(&file))?).map_err(failed_at(&file))
+        HaSettings::parse(&fs::read_to_string(&file).map_err(failed_at(&file))?)
+            .map_err(failed_at(&file))
     }
 
     pub fn is_active_master(&self) -> bool {
-        self.config.is_master() && neighbours::local_address_strings().contains(&self.config.vip.to_string())
+        self.config.is_master()
+            && neighbours::local_address_strings().contains(&self.config.vip.to_string())
     }
 
     /// Returns the jobs that this node runs in its current role.
@@ -77,8 +87,8 @@ impl JobContext {
         })
     }
 
-    /// Returns whether this process runs in a job's unit. Otherwise an operator has started it. A flag would be lost while `provision`
-    /// has replaced the program, but not yet the unit.
+    /// Returns whether this process runs in a job's unit. Otherwise an operator has started it. A
+    /// flag would be lost while `provision` has replaced the program, but not yet the unit.
     pub fn is_scheduled_run(&self) -> Result<bool, JobError> {
         let file = system_path("/proc/self/cgroup");
         Ok(fs::read_to_string(&file).map_err(failed_at(&file))?.contains("/mfs-job@"))
@@ -86,49 +96,68 @@ impl JobContext {
 
     /// Postpones the job while mfsctl changes the cluster.
     pub fn give_way_to_operator(&self) -> Result<(), JobError> {
-        if is_operator_at_work() { Err(JobError::Postponed("mfsctl is changing the cluster".to_owned())) } else { Ok(()) }
+        if is_operator_at_work() {
+            Err(JobError::Postponed("mfsctl is changing the cluster".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 
     pub fn connect_to_master(&self, port: u16) -> io::Result<TcpStream> {
         connect(self.config.vip, port, MASTER_TIMEOUT)
     }
 
-    /// Returns the status of the master. Without one the job is postponed, because the HA agent reports outages.
+    /// Returns the status of the master. Without one the job is postponed, because the HA agent
+    /// reports outages.
     pub fn query_serving_master(&self) -> Result<MasterInfo, JobError> {
         let stream = self.connect_to_master(self.config.client_port);
-        match stream.and_then(|mut stream| MasterClient::query_info(&mut stream).map_err(io::Error::other)) {
+        match stream
+            .and_then(|mut stream| MasterClient::query_info(&mut stream).map_err(io::Error::other))
+        {
             Ok(info) if info.serving => Ok(info),
             Ok(_) => Err(JobError::Postponed("the master does not serve".to_owned())),
             Err(error) => Err(JobError::Postponed(format!("the master does not answer: {error}"))),
         }
     }
 
-    /// Reads the state. A damaged file is skipped: that repeats some jobs and alerts, while a refusal would end all backups.
+    /// Reads the state. A damaged file is skipped: that repeats some jobs and alerts, while a
+    /// refusal would end all backups.
     pub fn read_state(&self) -> JobsState {
         let read = |file: &Path| -> io::Result<Option<JobsState>> {
             Ok(files::read_optional(file)?.map(|text| serde_json::from_str(&text)).transpose()?)
         };
         let mut copies = [&self.run_dir, &self.var_dir].into_iter().map(|dir| dir.join(STATE_FILE));
-        let state = copies
-            .find_map(|file| read(&file).inspect_err(|error| log_message(&format!("{} is ignored: {error}", file.display()))).ok()?);
+        let state = copies.find_map(|file| {
+            read(&file)
+                .inspect_err(|error| {
+                    log_message(&format!("{} is ignored: {error}", file.display()))
+                })
+                .ok()?
+        });
         state.unwrap_or_default()
     }
 
-    /// Changes the state under a lock. The current copy is in memory, so that jobs and alerts continue when the system disk is full.
+    /// Changes the state under a lock. The current copy is in memory, so that jobs and alerts
+    /// continue when the system disk is full.
     pub fn update_state<T>(&self, change: impl FnOnce(&mut JobsState) -> T) -> Result<T, JobError> {
         let lock_file = self.run_dir.join("state.lock");
         let file = self.run_dir.join(STATE_FILE);
-        let _lock =
-            files::acquire_lock_file(&lock_file, Duration::from_secs(60)).ok_or("it cannot be locked").map_err(failed_at(&lock_file))?;
+        let _lock = files::acquire_lock_file(&lock_file, Duration::from_secs(60))
+            .ok_or("it cannot be locked")
+            .map_err(failed_at(&lock_file))?;
         let before = self.read_state();
         let mut state = before.clone();
         let result = change(&mut state);
         if state != before {
             let text = serde_json::to_string(&state)?;
             files::write_atomically(&file, &text).map_err(failed_at(&file))?;
-            if let Err(error) = fs::create_dir_all(&self.var_dir).and_then(|()| files::write_durably(&self.var_dir.join(STATE_FILE), &text))
+            if let Err(error) = fs::create_dir_all(&self.var_dir)
+                .and_then(|()| files::write_durably(&self.var_dir.join(STATE_FILE), &text))
             {
-                log_message(&format!("the state cannot be saved in {}: {error}", self.var_dir.display()));
+                log_message(&format!(
+                    "the state cannot be saved in {}: {error}",
+                    self.var_dir.display()
+                ));
             }
         }
         Ok(result)
@@ -138,7 +167,11 @@ impl JobContext {
         self.read_state().records.remove(&job.key()).unwrap_or_default()
     }
 
-    pub fn update_record(&self, job: &Job, change: impl FnOnce(&mut JobRecord)) -> Result<(), JobError> {
+    pub fn update_record(
+        &self,
+        job: &Job,
+        change: impl FnOnce(&mut JobRecord),
+    ) -> Result<(), JobError> {
         self.update_state(|state| change(state.edit_record(job, unix_time())))
     }
 }
@@ -155,5 +188,8 @@ pub fn connect(address: Ipv4Addr, port: u16, timeout: Duration) -> io::Result<Tc
 
 /// Returns by how many seconds the local time is ahead of UTC at `time`.
 pub fn utc_offset(time: i64) -> i64 {
-    crate::alerts::local_time_zone().to_offset(Timestamp::from_second(time).unwrap_or_default()).seconds().into()
+    crate::alerts::local_time_zone()
+        .to_offset(Timestamp::from_second(time).unwrap_or_default())
+        .seconds()
+        .into()
 }

@@ -1,4 +1,5 @@
-//! Copies the state of the jobs between nodes: [`fetch_states`] connects, and [`send_state`] answers. The answering side reads no input.
+//! Copies the state of the jobs between nodes: [`fetch_states`] connects, and [`send_state`]
+//! answers. The answering side reads no input.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -14,12 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Enough for a problem on each of 50,000 disks.
 const MAX_STATE_BYTES: u64 = 16 << 20;
 
-/// Sends this node's state over the connection that systemd has passed as standard input, if it comes from a node with jobs.
+/// Sends this node's state over the connection that systemd has passed as standard input, if it
+/// comes from a node with jobs.
 pub fn send_state(context: &JobContext) -> Result<(), JobError> {
     let mut stream = TcpStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let peer = stream.peer_addr()?.ip();
     let config = &context.config;
-    if peer != config.vip && !config.members.iter().any(|member| has_jobs(config, member) && member.address == peer) {
+    if peer != config.vip
+        && !config.members.iter().any(|member| has_jobs(config, member) && member.address == peer)
+    {
         return Err(JobError::Failed(format!("{peer} is not a node with jobs")));
     }
     stream.set_write_timeout(Some(TIMEOUT))?;
@@ -30,13 +34,18 @@ fn has_jobs(config: &JobsConfig, member: &ClusterMember) -> bool {
     member.is_master || config.jobs.iter().any(|job| job.fixed_node() == Some(&member.name))
 }
 
-/// Returns the states of the other members with jobs that answer. The jobs of a node that stays silent become overdue.
+/// Returns the states of the other members with jobs that answer. The jobs of a node that stays
+/// silent become overdue.
 pub fn fetch_states(config: &JobsConfig) -> Vec<JobsState> {
-    let others: Vec<&ClusterMember> =
-        config.members.iter().filter(|member| member.name != config.node && has_jobs(config, member)).collect();
+    let others: Vec<&ClusterMember> = config
+        .members
+        .iter()
+        .filter(|member| member.name != config.node && has_jobs(config, member))
+        .collect();
     let states = map_in_parallel(&others, |member| {
         let stream = connect(member.address, config.state_port, TIMEOUT).ok()?;
-        let mut state: JobsState = serde_json::from_reader(BufReader::new(stream.take(MAX_STATE_BYTES))).ok()?;
+        let mut state: JobsState =
+            serde_json::from_reader(BufReader::new(stream.take(MAX_STATE_BYTES))).ok()?;
 
         // A backup node may be a client that ransomware controls, so it cannot end a pause.
         if !member.is_master && !state.pause.is_paused() {
@@ -47,7 +56,8 @@ pub fn fetch_states(config: &JobsConfig) -> Vec<JobsState> {
     states.into_iter().flatten().collect()
 }
 
-/// Returns whether expiry is paused. It asks the other nodes, because this one may have been down when the pause began.
+/// Returns whether expiry is paused. It asks the other nodes, because this one may have been down
+/// when the pause began.
 ///
 /// # Errors
 /// This node is not a master, and no master answers.
@@ -55,7 +65,9 @@ pub fn query_is_expiry_paused(context: &JobContext) -> Result<bool, JobError> {
     let others = fetch_states(&context.config);
     if others.is_empty() && !context.config.is_master() {
         let port = context.config.state_port;
-        return Err(JobError::Failed(format!("old backups are kept, because no master says on port {port} whether expiry is paused")));
+        return Err(JobError::Failed(format!(
+            "old backups are kept, because no master says on port {port} whether expiry is paused"
+        )));
     }
 
     context.update_state(|state| {

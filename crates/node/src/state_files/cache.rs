@@ -1,5 +1,5 @@
-//! A cache of the small files in one directory: [`StateFileCache`]. The HA agent checks dozens of them every second, so it reads a file
-//! again only when inotify reports a change.
+//! A cache of the small files in one directory: [`StateFileCache`]. The HA agent checks dozens of
+//! them every second, so it reads a file again only when inotify reports a change.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,8 +14,8 @@ use crate::files;
 /// The first line of a file, or `None` if the file does not exist.
 type FirstLine = Option<String>;
 
-/// Reads and writes the one-line files of a directory. It keeps the last good value of a file that becomes unreadable, and values that
-/// could not be written.
+/// Reads and writes the one-line files of a directory. It keeps the last good value of a file that
+/// becomes unreadable, and values that could not be written.
 pub struct StateFileCache {
     dir: PathBuf,
     /// The thread that reads the directory if it is on a disk, which may hang.
@@ -30,12 +30,14 @@ struct StateFileCacheInner {
     /// Whether the inotify watch works. Without it, every access reads the file.
     watched: bool,
     cached: BTreeMap<String, FirstLine>,
-    /// The content of each file at its last successful read. It stays in effect while the file cannot be read.
+    /// The content of each file at its last successful read. It stays in effect while the file
+    /// cannot be read.
     last_read: BTreeMap<String, FirstLine>,
     /// Why the last read of a file failed.
     errors: BTreeMap<String, io::Error>,
-    /// For each write that failed, as on a full file system: the intended value, and the file's content at that time. The intended value
-    /// stays in effect until another process changes the file.
+    /// For each write that failed, as on a full file system: the intended value, and the file's
+    /// content at that time. The intended value stays in effect until another process changes the
+    /// file.
     unwritten: BTreeMap<String, (String, FirstLine)>,
     timed_out_reads: u64,
 }
@@ -45,13 +47,17 @@ impl StateFileCache {
         Self { dir: dir.to_owned(), reader: None, state: Mutex::default() }
     }
 
-    /// Creates a cache whose directory is read by `reader`. A file that the disk does not deliver in time counts as unreadable.
+    /// Creates a cache whose directory is read by `reader`. A file that the disk does not deliver
+    /// in time counts as unreadable.
     pub fn on_disk(dir: &Path, reader: &'static DiskWorker) -> Self {
         Self { reader: Some(reader), ..Self::new(dir) }
     }
 
     /// Runs `access` on the directory. Returns `None` if its disk does not answer.
-    fn access_directory<T: Send + 'static>(&self, access: impl FnOnce(&Path) -> T + Send + 'static) -> Option<T> {
+    fn access_directory<T: Send + 'static>(
+        &self,
+        access: impl FnOnce(&Path) -> T + Send + 'static,
+    ) -> Option<T> {
         let Some(reader) = self.reader else { return Some(access(&self.dir)) };
         let dir = self.dir.clone();
         reader.run(move || access(&dir))
@@ -67,18 +73,22 @@ impl StateFileCache {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts or renews the inotify watch and empties the cache. Renewing is needed because somebody may have replaced the directory, or
-    /// mounted another over it. While the disk does not answer, the watch and the cache stay as they are.
+    /// Starts or renews the inotify watch and empties the cache. Renewing is needed because
+    /// somebody may have replaced the directory, or mounted another over it. While the disk does
+    /// not answer, the watch and the cache stay as they are.
     pub fn watch(&self) {
         let mut state = self.lock_state();
         if state.inotify.is_none() {
-            state.inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok().map(Arc::new);
+            state.inotify =
+                Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC).ok().map(Arc::new);
         }
         let changes = Change::IN_MODIFY | Change::IN_CREATE | Change::IN_DELETE | Change::IN_MOVE;
         let inotify = state.inotify.clone();
-        let names: Vec<String> = state.cached.keys().filter(|_| self.reader.is_some()).cloned().collect();
+        let names: Vec<String> =
+            state.cached.keys().filter(|_| self.reader.is_some()).cloned().collect();
         let watched = self.access_directory(move |dir| {
-            // This loads the files into the kernel's cache, so that reading them again needs no disk.
+            // This loads the files into the kernel's cache, so that reading them again needs no
+            // disk.
             names.iter().for_each(|name| drop(files::read_optional(&dir.join(name))));
             inotify.is_some_and(|inotify| inotify.add_watch(dir, changes).is_ok())
         });
@@ -88,10 +98,13 @@ impl StateFileCache {
         }
     }
 
-    /// Evicts the files that inotify reports as changed, so that all writes until now become visible.
+    /// Evicts the files that inotify reports as changed, so that all writes until now become
+    /// visible.
     pub fn refresh(&self) {
         let state = &mut *self.lock_state();
-        while let Some(changes) = state.inotify.as_ref().and_then(|inotify| inotify.read_events().ok()) {
+        while let Some(changes) =
+            state.inotify.as_ref().and_then(|inotify| inotify.read_events().ok())
+        {
             for change in changes {
                 match change.name {
                     Some(name) => drop(state.cached.remove(&*name.to_string_lossy())),
@@ -102,13 +115,16 @@ impl StateFileCache {
         }
     }
 
-    /// Reads a file and caches it. After an error, returns its last good content and records the error for [`Self::read_error`].
+    /// Reads a file and caches it. After an error, returns its last good content and records the
+    /// error for [`Self::read_error`].
     fn read_from_disk(&self, state: &mut StateFileCacheInner, name: &str) -> FirstLine {
         let file_name = name.to_owned();
-        let read = self.access_directory(move |dir| files::read_optional(&dir.join(file_name))).unwrap_or_else(|| {
-            state.timed_out_reads += 1;
-            Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer"))
-        });
+        let read = self
+            .access_directory(move |dir| files::read_optional(&dir.join(file_name)))
+            .unwrap_or_else(|| {
+                state.timed_out_reads += 1;
+                Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not answer"))
+            });
         let (content, cacheable) = match read {
             Ok(text) => {
                 let content = text.map(|text| text.lines().next().unwrap_or_default().to_owned());
@@ -117,7 +133,8 @@ impl StateFileCache {
                 (content, true)
             }
             Err(error) => {
-                // The kernel reports when a directory or a socket is replaced, but not when a disk works again.
+                // The kernel reports when a directory or a socket is replaced, but not when a disk
+                // works again.
                 let cacheable = error.kind() == files::NOT_A_FILE;
                 state.errors.insert(name.to_owned(), error);
                 (state.last_read.get(name).cloned().flatten(), cacheable)
@@ -129,25 +146,36 @@ impl StateFileCache {
         content
     }
 
-    /// Returns a message with the path and the error if the file cannot be read. A missing file is not an error.
+    /// Returns a message with the path and the error if the file cannot be read. A missing file is
+    /// not an error.
     pub fn read_error(&self, name: &str) -> Option<String> {
         self.first_line(name);
-        self.lock_state().errors.get(name).map(|error| format!("cannot read {}: {error}", self.dir.join(name).display()))
+        self.lock_state()
+            .errors
+            .get(name)
+            .map(|error| format!("cannot read {}: {error}", self.dir.join(name).display()))
     }
 
     /// Returns whether an entry of this name exists, be it a file, a pipe or a socket.
     pub fn exists(&self, name: &str) -> bool {
-        self.first_line(name).is_some() || self.lock_state().errors.get(name).is_some_and(|error| error.kind() == files::NOT_A_FILE)
+        self.first_line(name).is_some()
+            || self
+                .lock_state()
+                .errors
+                .get(name)
+                .is_some_and(|error| error.kind() == files::NOT_A_FILE)
     }
 
-    /// Returns the first line of a file as it was last read successfully, or the value of a failed write that is still pending. `None`
-    /// means that the file does not exist.
+    /// Returns the first line of a file as it was last read successfully, or the value of a failed
+    /// write that is still pending. `None` means that the file does not exist.
     pub fn first_line(&self, name: &str) -> FirstLine {
         let mut state = self.lock_state();
         let cached = state.cached.get(name).filter(|_| state.watched).cloned();
         let content = cached.unwrap_or_else(|| self.read_from_disk(&mut state, name));
         match state.unwritten.get(name) {
-            Some((intended, content_at_failure)) if *content_at_failure == content => return Some(intended.clone()),
+            Some((intended, content_at_failure)) if *content_at_failure == content => {
+                return Some(intended.clone());
+            }
             Some(_) => drop(state.unwritten.remove(name)),
             None => {}
         }
@@ -159,7 +187,8 @@ impl StateFileCache {
         self.first_line(name).filter(|line| !line.is_empty())
     }
 
-    /// Writes a file. If that fails, reads return the value all the same, and [`Self::retry_failed_writes`] writes it later.
+    /// Writes a file. If that fails, reads return the value all the same, and
+    /// [`Self::retry_failed_writes`] writes it later.
     pub fn write_value(&self, name: &str, text: &str) {
         let written = files::write_atomically(&self.dir.join(name), text).is_ok();
         let mut state = self.lock_state();
@@ -174,7 +203,8 @@ impl StateFileCache {
         }
     }
 
-    /// Writes a file. Unlike with [`Self::write_value`], a value that cannot be written has no effect.
+    /// Writes a file. Unlike with [`Self::write_value`], a value that cannot be written has no
+    /// effect.
     pub fn try_write_value(&self, name: &str, text: &str) -> io::Result<()> {
         files::write_atomically(&self.dir.join(name), text)?;
         let mut state = self.lock_state();
@@ -198,7 +228,9 @@ impl StateFileCache {
     pub fn retry_failed_writes(&self) {
         let names: Vec<String> = self.lock_state().unwritten.keys().cloned().collect();
         for name in names {
-            if let Some(text) = self.first_line(&name).filter(|_| self.lock_state().unwritten.contains_key(&name)) {
+            if let Some(text) =
+                self.first_line(&name).filter(|_| self.lock_state().unwritten.contains_key(&name))
+            {
                 self.write_value(&name, &text);
             }
         }
@@ -256,6 +288,9 @@ mod tests {
         std::fs::create_dir(&run).unwrap();
         std::fs::write(run.join("wish"), "master\n").unwrap();
         cache.retry_failed_writes();
-        assert_eq!(["fault", "wish"].map(|name| files::read_first_line(&run.join(name)).unwrap()), ["9 ours", "master"]);
+        assert_eq!(
+            ["fault", "wish"].map(|name| files::read_first_line(&run.join(name)).unwrap()),
+            ["9 ours", "master"]
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The files `checkpoint` and `witness-revisions`, which only the failover core changes. The main type is [`CheckpointStore`].
+//! The files `checkpoint` and `witness-revisions`, which only the failover core changes. The main
+//! type is [`CheckpointStore`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +17,8 @@ use crate::witness_client::configured_witnesses;
 use crate::{files, log_message};
 
 pub const CHECKPOINT_FILE: &str = "checkpoint";
-/// Has one line `ADDRESS REVISION` for each witness. The address identifies it, because its index changes with the settings.
+/// Has one line `ADDRESS REVISION` for each witness. The address identifies it, because its index
+/// changes with the settings.
 const REVISIONS_FILE: &str = "witness-revisions";
 const RETRY_INTERVAL_MS: Millis = 10_000;
 
@@ -29,12 +31,14 @@ struct StoredProgress {
     revisions: WitnessRevisions,
 }
 
-/// Reads both files once, when they are first needed, and writes their changes in a background thread.
+/// Reads both files once, when they are first needed, and writes their changes in a background
+/// thread.
 pub struct CheckpointStore {
     settings: HaSettings,
     loaded_checkpoint: OnceLock<Result<Checkpoint, String>>,
     loaded_revisions: OnceLock<Result<WitnessRevisions, String>>,
-    /// The witnesses' addresses by their index. This and the following fields are set by [`Self::restore`].
+    /// The witnesses' addresses by their index. This and the following fields are set by
+    /// [`Self::restore`].
     witnesses: Vec<IpAddr>,
     may_write_checkpoint: bool,
     desired: StoredProgress,
@@ -81,7 +85,10 @@ impl CheckpointStore {
     }
 
     fn revisions(&self) -> Result<&WitnessRevisions, &String> {
-        let read = || read_revisions(&self.path(REVISIONS_FILE)).map_err(|error| self.describe_error(REVISIONS_FILE, &error));
+        let read = || {
+            read_revisions(&self.path(REVISIONS_FILE))
+                .map_err(|error| self.describe_error(REVISIONS_FILE, &error))
+        };
         self.loaded_revisions.get_or_init(read).as_ref()
     }
 
@@ -98,21 +105,32 @@ impl CheckpointStore {
         self.checkpoint().is_err()
     }
 
-    /// Returns what accompanies a request to `witness` from a command that does not run the failover core.
+    /// Returns what accompanies a request to `witness` from a command that does not run the
+    /// failover core.
     pub fn request_context(&self, witness: IpAddr) -> RequestContext {
-        let report = self.checkpoint().ok().map(|&checkpoint| MasterReport { witness_epoch: self.settings.witness_epoch, checkpoint });
-        RequestContext { known_revision: self.known_revision(witness), recovers_revision: None, report }
+        let report = self.checkpoint().ok().map(|&checkpoint| MasterReport {
+            witness_epoch: self.settings.witness_epoch,
+            checkpoint,
+        });
+        RequestContext {
+            known_revision: self.known_revision(witness),
+            recovers_revision: None,
+            report,
+        }
     }
 
-    /// Returns a persistent state with the stored checkpoint and revisions. Later checkpoints are written only for the HA agent itself,
-    /// which `is_daemon` tells.
+    /// Returns a persistent state with the stored checkpoint and revisions. Later checkpoints are
+    /// written only for the HA agent itself, which `is_daemon` tells.
     pub fn restore(&mut self, is_daemon: bool) -> PersistentState {
-        self.witnesses = configured_witnesses(&self.settings).1.iter().map(|witness| witness.ip()).collect();
+        self.witnesses =
+            configured_witnesses(&self.settings).1.iter().map(|witness| witness.ip()).collect();
         self.may_write_checkpoint = is_daemon && !self.is_checkpoint_unreadable();
         let checkpoint = self.checkpoint().copied().unwrap_or_default();
-        self.on_disk = StoredProgress { checkpoint, revisions: self.revisions().cloned().unwrap_or_default() };
+        self.on_disk =
+            StoredProgress { checkpoint, revisions: self.revisions().cloned().unwrap_or_default() };
         self.desired = self.on_disk.clone();
-        let witness_revisions = self.witnesses.iter().map(|witness| self.known_revision(*witness)).collect();
+        let witness_revisions =
+            self.witnesses.iter().map(|witness| self.known_revision(*witness)).collect();
         PersistentState { checkpoint, witness_revisions, ..PersistentState::default() }
     }
 
@@ -121,8 +139,12 @@ impl CheckpointStore {
         if self.may_write_checkpoint {
             self.desired.checkpoint = persistent.checkpoint;
         }
-        let revisions = self.witnesses.iter().copied().zip(persistent.witness_revisions.iter().copied());
-        raise_revisions(&mut self.desired.revisions, revisions.filter(|(_, revision)| *revision > 0));
+        let revisions =
+            self.witnesses.iter().copied().zip(persistent.witness_revisions.iter().copied());
+        raise_revisions(
+            &mut self.desired.revisions,
+            revisions.filter(|(_, revision)| *revision > 0),
+        );
     }
 
     /// Returns whether a write is running.
@@ -137,7 +159,11 @@ impl CheckpointStore {
 
     /// Takes in the result of a write that has ended. The first of a series of failures is logged.
     pub fn finish_write(&mut self) {
-        match self.thread.take_if(|thread| thread.is_finished()).and_then(|thread| thread.join().ok()) {
+        match self
+            .thread
+            .take_if(|thread| thread.is_finished())
+            .and_then(|thread| thread.join().ok())
+        {
             Some(Ok(written)) => {
                 if written.checkpoint != self.on_disk.checkpoint {
                     self.newly_saved = Some(written.checkpoint.sequence);
@@ -145,14 +171,20 @@ impl CheckpointStore {
                 self.on_disk = written;
                 self.retry_at = None;
             }
-            Some(Err(error)) if self.retry_at.replace(uptime_ms() + RETRY_INTERVAL_MS).is_none() => {
-                log_message(&format!("cannot save the checkpoint in {}: {error}", self.settings.var_dir.display()));
+            Some(Err(error))
+                if self.retry_at.replace(uptime_ms() + RETRY_INTERVAL_MS).is_none() =>
+            {
+                log_message(&format!(
+                    "cannot save the checkpoint in {}: {error}",
+                    self.settings.var_dir.display()
+                ));
             }
             _ => {}
         }
     }
 
-    /// Starts to write the changes, unless a write is running or has just failed. The caller ensures that all markers are durable.
+    /// Starts to write the changes, unless a write is running or has just failed. The caller
+    /// ensures that all markers are durable.
     pub fn start_write(&mut self) {
         if self.is_writing() || self.retry_at.is_some_and(|at| uptime_ms() < at) {
             return;
@@ -160,7 +192,9 @@ impl CheckpointStore {
         let directory = self.settings.var_dir.clone();
         let on_disk = self.on_disk.clone();
         let desired = self.desired.clone();
-        self.thread = Builder::new().spawn(move || write_changes(&directory, &on_disk, &desired).map(|()| desired)).ok();
+        self.thread = Builder::new()
+            .spawn(move || write_changes(&directory, &on_disk, &desired).map(|()| desired))
+            .ok();
     }
 
     /// Returns the sequence of the checkpoint that has become durable since the last call.
@@ -170,12 +204,18 @@ impl CheckpointStore {
 }
 
 fn read_revisions(path: &Path) -> io::Result<WitnessRevisions> {
-    let parse_line = |line: &str| line.split_once(' ').and_then(|(address, revision)| address.parse().ok().zip(revision.parse().ok()));
+    let parse_line = |line: &str| {
+        line.split_once(' ')
+            .and_then(|(address, revision)| address.parse().ok().zip(revision.parse().ok()))
+    };
     read_parsed(path, |text| text.lines().map(parse_line).collect())
 }
 
 /// Raises each witness's entry in `revisions` to at least the one in `seen`.
-fn raise_revisions(revisions: &mut WitnessRevisions, seen: impl IntoIterator<Item = (IpAddr, u64)>) {
+fn raise_revisions(
+    revisions: &mut WitnessRevisions,
+    seen: impl IntoIterator<Item = (IpAddr, u64)>,
+) {
     for (witness, revision) in seen {
         let known = revisions.entry(witness).or_default();
         *known = revision.max(*known);
@@ -183,17 +223,25 @@ fn raise_revisions(revisions: &mut WitnessRevisions, seen: impl IntoIterator<Ite
 }
 
 /// Durably writes the files that differ between `on_disk` and `desired`, the checkpoint last.
-fn write_changes(directory: &Path, on_disk: &StoredProgress, desired: &StoredProgress) -> io::Result<()> {
+fn write_changes(
+    directory: &Path,
+    on_disk: &StoredProgress,
+    desired: &StoredProgress,
+) -> io::Result<()> {
     if desired.revisions != on_disk.revisions {
         // A command that has stood in for the agent may have seen later revisions.
         let path = directory.join(REVISIONS_FILE);
         let mut revisions = read_revisions(&path)?;
         raise_revisions(&mut revisions, desired.revisions.clone());
-        let lines: Vec<String> = revisions.iter().map(|(witness, revision)| format!("{witness} {revision}")).collect();
+        let lines: Vec<String> =
+            revisions.iter().map(|(witness, revision)| format!("{witness} {revision}")).collect();
         files::write_durably(&path, &lines.join("\n"))?;
     }
     if desired.checkpoint != on_disk.checkpoint {
-        files::write_durably(&directory.join(CHECKPOINT_FILE), &format_checkpoint(desired.checkpoint, FILE_SEPARATOR))?;
+        files::write_durably(
+            &directory.join(CHECKPOINT_FILE),
+            &format_checkpoint(desired.checkpoint, FILE_SEPARATOR),
+        )?;
     }
     Ok(())
 }

@@ -1,8 +1,12 @@
-//! Loads the failover core's state from the state files and saves it back, in the formats that mfsctl and earlier versions read and write.
-//! The entry points are [`StateFiles::load_core_state`], [`StateFiles::save_persistent_state`] and [`StateFiles::save_runtime_state`].
+//! Loads the failover core's state from the state files and saves it back, in the formats that
+//! mfsctl and earlier versions read and write. The entry points are
+//! [`StateFiles::load_core_state`], [`StateFiles::save_persistent_state`] and
+//! [`StateFiles::save_runtime_state`].
 
 use agent_status::{FaultKind, code_line};
-use failover_core::{FailoverCore, FaultCategory, LocalDataState, Millis, PersistentState, RuntimeState};
+use failover_core::{
+    FailoverCore, FaultCategory, LocalDataState, Millis, PersistentState, RuntimeState,
+};
 
 use super::StateFiles;
 use super::codes::FAULT_CODES;
@@ -10,15 +14,21 @@ use super::persistent_writer::PersistedValues;
 use crate::witness_client::TokenRegistry;
 
 /// The text by which the file `data` stores each state of the local data.
-const DATA_STATE_NAMES: [(LocalDataState, &str); 3] =
-    [(LocalDataState::InSync, "in-sync"), (LocalDataState::Unreplicated, "alone"), (LocalDataState::Diskless, "missing")];
+const DATA_STATE_NAMES: [(LocalDataState, &str); 3] = [
+    (LocalDataState::InSync, "in-sync"),
+    (LocalDataState::Unreplicated, "alone"),
+    (LocalDataState::Diskless, "missing"),
+];
 
-/// Maps the kind of a stored fault to the core's reason, which decides whether the fault ends before its time.
+/// Maps the kind of a stored fault to the core's reason, which decides whether the fault ends
+/// before its time.
 fn parse_fault_reason(kind: FaultKind) -> FaultCategory {
     match kind {
         FaultKind::PeerStaysPrimary => FaultCategory::PeerStayedPrimary,
         FaultKind::PeerLost => FaultCategory::PeerLost,
-        FaultKind::PeerHasNewerData | FaultKind::PeerDiskMissing | FaultKind::DataMayBeStale => FaultCategory::PeerMayHaveNewerData,
+        FaultKind::PeerHasNewerData | FaultKind::PeerDiskMissing | FaultKind::DataMayBeStale => {
+            FaultCategory::PeerMayHaveNewerData
+        }
         FaultKind::PromotionFailed | FaultKind::Other => FaultCategory::Other,
     }
 }
@@ -31,21 +41,26 @@ impl StateFiles {
         [numbers.next().flatten(), numbers.next().flatten()]
     }
 
-    /// Restores the parts of the runtime state that only the core changes, as an earlier agent process or an earlier version has left them
-    /// since the boot. Called once, at the start.
+    /// Restores the parts of the runtime state that only the core changes, as an earlier agent
+    /// process or an earlier version has left them since the boot. Called once, at the start.
     pub fn restore_runtime_state(&self, runtime: &mut RuntimeState) {
         let data = self.read_value("data");
-        runtime.data_state =
-            DATA_STATE_NAMES.into_iter().find(|(_, name)| data.as_deref() == Some(name)).map_or(LocalDataState::Unknown, |(data, _)| data);
-        runtime.peer_lost_at = self.read_number_pair("lost")[1].map(|centis| centis.saturating_mul(10));
+        runtime.data_state = DATA_STATE_NAMES
+            .into_iter()
+            .find(|(_, name)| data.as_deref() == Some(name))
+            .map_or(LocalDataState::Unknown, |(data, _)| data);
+        runtime.peer_lost_at =
+            self.read_number_pair("lost")[1].map(|centis| centis.saturating_mul(10));
         let (checked_at, quorate) = self.read_timer("quorum");
         runtime.last_quorum_check = (checked_at > 0).then_some((checked_at, quorate == "yes"));
-        runtime.votes_lost_to_peer = self.read_value("taken").is_some_and(|taken| self.held_votes() == Some(taken));
+        runtime.votes_lost_to_peer =
+            self.read_value("taken").is_some_and(|taken| self.held_votes() == Some(taken));
         runtime.peer_may_hold_votes = self.exists("peer-named");
         runtime.rollback_check = self.rollback_check();
     }
 
-    /// Loads into `core` the runtime and persistent state that other processes may have changed. Called before each event.
+    /// Loads into `core` the runtime and persistent state that other processes may have changed.
+    /// Called before each event.
     pub fn load_core_state(&mut self, core: &mut FailoverCore, tokens: &TokenRegistry) {
         let is_writing = self.writer.is_writing();
         self.refresh();
@@ -62,7 +77,9 @@ impl StateFiles {
         runtime.master_restarted_at = Some(self.read_timer("restarted").0).filter(|at| *at > 0);
         let until = self.read_timer("fault").0;
         runtime.fault = (until > 0).then(|| (until, parse_fault_reason(self.fault_kind())));
-        let [count, at] = self.read_number_pair("faults").map(|number| number.and_then(|number| u32::try_from(number).ok()).unwrap_or(0));
+        let [count, at] = self
+            .read_number_pair("faults")
+            .map(|number| number.and_then(|number| u32::try_from(number).ok()).unwrap_or(0));
         runtime.fault_history = (count, u64::from(at) * 1000);
         self.runtime_before = runtime.clone();
         core.state_unreadable = self.unreadable_state_error().is_some();
@@ -76,7 +93,8 @@ impl StateFiles {
             }
         }
         self.advance_checkpoint_write();
-        let PersistedValues { votes, forced, newest, older, unsure, rolled_back } = &self.writer.desired;
+        let PersistedValues { votes, forced, newest, older, unsure, rolled_back } =
+            &self.writer.desired;
         let persistent = &mut core.persistent;
         persistent.rolled_back_offset = *rolled_back;
         persistent.held_votes = votes.as_ref().map(|token| tokens.number_for(token));
@@ -87,7 +105,8 @@ impl StateFiles {
         persistent.stay_down = self.var.first_line("down").is_some();
     }
 
-    /// Starts to write the persistent state in the background, and returns at once. See [`Self::is_persistent_state_saved`].
+    /// Starts to write the persistent state in the background, and returns at once. See
+    /// [`Self::is_persistent_state_saved`].
     pub fn save_persistent_state(&mut self, persistent: &PersistentState, tokens: &TokenRegistry) {
         let votes = persistent.held_votes.map(|token| tokens.text_for(token));
         let forced = votes.clone().filter(|_| persistent.votes_forced);
@@ -103,11 +122,13 @@ impl StateFiles {
         self.advance_checkpoint_write();
     }
 
-    /// Starts to write a new checkpoint once all markers are durable. A checkpoint that survived a reboot without them would hide a
-    /// rollback that has been detected.
+    /// Starts to write a new checkpoint once all markers are durable. A checkpoint that survived a
+    /// reboot without them would hide a rollback that has been detected.
     fn advance_checkpoint_write(&mut self) {
         self.checkpoints.finish_write();
-        if self.checkpoints.has_unsaved_changes() && self.writer.is_durable() && self.var.read_value("holding") == self.writer.desired.votes
+        if self.checkpoints.has_unsaved_changes()
+            && self.writer.is_durable()
+            && self.var.read_value("holding") == self.writer.desired.votes
         {
             self.checkpoints.start_write();
         }
@@ -123,13 +144,22 @@ impl StateFiles {
         &self.runtime_before
     }
 
-    /// Writes the parts of the runtime state that the core has changed while handling an event. `fault_message` is the kind and message of
-    /// a fault that has just been set, and `restart_reason` describes a restart of mfsmaster that has just begun.
-    pub fn save_runtime_state(&self, runtime: &RuntimeState, fault_message: Option<&(FaultKind, String)>, restart_reason: &str) {
+    /// Writes the parts of the runtime state that the core has changed while handling an event.
+    /// `fault_message` is the kind and message of a fault that has just been set, and
+    /// `restart_reason` describes a restart of mfsmaster that has just begun.
+    pub fn save_runtime_state(
+        &self,
+        runtime: &RuntimeState,
+        fault_message: Option<&(FaultKind, String)>,
+        restart_reason: &str,
+    ) {
         let before = &self.runtime_before;
         match (runtime.fault, fault_message) {
             (Some((until, _)), Some((kind, reason))) => {
-                self.write_value("faults", &format!("{} {}", runtime.fault_history.0, runtime.fault_history.1 / 1000));
+                self.write_value(
+                    "faults",
+                    &format!("{} {}", runtime.fault_history.0, runtime.fault_history.1 / 1000),
+                );
                 self.write_value("fault", &format!("{} {reason}", until / 1000));
                 self.write_value(FAULT_CODES, &code_line(*kind, reason));
             }
@@ -138,12 +168,23 @@ impl StateFiles {
         }
         let save_timer = |name: &str, before: Millis, now: Millis, reason: &str| {
             if now != before {
-                self.update_value(name, (now > 0).then(|| format!("{} {reason}", now / 1000)).as_deref().map(str::trim_end));
+                self.update_value(
+                    name,
+                    (now > 0)
+                        .then(|| format!("{} {reason}", now / 1000))
+                        .as_deref()
+                        .map(str::trim_end),
+                );
             }
         };
         save_timer("restarting", before.restarting_until, runtime.restarting_until, restart_reason);
         save_timer("yield", before.yield_until, runtime.yield_until, "");
-        save_timer("restarted", before.master_restarted_at.unwrap_or(0), runtime.master_restarted_at.unwrap_or(0), "");
+        save_timer(
+            "restarted",
+            before.master_restarted_at.unwrap_or(0),
+            runtime.master_restarted_at.unwrap_or(0),
+            "",
+        );
         if runtime.rollback_check != before.rollback_check {
             self.save_rollback_check(runtime.rollback_check);
         }
@@ -152,12 +193,23 @@ impl StateFiles {
         }
         self.update_value(
             "data",
-            DATA_STATE_NAMES.into_iter().find(|(data, _)| *data == runtime.data_state).map(|(_, state_name)| state_name),
+            DATA_STATE_NAMES
+                .into_iter()
+                .find(|(data, _)| *data == runtime.data_state)
+                .map(|(_, state_name)| state_name),
         );
-        self.update_value("lost", runtime.peer_lost_at.map(|at| format!("{} {}", at / 1000, at / 10)).as_deref());
-        let quorum = runtime.last_quorum_check.map(|(at, quorate)| format!("{} {}", at / 1000, if quorate { "yes" } else { "no" }));
+        self.update_value(
+            "lost",
+            runtime.peer_lost_at.map(|at| format!("{} {}", at / 1000, at / 10)).as_deref(),
+        );
+        let quorum = runtime
+            .last_quorum_check
+            .map(|(at, quorate)| format!("{} {}", at / 1000, if quorate { "yes" } else { "no" }));
         self.update_value("quorum", quorum.as_deref());
-        self.update_value("taken", self.writer.desired.votes.as_deref().filter(|_| runtime.votes_lost_to_peer));
+        self.update_value(
+            "taken",
+            self.writer.desired.votes.as_deref().filter(|_| runtime.votes_lost_to_peer),
+        );
         self.update_value("peer-named", runtime.peer_may_hold_votes.then_some(""));
     }
 }

@@ -1,5 +1,6 @@
-//! Stores in the run directory what the failover core has changed for an operator's command, together with the reason and the author, which
-//! the core does not know. Each method is called between the core's decision and [`StateFiles::save_runtime_state`].
+//! Stores in the run directory what the failover core has changed for an operator's command,
+//! together with the reason and the author, which the core does not know. Each method is called
+//! between the core's decision and [`StateFiles::save_runtime_state`].
 
 use std::io;
 
@@ -10,22 +11,38 @@ use super::StateFiles;
 use super::codes::HEALTH_CODES;
 
 impl StateFiles {
-    /// Stores a hold. The first line of the file has the uptime at which it ends and its reason, and the second line names the operator.
-    pub fn save_hold(&self, runtime: &RuntimeState, reason: &str, operator: &str) -> io::Result<()> {
-        self.run.try_write_value("hold", &format!("{} {reason}\n{operator}", runtime.hold_until / 1000))
+    /// Stores a hold. The first line of the file has the uptime at which it ends and its reason,
+    /// and the second line names the operator.
+    pub fn save_hold(
+        &self,
+        runtime: &RuntimeState,
+        reason: &str,
+        operator: &str,
+    ) -> io::Result<()> {
+        self.run
+            .try_write_value("hold", &format!("{} {reason}\n{operator}", runtime.hold_until / 1000))
     }
 
-    /// Stores the beginning of a switchover for the requester `run`, with `marker` as the content of the file `switchover`. After an error,
-    /// no switchover is stored and the health is unchanged.
-    pub fn save_switchover_begin(&mut self, runtime: &RuntimeState, run: &str, marker: &str) -> io::Result<()> {
-        // `health` is written last, because a node that is unhealthy without `serve-on` steps down before its peer is elected.
+    /// Stores the beginning of a switchover for the requester `run`, with `marker` as the content
+    /// of the file `switchover`. After an error, no switchover is stored and the health is
+    /// unchanged.
+    pub fn save_switchover_begin(
+        &mut self,
+        runtime: &RuntimeState,
+        run: &str,
+        marker: &str,
+    ) -> io::Result<()> {
+        // `health` is written last, because a node that is unhealthy without `serve-on` steps down
+        // before its peer is elected.
         let run_files = [
             ("serve-on", format!("{} {run}", runtime.keep_serving_until / 1000)),
             ("yield", format!("{} {run}", runtime.yield_until / 1000)),
             ("switchover", marker.to_owned()),
             ("health", u8::from(!runtime.healthy).to_string()),
         ];
-        if let Err(error) = run_files.iter().try_for_each(|(name, text)| self.run.try_write_value(name, text)) {
+        if let Err(error) =
+            run_files.iter().try_for_each(|(name, text)| self.run.try_write_value(name, text))
+        {
             ["serve-on", "yield", "switchover"].into_iter().for_each(|name| self.remove(name));
             return Err(error);
         }
@@ -33,10 +50,14 @@ impl StateFiles {
         Ok(())
     }
 
-    /// Stores the end of a switchover, and for how long this node still serves without being elected.
+    /// Stores the end of a switchover, and for how long this node still serves without being
+    /// elected.
     pub fn save_switchover_end(&mut self, runtime: &RuntimeState) {
         let until = runtime.keep_serving_until / 1000;
-        self.update_value("serve-on", (until > 0).then(|| format!("{until} until it is elected again")).as_deref());
+        self.update_value(
+            "serve-on",
+            (until > 0).then(|| format!("{until} until it is elected again")).as_deref(),
+        );
         self.remove("yield");
         self.remove("switchover");
         self.runtime_before.yield_until = runtime.yield_until;

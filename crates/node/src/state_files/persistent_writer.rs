@@ -1,7 +1,9 @@
-//! Writes the state that survives a reboot: the votes, and which master has the newest data. The entry point is [`PersistentStateWriter`].
+//! Writes the state that survives a reboot: the votes, and which master has the newest data. The
+//! entry point is [`PersistentStateWriter`].
 //!
-//! The writes run in a background thread, because the system disk may hang while DRBD is waiting for an answer. If that disk is full or
-//! read-only, the value goes to a file under `/run`, which then takes precedence.
+//! The writes run in a background thread, because the system disk may hang while DRBD is waiting
+//! for an answer. If that disk is full or read-only, the value goes to a file under `/run`, which
+//! then takes precedence.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +21,8 @@ static SPARE_WRITER: DiskWorker = DiskWorker::new();
 pub struct PersistedValues {
     /// The token of the held votes, as the witnesses store it.
     pub votes: Option<String>,
-    /// The token of the votes that an operator has forced. It has no effect unless it equals `votes`.
+    /// The token of the votes that an operator has forced. It has no effect unless it equals
+    /// `votes`.
     pub forced: Option<String>,
     pub newest: bool,
     pub older: bool,
@@ -31,7 +34,8 @@ pub struct PersistedValues {
 impl PersistedValues {
     /// Reads the values that the state files currently hold.
     pub fn read(files: &StateFiles) -> Self {
-        let [newest, older, unsure] = ["newest", "older", "unsure"].map(|name| files.read_persistent(name).is_some());
+        let [newest, older, unsure] =
+            ["newest", "older", "unsure"].map(|name| files.read_persistent(name).is_some());
         Self {
             votes: files.held_votes(),
             forced: files.read_persistent("forced"),
@@ -43,7 +47,8 @@ impl PersistedValues {
     }
 }
 
-/// The two directories to which the persistent state is written, and the peer's name for the texts of the markers.
+/// The two directories to which the persistent state is written, and the peer's name for the texts
+/// of the markers.
 #[derive(Clone, Default)]
 pub struct StateDirectories {
     pub run: PathBuf,
@@ -51,7 +56,8 @@ pub struct StateDirectories {
     pub peer: String,
 }
 
-/// Brings the files in line with the desired persistent state, with at most one background write at a time.
+/// Brings the files in line with the desired persistent state, with at most one background write at
+/// a time.
 #[derive(Default)]
 pub struct PersistentStateWriter {
     directories: StateDirectories,
@@ -72,7 +78,8 @@ impl PersistentStateWriter {
 
     /// Returns whether the background write is still running.
     pub fn is_writing(&self) -> bool {
-        self.thread.as_ref().is_some_and(|thread| !thread.is_finished()) || (self.used_spare_writer && SPARE_WRITER.is_busy())
+        self.thread.as_ref().is_some_and(|thread| !thread.is_finished())
+            || (self.used_spare_writer && SPARE_WRITER.is_busy())
     }
 
     /// Returns whether no write is due, and the result of the last one has been read back.
@@ -80,20 +87,24 @@ impl PersistentStateWriter {
         self.thread.is_none() && !self.used_spare_writer && !self.write_due
     }
 
-    /// Returns whether the disk holds the desired state, so that none of it would be lost in a reboot.
+    /// Returns whether the disk holds the desired state, so that none of it would be lost in a
+    /// reboot.
     pub fn is_durable(&self) -> bool {
         self.is_idle() && !self.is_retry_needed()
     }
 
     /// Returns whether the disk has refused a write.
     fn is_retry_needed(&self) -> bool {
-        self.desired != self.on_disk || PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name))
+        self.desired != self.on_disk
+            || PERSISTENT_STATE_FILES.iter().any(|name| self.directories.has_volatile_copy(name))
     }
 
-    /// Takes in the state that was read from the files while no write was running, and starts a write that is due. A change that this
-    /// writer did not make comes from another process, and becomes the desired state.
+    /// Takes in the state that was read from the files while no write was running, and starts a
+    /// write that is due. A change that this writer did not make comes from another process, and
+    /// becomes the desired state.
     pub fn update_from_disk(&mut self, on_disk: PersistedValues) {
-        let wrote_itself = self.thread.take().is_some() | std::mem::take(&mut self.used_spare_writer);
+        let wrote_itself =
+            self.thread.take().is_some() | std::mem::take(&mut self.used_spare_writer);
         if !wrote_itself && on_disk != self.on_disk {
             self.desired = on_disk.clone();
         }
@@ -115,7 +126,8 @@ impl PersistentStateWriter {
         self.write_due |= self.is_retry_needed();
     }
 
-    /// Starts a background write if one is due and none is outstanding. Uses the spare thread if no new one can be started.
+    /// Starts a background write if one is due and none is outstanding. Uses the spare thread if no
+    /// new one can be started.
     fn start_write_if_due(&mut self) {
         if self.thread.is_some() || self.used_spare_writer || !std::mem::take(&mut self.write_due) {
             return;
@@ -134,7 +146,8 @@ impl PersistentStateWriter {
 }
 
 impl StateFiles {
-    /// Writes the marker for outdated data in the calling thread, unless it is set. A running HA agent adopts it at its next event.
+    /// Writes the marker for outdated data in the calling thread, unless it is set. A running HA
+    /// agent adopts it at its next event.
     pub fn mark_data_outdated(&self) {
         let directories = &self.writer.directories;
         if self.read_persistent("older").is_none() {
@@ -153,13 +166,18 @@ impl StateDirectories {
         files::may_exist(&self.run.join(name))
     }
 
-    /// Writes the values that differ between `on_disk` and `desired`, and those that are stored only under `run`.
+    /// Writes the values that differ between `on_disk` and `desired`, and those that are stored
+    /// only under `run`.
     ///
-    /// The votes are written last. Before they are removed, the disk must show that the data are outdated; before they are added, that an
-    /// operator has forced them.
+    /// The votes are written last. Before they are removed, the disk must show that the data are
+    /// outdated; before they are added, that an operator has forced them.
     fn write_changes(&self, on_disk: &PersistedValues, desired: &PersistedValues) {
-        if desired.rolled_back != on_disk.rolled_back || self.has_volatile_copy(ROLLED_BACK_MARKER) {
-            self.write_with_fallback(ROLLED_BACK_MARKER, desired.rolled_back.map(|offset| offset.to_string()).as_deref());
+        if desired.rolled_back != on_disk.rolled_back || self.has_volatile_copy(ROLLED_BACK_MARKER)
+        {
+            self.write_with_fallback(
+                ROLLED_BACK_MARKER,
+                desired.rolled_back.map(|offset| offset.to_string()).as_deref(),
+            );
         }
         let older = format!("{} has older data", self.peer);
         let newer = self.outdated_marker_text();
@@ -168,8 +186,9 @@ impl StateDirectories {
             ("newest", on_disk.newest, desired.newest, older.as_str()),
             ("unsure", on_disk.unsure, desired.unsure, "yes"),
         ];
-        for (name, _, is_set, text) in
-            markers.into_iter().filter(|(name, was_set, is_set, _)| was_set != is_set || self.has_volatile_copy(name))
+        for (name, _, is_set, text) in markers
+            .into_iter()
+            .filter(|(name, was_set, is_set, _)| was_set != is_set || self.has_volatile_copy(name))
         {
             self.write_with_fallback(name, is_set.then_some(text));
         }
@@ -183,27 +202,32 @@ impl StateDirectories {
         }
     }
 
-    /// Durably writes one value to the disk, or removes it for `None`. If that fails, records it under `run`, where `no` stands for a file
-    /// that could not be removed.
+    /// Durably writes one value to the disk, or removes it for `None`. If that fails, records it
+    /// under `run`, where `no` stands for a file that could not be removed.
     fn write_with_fallback(&self, name: &str, text: Option<&str>) {
         let run = self.run.join(name);
         let var = self.var.join(name);
-        let _ = match text.map_or_else(|| remove_durably(&var), |text| files::write_durably(&var, text)) {
+        let _ = match text
+            .map_or_else(|| remove_durably(&var), |text| files::write_durably(&var, text))
+        {
             Ok(()) => files::remove_if_exists(&run),
             Err(_) => files::write_atomically(&run, text.unwrap_or("no")),
         };
     }
 }
 
-/// Removes a file and syncs its directory. Votes that reappeared after a power cut would allow outdated data to be served.
+/// Removes a file and syncs its directory. Votes that reappeared after a power cut would allow
+/// outdated data to be served.
 fn remove_durably(path: &Path) -> io::Result<()> {
     files::remove_if_exists(path).map(|()| drop(files::sync_parent_directory(path)))
 }
 
-/// Removes the record of the held votes. If the disk has become read-only and keeps the file, marks its token as released under `run`.
-/// `known_token` is used if the file cannot be read now.
+/// Removes the record of the held votes. If the disk has become read-only and keeps the file, marks
+/// its token as released under `run`. `known_token` is used if the file cannot be read now.
 fn remove_votes_file(run: &Path, votes_file: &Path, known_token: Option<String>) {
-    if let (Some(token), Err(_)) = (files::read_first_line(votes_file).or(known_token), remove_durably(votes_file)) {
+    if let (Some(token), Err(_)) =
+        (files::read_first_line(votes_file).or(known_token), remove_durably(votes_file))
+    {
         let _ = files::write_atomically(&run.join("released"), &token);
     }
     let _ = files::remove_if_exists(&run.join("holding"));

@@ -1,11 +1,14 @@
-//! Holds clients back while mfsmaster starts, and admits them when the chunkservers have registered. The main type is [`ClientHold`].
+//! Holds clients back while mfsmaster starts, and admits them when the chunkservers have
+//! registered. The main type is [`ClientHold`].
 //!
-//! A client whose connection is refused sleeps for seconds before its next attempt, and one that reads before its chunkserver has
-//! registered sleeps for ten. A client whose SYN packet is dropped repeats it after a second, and its requests wait without a back-off.
+//! A client whose connection is refused sleeps for seconds before its next attempt, and one that
+//! reads before its chunkserver has registered sleeps for ten. A client whose SYN packet is dropped
+//! repeats it after a second, and its requests wait without a back-off.
 //!
-//! The hold is a blocking XFRM policy, because the kernel removes that by itself after [`LEASE_SECONDS`] unless it is renewed. It needs no
-//! firewall, and exempts the loopback interface, over which the agent and mfsctl query mfsmaster meanwhile. Any error means that clients
-//! are admitted.
+//! The hold is a blocking XFRM policy, because the kernel removes that by itself after
+//! [`LEASE_SECONDS`] unless it is renewed. It needs no firewall, and exempts the loopback
+//! interface, over which the agent and mfsctl query mfsmaster meanwhile. Any error means that
+//! clients are admitted.
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -21,9 +24,11 @@ use crate::{log_message, subprocess};
 const LEASE_SECONDS: u64 = 10;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(4);
 const COMMAND_TIMEOUT_SECONDS: u64 = 2;
-/// Clients are admitted when registration has not advanced for this long. Chunkservers try to connect once a second.
+/// Clients are admitted when registration has not advanced for this long. Chunkservers try to
+/// connect once a second.
 const STALL_TIMEOUT_SECONDS: u64 = 3;
-/// Clients are admitted this long after mfsmaster listens at the latest, because it removes their sessions and locks after 120 seconds.
+/// Clients are admitted this long after mfsmaster listens at the latest, because it removes their
+/// sessions and locks after 120 seconds.
 const MAX_REGISTRATION_WAIT_SECONDS: u64 = 30;
 /// A chunkserver that is reporting its chunks never pauses for this long.
 const QUIET_PERIOD_MS: u64 = 300;
@@ -41,7 +46,9 @@ impl ClientHold {
     /// Begins to hold clients back. Returns `None` and logs the reason if that is not possible.
     pub fn begin(context: &StepContext) -> Option<Self> {
         let port = context.settings.master_port;
-        let block = move || change_policy("update", port, &format!("action block limit time-hard {LEASE_SECONDS}"));
+        let block = move || {
+            change_policy("update", port, &format!("action block limit time-hard {LEASE_SECONDS}"))
+        };
         if let Err(output) = block() {
             context.log(&format!("clients are not held back during this start: {output}"));
             return None;
@@ -52,10 +59,14 @@ impl ClientHold {
                 let _ = block();
             }
             if let Err(output) = change_policy("delete", port, "") {
-                log_message(&format!("clients are admitted in {LEASE_SECONDS} s at the latest: {output}"));
+                log_message(&format!(
+                    "clients are admitted in {LEASE_SECONDS} s at the latest: {output}"
+                ));
             }
         };
-        Some(Self { renewer: Some((sender, thread::Builder::new().spawn(renew_until_dropped).ok()?)) })
+        Some(Self {
+            renewer: Some((sender, thread::Builder::new().spawn(renew_until_dropped).ok()?)),
+        })
     }
 
     /// Admits the clients, and logs `reason`.
@@ -76,22 +87,32 @@ impl Drop for ClientHold {
 
 /// Runs `ip xfrm policy VERB` with `options` for the policy on incoming packets to `port`.
 fn change_policy(verb: &str, port: u16, options: &str) -> Result<(), String> {
-    let arguments = format!("xfrm policy {verb} src 0.0.0.0/0 dst 0.0.0.0/0 proto tcp dport {port} dir in {options}");
-    run_with_timeout(COMMAND_TIMEOUT_SECONDS, "ip", &Vec::from_iter(arguments.split_whitespace())).map(drop)
+    let arguments = format!(
+        "xfrm policy {verb} src 0.0.0.0/0 dst 0.0.0.0/0 proto tcp dport {port} dir in {options}"
+    );
+    run_with_timeout(COMMAND_TIMEOUT_SECONDS, "ip", &Vec::from_iter(arguments.split_whitespace()))
+        .map(drop)
 }
 
-/// Polls mfsmaster until every reachable chunkserver has reported all its chunks, registration stalls or takes too long, or a demotion begins. Returns which
-/// of these happened, as text for the log.
+/// Polls mfsmaster until every reachable chunkserver has reported all its chunks, registration
+/// stalls or takes too long, or a demotion begins. Returns which of these happened, as text for the
+/// log.
 pub fn wait_for_chunkservers(context: &StepContext) -> String {
-    poll_registration(context).unwrap_or_else(|error| format!("mfsmaster does not list its chunkservers ({error})"))
+    poll_registration(context)
+        .unwrap_or_else(|error| format!("mfsmaster does not list its chunkservers ({error})"))
 }
 
 fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error::Error>> {
     let timeout = Duration::from_secs(STALL_TIMEOUT_SECONDS);
-    let mut master = TcpStream::connect_timeout(&context.master_address().ok_or("invalid virtual IP")?, timeout)?;
+    let mut master = TcpStream::connect_timeout(
+        &context.master_address().ok_or("invalid virtual IP")?,
+        timeout,
+    )?;
     master.set_read_timeout(Some(timeout))?;
     let (probe_failures, failed_probes) = channel();
-    for server in MasterClient::query_chunkservers(&mut master)?.iter().filter(|server| !server.connected) {
+    for server in
+        MasterClient::query_chunkservers(&mut master)?.iter().filter(|server| !server.connected)
+    {
         let address = SocketAddr::from((server.address, server.port));
         let probe_failures = probe_failures.clone();
         subprocess::spawn_detached(move || {
@@ -109,25 +130,36 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
         let servers = MasterClient::query_chunkservers(&mut master)?;
         let connected = servers.iter().filter(|server| server.connected).count();
         let summary = format!("{connected} of {} chunkservers", servers.len());
-        // Only a new maximum is progress, so that a chunkserver that keeps reconnecting cannot prolong the hold.
+        // Only a new maximum is progress, so that a chunkserver that keeps reconnecting cannot
+        // prolong the hold.
         let copies = MasterClient::query_info(&mut master)?.chunk_copies;
         let progress = (connected.max(best_progress.0), copies.max(best_progress.1));
         if progress != best_progress {
             best_progress = progress;
             stalled_for = UptimeStopwatch::start();
         }
-        // The list is queried again, because mfsmaster also reports no registration when the chunkserver has disconnected meanwhile.
+        // The list is queried again, because mfsmaster also reports no registration when the
+        // chunkserver has disconnected meanwhile.
         if are_all_connected(&servers, &unreachable)
-            && has_registration_ended(&MasterClient::query_chunk_matrix(&mut master)?, stalled_for.elapsed_ms())
+            && has_registration_ended(
+                &MasterClient::query_chunk_matrix(&mut master)?,
+                stalled_for.elapsed_ms(),
+            )
             && are_all_connected(&MasterClient::query_chunkservers(&mut master)?, &unreachable)
         {
             return Ok(format!("{summary} have registered"));
         }
         if stalled_for.has_elapsed(STALL_TIMEOUT_SECONDS) {
-            return Ok(format!("{summary} are connected, and registration has not advanced for {STALL_TIMEOUT_SECONDS} s"));
+            return Ok(format!(
+                "{summary} are connected, and registration has not advanced for \
+                 {STALL_TIMEOUT_SECONDS} s"
+            ));
         }
         if waited.has_elapsed(MAX_REGISTRATION_WAIT_SECONDS) {
-            return Ok(format!("{summary} are connected, and registration continues after {MAX_REGISTRATION_WAIT_SECONDS} s"));
+            return Ok(format!(
+                "{summary} are connected, and registration continues after \
+                 {MAX_REGISTRATION_WAIT_SECONDS} s"
+            ));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -136,13 +168,18 @@ fn poll_registration(context: &StepContext) -> Result<String, Box<dyn std::error
 
 /// Returns whether every chunkserver is connected, except the `unreachable` ones.
 fn are_all_connected(servers: &[ChunkserverInfo], unreachable: &[SocketAddr]) -> bool {
-    servers.iter().all(|server| server.connected || unreachable.contains(&SocketAddr::from((server.address, server.port))))
+    servers.iter().all(|server| {
+        server.connected || unreachable.contains(&SocketAddr::from((server.address, server.port)))
+    })
 }
 
-/// Returns whether the connected chunkservers have reported their chunks, given for how long no new copy has been counted.
+/// Returns whether the connected chunkservers have reported their chunks, given for how long no new
+/// copy has been counted.
 ///
-/// mfsmaster's own flag stays set for three seconds after the last report (chunks.c, `NEWCHUNKDELAY`), so it is waited for only while some
-/// chunk has no copy at all.
+/// mfsmaster's own flag stays set for three seconds after the last report (chunks.c,
+/// `NEWCHUNKDELAY`), so it is waited for only while some chunk has no copy at all.
 fn has_registration_ended(chunks: &ChunkMatrix, quiet_ms: u64) -> bool {
-    !chunks.progress.connecting || chunks.all.below_goal() == 0 || (chunks.all.missing == 0 && quiet_ms >= QUIET_PERIOD_MS)
+    !chunks.progress.connecting
+        || chunks.all.below_goal() == 0
+        || (chunks.all.missing == 0 && quiet_ms >= QUIET_PERIOD_MS)
 }

@@ -1,5 +1,5 @@
-//! What every step has at hand: its origin, logging with elapsed times, queries of the machine, and helpers for commands and waits. The
-//! main type is [`StepContext`].
+//! What every step has at hand: its origin, logging with elapsed times, queries of the machine, and
+//! helpers for commands and waits. The main type is [`StepContext`].
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -27,11 +27,13 @@ const MAX_TIMELINE_LINES: usize = 60;
 #[derive(Clone)]
 pub struct StepContext {
     pub settings: Arc<HaSettings>,
-    /// When the promotion or demotion began to which this step belongs. `None` if it belongs to neither.
+    /// When the promotion or demotion began to which this step belongs. `None` if it belongs to
+    /// neither.
     pub role_change_started_at: Option<Millis>,
     /// Whether the step is a repair that leaves the node's role unchanged.
     pub in_place: bool,
-    /// Whether an operator's command runs the step. It then ignores keepalived's request, and its background work ends with the command.
+    /// Whether an operator's command runs the step. It then ignores keepalived's request, and its
+    /// background work ends with the command.
     pub manual: bool,
     /// The deadline that supervises the steps of a demotion. Other steps do not use it.
     pub deadline: ProgressDeadline,
@@ -53,7 +55,8 @@ impl StepContext {
     /// Marks `now` as the beginning of a promotion or demotion, and logs that.
     pub(super) fn begin_role_change(&mut self, now: Millis, direction: RoleChangeDirection) {
         self.role_change_started_at = Some(now);
-        if fs::read(self.settings.run_dir.join("timeline")).is_ok_and(|text| text.split(|byte| *byte == b'\n').count() > MAX_TIMELINE_LINES)
+        if fs::read(self.settings.run_dir.join("timeline"))
+            .is_ok_and(|text| text.split(|byte| *byte == b'\n').count() > MAX_TIMELINE_LINES)
         {
             self.remove_marker("timeline");
         }
@@ -63,7 +66,8 @@ impl StepContext {
         }
     }
 
-    /// Writes `message` to the journal. During a change of role, it appends the time since that change began.
+    /// Writes `message` to the journal. During a change of role, it appends the time since that
+    /// change began.
     pub fn log(&self, message: &str) {
         let Some(started_at) = self.role_change_started_at else { return log_message(message) };
         let tenths = uptime_ms().saturating_sub(started_at) / 100;
@@ -80,17 +84,23 @@ impl StepContext {
         self.log_to_timeline(&format!("demote: {message}"));
     }
 
-    /// Logs a line. During a change of role it also appends it to the timeline, from which mfsctl reports the timings of a switchover.
+    /// Logs a line. During a change of role it also appends it to the timeline, from which mfsctl
+    /// reports the timings of a switchover.
     fn log_to_timeline(&self, line: &str) {
         if self.role_change_started_at.is_some() {
             let now = uptime_ms();
-            let timeline = OpenOptions::new().append(true).create(true).open(self.settings.run_dir.join("timeline"));
-            let _ = timeline.and_then(|mut file| file.write_all(format!("{} {line}\n", now / 10).as_bytes()));
+            let timeline = OpenOptions::new()
+                .append(true)
+                .create(true)
+                .open(self.settings.run_dir.join("timeline"));
+            let _ = timeline
+                .and_then(|mut file| file.write_all(format!("{} {line}\n", now / 10).as_bytes()));
         }
         self.log(line);
     }
 
-    /// Logs why a demotion fails, so that the timeline shows it too, and returns that reason as an error.
+    /// Logs why a demotion fails, so that the timeline shows it too, and returns that reason as an
+    /// error.
     pub fn fail_demotion(&self, reason: String) -> Result<(), String> {
         self.log_demotion(&reason);
         Err(reason)
@@ -118,11 +128,14 @@ impl StepContext {
 
     /// Writes the timer file `name` in the run directory, so that it expires in `seconds`.
     pub fn set_timer(&self, name: &str, seconds: u64, reason: &str) {
-        let _ = files::write_atomically(&self.settings.run_dir.join(name), &format!("{} {reason}", uptime_ms() / 1000 + seconds));
+        let _ = files::write_atomically(
+            &self.settings.run_dir.join(name),
+            &format!("{} {reason}", uptime_ms() / 1000 + seconds),
+        );
     }
 
-    /// Makes the pause of a restart in place end `seconds` from now, so that it lasts as long as mfsmaster is working. Does nothing outside
-    /// such a restart.
+    /// Makes the pause of a restart in place end `seconds` from now, so that it lasts as long as
+    /// mfsmaster is working. Does nothing outside such a restart.
     pub fn extend_restart_pause(&self, seconds: u64) {
         let timer = self.state_files().read_value("restarting").filter(|_| self.in_place);
         if let Some((_, reason)) = timer.as_ref().and_then(|timer| timer.split_once(' ')) {
@@ -151,7 +164,8 @@ impl StepContext {
 
     /// Returns the device that is mounted at the volume's mount point, if any.
     pub fn mount_source(&self) -> Option<String> {
-        machine::find_mount_source(&self.machine().read_mount_table(), &self.settings.mount_point).map(str::to_owned)
+        machine::find_mount_source(&self.machine().read_mount_table(), &self.settings.mount_point)
+            .map(str::to_owned)
     }
 
     /// Returns whether anything is mounted at the volume's mount point.
@@ -164,12 +178,14 @@ impl StepContext {
         machine::is_port_listening(&self.settings.proc, self.settings.master_port)
     }
 
-    /// Returns the virtual IP and the port at which clients reach mfsmaster, or `None` if the configured address is invalid.
+    /// Returns the virtual IP and the port at which clients reach mfsmaster, or `None` if the
+    /// configured address is invalid.
     pub fn master_address(&self) -> Option<SocketAddr> {
         Some(SocketAddr::new(self.settings.vip.parse::<IpAddr>().ok()?, self.settings.master_port))
     }
 
-    /// Runs `drbdadm SUBCOMMAND RESOURCE` with a timeout. The error holds its output, without the shared secret.
+    /// Runs `drbdadm SUBCOMMAND RESOURCE` with a timeout. The error holds its output, without the
+    /// shared secret.
     pub fn run_drbdadm(&self, timeout_seconds: u64, subcommand: &str) -> Result<(), String> {
         run_with_timeout(timeout_seconds, "drbdadm", &[subcommand, &self.settings.resource])
             .map(drop)
@@ -177,12 +193,17 @@ impl StepContext {
     }
 }
 
-/// Runs the program `name` and returns its output. The error holds its output if it fails, or says that it timed out.
+/// Runs the program `name` and returns its output. The error holds its output if it fails, or says
+/// that it timed out.
 pub fn run_with_timeout(timeout_seconds: u64, name: &str, args: &[&str]) -> Result<String, String> {
-    subprocess::run_with_timeout(Duration::from_secs(timeout_seconds), Command::new(name).args(args))
+    subprocess::run_with_timeout(
+        Duration::from_secs(timeout_seconds),
+        Command::new(name).args(args),
+    )
 }
 
-/// Cuts off each line of `drbdadm`'s output after `shared-secret`. `drbdadm` quotes the command that failed, including the secret.
+/// Cuts off each line of `drbdadm`'s output after `shared-secret`. `drbdadm` quotes the command
+/// that failed, including the secret.
 pub fn redact_shared_secret(output: &str) -> String {
     let redact_line = |line: &str| match line.split_once("shared-secret") {
         Some((before, _)) => format!("{before}shared-secret (and what follows, not shown)"),
@@ -208,7 +229,8 @@ impl UptimeStopwatch {
         self.elapsed_ms() >= seconds * 1000
     }
 
-    /// Returns true, and starts over, if at least `seconds` have passed. A polling loop thus gets true once per interval.
+    /// Returns true, and starts over, if at least `seconds` have passed. A polling loop thus gets
+    /// true once per interval.
     pub fn restart_if_elapsed(&mut self, seconds: u64) -> bool {
         let due = self.has_elapsed(seconds);
         if due {
@@ -217,14 +239,15 @@ impl UptimeStopwatch {
         due
     }
 
-    /// Sleeps for a hundredth of the elapsed time, between 10 and 100 milliseconds. This adds little to a short wait, and a long one leaves
-    /// the processor to mfsmaster.
+    /// Sleeps for a hundredth of the elapsed time, between 10 and 100 milliseconds. This adds
+    /// little to a short wait, and a long one leaves the processor to mfsmaster.
     pub fn sleep_before_next_poll(&self) {
         thread::sleep(Duration::from_millis((self.elapsed_ms() / 100).clamp(10, 100)));
     }
 }
 
-/// Polls `condition` until it is true or the timeout has passed, and returns whether it became true.
+/// Polls `condition` until it is true or the timeout has passed, and returns whether it became
+/// true.
 pub fn poll_until(timeout_seconds: u64, mut condition: impl FnMut() -> bool) -> bool {
     let stopwatch = UptimeStopwatch::start();
     while !condition() {

@@ -1,7 +1,8 @@
 //! The deadline of a demotion. The entry point is [`supervise_demotion_step`].
 //!
-//! Nobody serves while a demotion runs, and any of its calls can block: a lock, the start of a program, a write to the journal, a read on a
-//! disk that hangs. So each step runs in its own thread, and another thread, which does nothing else, measures the time without progress.
+//! Nobody serves while a demotion runs, and any of its calls can block: a lock, the start of a
+//! program, a write to the journal, a read on a disk that hangs. So each step runs in its own
+//! thread, and another thread, which does nothing else, measures the time without progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,13 +12,16 @@ use std::time::Duration;
 use crate::settings::HaSettings;
 use crate::subprocess::try_spawn_thread;
 
-/// Seconds by which the deadline exceeds `stop_wait`. An mfsmaster that hangs is killed first, because that spares the node a reboot.
+/// Seconds by which the deadline exceeds `stop_wait`. An mfsmaster that hangs is killed first,
+/// because that spares the node a reboot.
 const KILL_MARGIN_SECS: u64 = 30;
 
-/// Counts the progress of all steps in this process: a demotion may be waiting for the lock of a start in which an mfsmaster saves.
+/// Counts the progress of all steps in this process: a demotion may be waiting for the lock of a
+/// start in which an mfsmaster saves.
 static PROGRESS_COUNT: AtomicU64 = AtomicU64::new(0);
 
-/// Restarts the deadline, because a step has achieved something. Repeating an attempt that failed is no progress.
+/// Restarts the deadline, because a step has achieved something. Repeating an attempt that failed
+/// is no progress.
 pub fn record_progress() {
     PROGRESS_COUNT.fetch_add(1, Ordering::Relaxed);
 }
@@ -35,7 +39,8 @@ impl ProgressDeadline {
     }
 }
 
-/// Runs one step of a demotion, and abandons it when it has made no progress for too long. The end of a step counts as progress.
+/// Runs one step of a demotion, and abandons it when it has made no progress for too long. The end
+/// of a step counts as progress.
 ///
 /// # Errors
 /// The step's own error, or the expiry of the deadline.
@@ -49,18 +54,25 @@ pub fn supervise_demotion_step<E: From<String> + Send + 'static>(
     if let Err(unstarted) = try_spawn_thread(move || drop(sender.send(step()))) {
         unstarted();
     }
-    // Counting waits, instead of reading a clock, leaves out the time in which the whole machine was suspended.
+    // Counting waits, instead of reading a clock, leaves out the time in which the whole machine
+    // was suspended.
     let limit = settings.stop_timeout + KILL_MARGIN_SECS;
     let mut idle_seconds = 0;
     let mut seen_progress = PROGRESS_COUNT.load(Ordering::Relaxed);
     while idle_seconds < limit {
         match result.recv_timeout(Duration::from_secs(1)) {
             Ok(result) => return result,
-            Err(RecvTimeoutError::Disconnected) => return Err("a step of the demotion ended without a result".to_owned().into()),
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err("a step of the demotion ended without a result".to_owned().into());
+            }
             Err(RecvTimeoutError::Timeout) => {}
         }
         let progress = PROGRESS_COUNT.load(Ordering::Relaxed);
-        idle_seconds = if std::mem::replace(&mut seen_progress, progress) == progress { idle_seconds + 1 } else { 0 };
+        idle_seconds = if std::mem::replace(&mut seen_progress, progress) == progress {
+            idle_seconds + 1
+        } else {
+            0
+        };
     }
     deadline.expired.store(true, Ordering::Relaxed);
     Err(format!("the demotion made no progress for {limit} s").into())

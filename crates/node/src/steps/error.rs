@@ -3,8 +3,8 @@
 /// Why a step has not succeeded.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// DRBD refused the promotion while the peer was disconnected; it holds drbdadm's output. The resulting fault ends as soon as the masters
-    /// are in sync again.
+    /// DRBD refused the promotion while the peer was disconnected; it holds drbdadm's output. The
+    /// resulting fault ends as soon as the masters are in sync again.
     #[error("the peer is lost: {0}")]
     PeerLost(String),
     /// No thread could be started for the step.

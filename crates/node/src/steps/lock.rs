@@ -1,5 +1,5 @@
-//! The file locks that allow only one change of role at a time, whether by the HA agent or by an operator's command. The main type is
-//! [`StepLock`].
+//! The file locks that allow only one change of role at a time, whether by the HA agent or by an
+//! operator's command. The main type is [`StepLock`].
 
 use std::fs::File;
 
@@ -13,8 +13,8 @@ pub const ROLE_LOCK_FILE: &str = "lock";
 /// The lock of the steps that bring the resource up, or that need it to stay down.
 pub const UP_LOCK_FILE: &str = "up.lock";
 
-/// An exclusive lock on a file in the run directory, held until it is dropped. If the file cannot be created, nobody can hold the lock, and
-/// the work proceeds without it.
+/// An exclusive lock on a file in the run directory, held until it is dropped. If the file cannot
+/// be created, nobody can hold the lock, and the work proceeds without it.
 pub struct StepLock {
     file: Option<File>,
     waited: bool,
@@ -23,12 +23,17 @@ pub struct StepLock {
 impl StepLock {
     /// Opens or creates the lock file without locking it.
     fn open(settings: &HaSettings, name: &str) -> Self {
-        Self { file: File::options().append(true).create(true).open(settings.run_dir.join(name)).ok(), waited: false }
+        Self {
+            file: File::options().append(true).create(true).open(settings.run_dir.join(name)).ok(),
+            waited: false,
+        }
     }
 
     /// Tries to take the lock without blocking. Returns false only if it is held elsewhere.
     fn try_acquire(&self) -> bool {
-        self.file.as_ref().is_none_or(|file| flock(file, FlockOperation::NonBlockingLockExclusive) != Err(Errno::WOULDBLOCK))
+        self.file.as_ref().is_none_or(|file| {
+            flock(file, FlockOperation::NonBlockingLockExclusive) != Err(Errno::WOULDBLOCK)
+        })
     }
 
     /// Takes the lock on the file `name`, and blocks for as long as that takes.
@@ -41,7 +46,8 @@ impl StepLock {
         lock
     }
 
-    /// Takes the lock on the file `name`, or returns `None` if it is still held elsewhere after `seconds`.
+    /// Takes the lock on the file `name`, or returns `None` if it is still held elsewhere after
+    /// `seconds`.
     pub fn acquire_within(settings: &HaSettings, name: &str, seconds: u64) -> Option<Self> {
         let lock = Self::open(settings, name);
         poll_until(seconds, || lock.try_acquire()).then_some(lock)
@@ -54,7 +60,8 @@ impl StepLock {
 }
 
 impl Drop for StepLock {
-    /// Unlocks explicitly, because a program that another thread is just starting has the file open too.
+    /// Unlocks explicitly, because a program that another thread is just starting has the file open
+    /// too.
     fn drop(&mut self) {
         if let Some(file) = &self.file {
             let _ = flock(file, FlockOperation::Unlock);
@@ -62,7 +69,9 @@ impl Drop for StepLock {
     }
 }
 
-/// Returns whether an operator's command is changing the role. Meaningful only while the HA agent runs no such step itself.
+/// Returns whether an operator's command is changing the role. Meaningful only while the HA agent
+/// runs no such step itself.
 pub fn is_manual_step_running(settings: &HaSettings) -> bool {
-    settings.run_dir.join("busy").exists() && !StepLock::open(settings, ROLE_LOCK_FILE).try_acquire()
+    settings.run_dir.join("busy").exists()
+        && !StepLock::open(settings, ROLE_LOCK_FILE).try_acquire()
 }

@@ -1,5 +1,6 @@
-//! The `mfs-ha` commands with which an operator, mfsctl or systemd runs steps directly. They run in the caller's process, even if the HA
-//! agent is not running. The entry point is [`run_step_command`].
+//! The `mfs-ha` commands with which an operator, mfsctl or systemd runs steps directly. They run in
+//! the caller's process, even if the HA agent is not running. The entry point is
+//! [`run_step_command`].
 
 use std::fs::File;
 use std::io::Write;
@@ -11,7 +12,8 @@ use failover_core::FailoverStep;
 use super::context::{StepContext, poll_until};
 use super::lock::{ROLE_LOCK_FILE, StepLock};
 use super::{
-    RoleChangeDirection, execute_step, master_start, master_stop, master_unit, repair, replication, run_step_with_deadline, volume,
+    RoleChangeDirection, execute_step, master_start, master_stop, master_unit, repair, replication,
+    run_step_with_deadline, volume,
 };
 use crate::machine::{liveness, uptime_ms};
 use crate::settings::HaSettings;
@@ -19,7 +21,8 @@ use crate::start::trial;
 use crate::state_files::wake_agent;
 use crate::{corruption, exit_code_for, log_failure, signals};
 
-/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of this module's commands.
+/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of
+/// this module's commands.
 pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
     let name = args.first()?.as_str();
     let argument = args.get(1);
@@ -31,30 +34,46 @@ pub fn run_step_command(settings: &HaSettings, args: &[String]) -> Option<ExitCo
         "open-volume" => run_as_paused_primary(context, open_volume),
         "repair-volume" => run_as_paused_primary(context, repair::repair_file_system),
         "forget-corruption" => corruption::clear_local_record(settings),
-        "restart-master" => require_valid_master_config(&context).and_then(|()| run_exclusively(context, restart_master)),
-        "reload-master" => require_valid_master_config(&context).and_then(|()| reload_master(&context)),
+        "restart-master" => require_valid_master_config(&context)
+            .and_then(|()| run_exclusively(context, restart_master)),
+        "reload-master" => {
+            require_valid_master_config(&context).and_then(|()| reload_master(&context))
+        }
         "end-master" => {
             // systemd passes no pid if mfsmaster has already exited.
-            if let Some(pid) = argument.and_then(|number| number.parse().ok()).filter(|pid| *pid > 1) {
+            if let Some(pid) =
+                argument.and_then(|number| number.parse().ok()).filter(|pid| *pid > 1)
+            {
                 master_stop::supervise_systemd_stop(&context, pid);
             }
             Ok(())
         }
-        "wait-serving" => return Some(run_wait_serving(&context, argument.map_or("60", String::as_str))),
+        "wait-serving" => {
+            return Some(run_wait_serving(&context, argument.map_or("60", String::as_str)));
+        }
         _ => return None,
     };
     Some(exit_code_for(result, name))
 }
 
-/// Runs `work` with the role lock and the marker `busy`, so that the HA agent runs no step meanwhile. Cleans up and wakes the agent
-/// afterwards, even after an interruption. Fails if the agent stays busy for a minute.
-fn run_exclusively(context: StepContext, work: impl FnOnce(StepContext) -> Result<(), String>) -> Result<(), String> {
+/// Runs `work` with the role lock and the marker `busy`, so that the HA agent runs no step
+/// meanwhile. Cleans up and wakes the agent afterwards, even after an interruption. Fails if the
+/// agent stays busy for a minute.
+fn run_exclusively(
+    context: StepContext,
+    work: impl FnOnce(StepContext) -> Result<(), String>,
+) -> Result<(), String> {
     // This process's working directory must not keep the volume busy.
     let _ = std::env::set_current_dir("/");
-    // The agent holds the lock for one step at a time, and the marker for the whole sequence. When woken, it removes the marker of a killed
-    // command.
-    let idle = !context.has_marker("busy") || !wake_agent(&context.settings) || poll_until(60, || !context.has_marker("busy"));
-    let lock = idle.then(|| StepLock::acquire_within(&context.settings, ROLE_LOCK_FILE, 60)).flatten().ok_or("the worker is busy")?;
+    // The agent holds the lock for one step at a time, and the marker for the whole sequence. When
+    // woken, it removes the marker of a killed command.
+    let idle = !context.has_marker("busy")
+        || !wake_agent(&context.settings)
+        || poll_until(60, || !context.has_marker("busy"));
+    let lock = idle
+        .then(|| StepLock::acquire_within(&context.settings, ROLE_LOCK_FILE, 60))
+        .flatten()
+        .ok_or("the worker is busy")?;
     let cleanup_context = context.clone();
     let signal_context = context.clone();
     signals::clean_up_on_signal(move || {
@@ -71,17 +90,22 @@ fn run_exclusively(context: StepContext, work: impl FnOnce(StepContext) -> Resul
 
 const MANUAL_RESTART_REASON: &str = "restart of mfsmaster";
 
-/// Removes the marker `busy` and the pause of a manual restart, and restores the huge page setting. If that pause remained, no failover
-/// could happen for six minutes.
+/// Removes the marker `busy` and the pause of a manual restart, and restores the huge page setting.
+/// If that pause remained, no failover could happen for six minutes.
 fn clean_up_manual_step(context: &StepContext) {
-    if context.state_files().read_value("restarting").is_some_and(|timer| timer.ends_with(MANUAL_RESTART_REASON)) {
+    if context
+        .state_files()
+        .read_value("restarting")
+        .is_some_and(|timer| timer.ends_with(MANUAL_RESTART_REASON))
+    {
         context.remove_marker("restarting");
     }
     master_start::restore_huge_pages_setting(&context.settings);
     context.remove_marker("busy");
 }
 
-/// Prints a line to stdout and ignores errors. The caller may have disconnected, and mfsctl would repeat a command that reported a failure.
+/// Prints a line to stdout and ignores errors. The caller may have disconnected, and mfsctl would
+/// repeat a command that reported a failure.
 fn print_line_ignoring_errors(message: &str) {
     let _ = writeln!(std::io::stdout(), "{message}");
 }
@@ -96,20 +120,33 @@ fn promote_manually(mut context: StepContext) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
-/// Runs all steps of a demotion in order, each under the demotion's deadline. The virtual IP is removed after mfsmaster has stopped,
-/// because traffic in flight to the chunkservers still needs it.
+/// Runs all steps of a demotion in order, each under the demotion's deadline. The virtual IP is
+/// removed after mfsmaster has stopped, because traffic in flight to the chunkservers still needs
+/// it.
 fn demote_manually(mut context: StepContext) -> Result<(), String> {
     context.begin_role_change(uptime_ms(), RoleChangeDirection::Demotion);
-    [FailoverStep::StopMaster, FailoverStep::RemoveVip, FailoverStep::UnmountVolume, FailoverStep::DemoteDrbd]
-        .into_iter()
-        .try_for_each(|step| run_step_with_deadline(step, &context, execute_step))
-        .map_err(|error| error.to_string())
+    [
+        FailoverStep::StopMaster,
+        FailoverStep::RemoveVip,
+        FailoverStep::UnmountVolume,
+        FailoverStep::DemoteDrbd,
+    ]
+    .into_iter()
+    .try_for_each(|step| run_step_with_deadline(step, &context, execute_step))
+    .map_err(|error| error.to_string())
 }
 
-/// Makes this node Primary, with the usual votes but without the virtual IP and mfsmaster, and then runs `work` on the volume. This is
-/// allowed only while failover is paused, so that neither node acts by itself. `mfs-ha demote` ends this state.
-fn run_as_paused_primary(context: StepContext, work: fn(&StepContext) -> Result<(), String>) -> Result<(), String> {
-    context.state_files().active_pause(uptime_ms() / 1000).ok_or("refused: only while automatic failover is paused")?;
+/// Makes this node Primary, with the usual votes but without the virtual IP and mfsmaster, and then
+/// runs `work` on the volume. This is allowed only while failover is paused, so that neither node
+/// acts by itself. `mfs-ha demote` ends this state.
+fn run_as_paused_primary(
+    context: StepContext,
+    work: fn(&StepContext) -> Result<(), String>,
+) -> Result<(), String> {
+    context
+        .state_files()
+        .active_pause(uptime_ms() / 1000)
+        .ok_or("refused: only while automatic failover is paused")?;
     run_exclusively(context, |context| {
         if master_unit::is_running(&context) {
             return Err("refused: mfsmaster runs here".to_owned());
@@ -126,11 +163,15 @@ fn open_volume(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Tests mfsmaster's configuration and fails if it is refused. An mfsmaster that keeps running with its old settings is better than none,
-/// and better than clients that lose their exports.
+/// Tests mfsmaster's configuration and fails if it is refused. An mfsmaster that keeps running with
+/// its old settings is better than none, and better than clients that lose their exports.
 fn require_valid_master_config(context: &StepContext) -> Result<(), String> {
     let refused = trial::run_config_trial(&context.settings, true).problems;
-    if refused.is_empty() { Ok(()) } else { Err(format!("refused, mfsmaster goes on as it is: {}", refused.join(";"))) }
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("refused, mfsmaster goes on as it is: {}", refused.join(";")))
+    }
 }
 
 /// Stops and starts mfsmaster on the active master, and pauses failover meanwhile.
@@ -151,7 +192,8 @@ fn reload_master(context: &StepContext) -> Result<(), String> {
     if !master_unit::is_running(context) {
         return Err("mfsmaster does not run here".to_owned());
     }
-    master_unit::run_systemctl(context, 120, &["reload"]).map_err(|output| format!("systemctl reload failed: {output}"))
+    master_unit::run_systemctl(context, 120, &["reload"])
+        .map_err(|output| format!("systemctl reload failed: {output}"))
 }
 
 /// Brings the DRBD resource up for its systemd unit, and logs the reason for a failure.
@@ -164,12 +206,22 @@ pub fn adjust_resource_for_unit(settings: &HaSettings) -> Result<(), String> {
     })
 }
 
-/// Runs `mfs-ha wait-serving`: waits up to `seconds` for mfsmaster to answer at the virtual IP, and fails if it does not.
+/// Runs `mfs-ha wait-serving`: waits up to `seconds` for mfsmaster to answer at the virtual IP, and
+/// fails if it does not.
 fn run_wait_serving(context: &StepContext, seconds: &str) -> ExitCode {
-    let Ok(seconds) = seconds.parse::<u32>() else { return log_failure("wait-serving: give a number of seconds", 64) };
-    if poll_until(seconds.into(), || context.master_address().is_some_and(liveness::is_master_responding)) {
+    let Ok(seconds) = seconds.parse::<u32>() else {
+        return log_failure("wait-serving: give a number of seconds", 64);
+    };
+    if poll_until(seconds.into(), || {
+        context.master_address().is_some_and(liveness::is_master_responding)
+    }) {
         return ExitCode::SUCCESS;
     }
-    let _ = writeln!(std::io::stderr(), "mfsmaster does not answer at {}:{}", context.settings.vip, context.settings.master_port);
+    let _ = writeln!(
+        std::io::stderr(),
+        "mfsmaster does not answer at {}:{}",
+        context.settings.vip,
+        context.settings.master_port
+    );
     ExitCode::FAILURE
 }

@@ -1,4 +1,5 @@
-//! Repairs the file system on the metadata volume with `xfs_repair`. The entry point is [`repair_file_system`].
+//! Repairs the file system on the metadata volume with `xfs_repair`. The entry point is
+//! [`repair_file_system`].
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -8,13 +9,15 @@ use super::volume;
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::{corruption, subprocess};
 
-/// The longest run of `xfs_repair`. It needs seconds for the few files of this volume, but reads all of it to find a lost superblock.
+/// The longest run of `xfs_repair`. It needs seconds for the few files of this volume, but reads
+/// all of it to find a lost superblock.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(1800);
 /// The exit status of `xfs_repair` when the log holds changes that no mount has replayed.
 const DIRTY_LOG: i32 = 2;
 
-/// Makes the file system sound, checks that, and removes this node's and the volume's record of corruption. The node must be Primary, and
-/// the caller has saved what was on the volume. The volume stays mounted.
+/// Makes the file system sound, checks that, and removes this node's and the volume's record of
+/// corruption. The node must be Primary, and the caller has saved what was on the volume. The
+/// volume stays mounted.
 pub fn repair_file_system(context: &StepContext) -> Result<(), String> {
     corruption::record_repair_start(&context.settings);
     volume::unmount_volume(context)?;
@@ -24,17 +27,22 @@ pub fn repair_file_system(context: &StepContext) -> Result<(), String> {
         result = run_xfs_repair(context, options)?;
     }
     require_success("xfs_repair failed", result)?;
-    require_success("the file system is still corrupt after xfs_repair", run_xfs_repair(context, &["-n"])?)?;
+    require_success(
+        "the file system is still corrupt after xfs_repair",
+        run_xfs_repair(context, &["-n"])?,
+    )?;
     volume::mount_volume(context)?;
     corruption::clear_volume_record(&context.settings)?;
     corruption::clear_local_record(&context.settings)?;
-    let message = "the file system on the metadata volume was repaired, and xfs_repair finds no more damage";
+    let message = "the file system on the metadata volume was repaired, and xfs_repair finds no \
+                   more damage";
     context.log(message);
     raise_alert(AlertSeverity::Notice, "volume-repaired", message);
     Ok(())
 }
 
-/// Replays the log with a mount, which `xfs_repair` cannot do. Returns false if damage prevents that, so that the log has to be discarded.
+/// Replays the log with a mount, which `xfs_repair` cannot do. Returns false if damage prevents
+/// that, so that the log has to be discarded.
 ///
 /// # Errors
 /// The mount failed for another reason, and may succeed later.
@@ -42,31 +50,47 @@ fn replay_log(context: &StepContext) -> Result<bool, String> {
     match volume::run_mount(context) {
         Ok(_) => volume::release_mount_point(context).map(|()| true),
         Err(output) if volume::indicates_damage(&output) => {
-            context.log(&format!("repair: the log of the file system cannot be replayed, and is discarded: {output}"));
+            context.log(&format!(
+                "repair: the log of the file system cannot be replayed, and is discarded: {output}"
+            ));
             Ok(false)
         }
-        Err(output) => Err(format!("the log of the file system cannot be replayed: mount {}: {output}", context.settings.device)),
+        Err(output) => Err(format!(
+            "the log of the file system cannot be replayed: mount {}: {output}",
+            context.settings.device
+        )),
     }
 }
 
-/// Runs `xfs_repair` on the DRBD device, and returns its exit status and its output. Fails if it cannot be started, is killed or times out.
+/// Runs `xfs_repair` on the DRBD device, and returns its exit status and its output. Fails if it
+/// cannot be started, is killed or times out.
 fn run_xfs_repair(context: &StepContext, options: &[&str]) -> Result<(i32, String), String> {
     let started = Instant::now();
-    let outcome = subprocess::run_while(Command::new("xfs_repair").args(options).arg(&context.settings.device), || {
-        started.elapsed() < REPAIR_TIMEOUT
-    });
+    let outcome = subprocess::run_while(
+        Command::new("xfs_repair").args(options).arg(&context.settings.device),
+        || started.elapsed() < REPAIR_TIMEOUT,
+    );
     let outcome = outcome.map_err(|error| format!("xfs_repair cannot be started: {error}"))?;
-    let status = outcome.status.ok_or_else(|| format!("xfs_repair did not end within {} s", REPAIR_TIMEOUT.as_secs()))?;
+    let status = outcome
+        .status
+        .ok_or_else(|| format!("xfs_repair did not end within {} s", REPAIR_TIMEOUT.as_secs()))?;
     Ok((status.code().ok_or_else(|| format!("xfs_repair: {status}"))?, outcome.output))
 }
 
-/// Turns a non-zero exit status of `xfs_repair` into an error with `failure_message` and the last five lines of its output.
+/// Turns a non-zero exit status of `xfs_repair` into an error with `failure_message` and the last
+/// five lines of its output.
 fn require_success(failure_message: &str, (status, output): (i32, String)) -> Result<(), String> {
     if status == 0 {
         return Ok(());
     }
     // The search for a superblock prints a line of dots that can be megabytes long.
-    let mut last: Vec<&str> = output.lines().rev().map(|line| line.trim_matches('.')).filter(|line| !line.is_empty()).take(5).collect();
+    let mut last: Vec<&str> = output
+        .lines()
+        .rev()
+        .map(|line| line.trim_matches('.'))
+        .filter(|line| !line.is_empty())
+        .take(5)
+        .collect();
     last.reverse();
     Err(format!("{failure_message} (exit status {status}): {}", last.join("; ")))
 }

@@ -1,5 +1,5 @@
-//! The steps that act on the DRBD resource: promoting it, demoting it and bringing it up. The entry points are [`try_promote_drbd`],
-//! [`demote_drbd`] and [`bring_resource_up`].
+//! The steps that act on the DRBD resource: promoting it, demoting it and bringing it up. The entry
+//! points are [`try_promote_drbd`], [`demote_drbd`] and [`bring_resource_up`].
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -9,28 +9,39 @@ use std::time::Duration;
 
 use failover_core::{DrbdDiskState, DrbdRole, WitnessMask, WitnessReply, WitnessVerb};
 
-use super::context::{StepContext, UptimeStopwatch, poll_until, redact_shared_secret, run_with_timeout, sleep_before_retry};
+use super::context::{
+    StepContext, UptimeStopwatch, poll_until, redact_shared_secret, run_with_timeout,
+    sleep_before_retry,
+};
 use super::{StepError, blocking_processes, record_outdated_disk, volume};
 use crate::machine::{liveness, uptime_ms};
 use crate::witness_client::{self, TokenRegistry, WitnessRequest};
 use crate::{files, subprocess, volume_view};
 
-/// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which queries the witnesses.
+/// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which
+/// queries the witnesses.
 pub fn try_promote_drbd(context: &StepContext) -> Result<(), StepError> {
     require_readable_state(context)?;
     context.state_files().require_disk_not_rolled_back()?;
     let result = context.run_drbdadm(context.settings.fence_timeout + 25, "primary");
-    result.map_err(|error| if context.read_drbd_state().is_connected() { StepError::Failed(error) } else { StepError::PeerLost(error) })
+    result.map_err(|error| {
+        if context.read_drbd_state().is_connected() {
+            StepError::Failed(error)
+        } else {
+            StepError::PeerLost(error)
+        }
+    })
 }
 
-/// Refuses a promotion while a state file cannot be read: it may say that the data here are older, or that this node must stay down.
+/// Refuses a promotion while a state file cannot be read: it may say that the data here are older,
+/// or that this node must stay down.
 pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
     context.state_files().unreadable_state_error().map_or(Ok(()), Err)
 }
 
-/// Becomes Primary for an operator's command, without the failover core. Waits for the peer's demotion, and retries until `promote_wait`
-/// has passed. The markers for outdated data are ignored, because a restore of the metadata needs the volume even if its data are the older
-/// ones.
+/// Becomes Primary for an operator's command, without the failover core. Waits for the peer's
+/// demotion, and retries until `promote_wait` has passed. The markers for outdated data are
+/// ignored, because a restore of the metadata needs the volume even if its data are the older ones.
 pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
     require_readable_state(context)?;
     context.state_files().require_disk_not_rolled_back()?;
@@ -46,12 +57,15 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
             DrbdRole::Secondary => {}
         }
         if drbd_state.is_connected() && drbd_state.peer_role() == DrbdRole::Primary {
-            // The peer is demoting itself. It gets the time that this may take, and more while it no longer serves but is saving its
-            // metadata.
-            let before = received_before.get_or_insert_with(|| volume_view::received_counter(settings));
+            // The peer is demoting itself. It gets the time that this may take, and more while it
+            // no longer serves but is saving its metadata.
+            let before =
+                received_before.get_or_insert_with(|| volume_view::received_counter(settings));
             if stopwatch.elapsed_ms() >= peer_timeout {
                 let received = volume_view::received_counter(settings);
-                if received == *before || context.master_address().is_some_and(liveness::is_master_responding) {
+                if received == *before
+                    || context.master_address().is_some_and(liveness::is_master_responding)
+                {
                     return Err("the peer stays primary".to_owned());
                 }
                 *before = received;
@@ -60,12 +74,17 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
             stopwatch.sleep_before_next_poll();
             continue;
         }
-        if !drbd_state.is_connected() && drbd_state.peer_disk() == DrbdDiskState::Outdated && is_claim_refused_by_witnesses(context) {
+        if !drbd_state.is_connected()
+            && drbd_state.peer_disk() == DrbdDiskState::Outdated
+            && is_claim_refused_by_witnesses(context)
+        {
             return Err(format!("the witnesses name {}, which may serve already", settings.peer));
         }
         match try_promote_drbd(context) {
             Ok(()) => break,
-            Err(error) if stopwatch.has_elapsed(settings.promote_timeout) => return Err(error.to_string()),
+            Err(error) if stopwatch.has_elapsed(settings.promote_timeout) => {
+                return Err(error.to_string());
+            }
             Err(_) => sleep_before_retry(),
         }
     }
@@ -73,22 +92,30 @@ pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Claims the votes, records them if a majority grants them, and returns true only if a majority votes for the peer.
+/// Claims the votes, records them if a majority grants them, and returns true only if a majority
+/// votes for the peer.
 ///
-/// DRBD sends no fence request if it considers the peer outdated. An operator may have let that peer take over since, and while the masters
-/// cannot reach each other only the witnesses know. Without their answer the promotion proceeds, because no witnesses are needed after a
-/// clean shutdown of the standby. They are not queried if an operator has just confirmed that the peer is dead.
+/// DRBD sends no fence request if it considers the peer outdated. An operator may have let that
+/// peer take over since, and while the masters cannot reach each other only the witnesses know.
+/// Without their answer the promotion proceeds, because no witnesses are needed after a clean
+/// shutdown of the standby. They are not queried if an operator has just confirmed that the peer is
+/// dead.
 fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
     let settings = &context.settings;
     let state_files = context.state_files();
     let (witness_set, witnesses) = witness_client::configured_witnesses(settings);
-    if witnesses.is_empty() || (state_files.held_votes().is_some() && state_files.active_timer("alone", uptime_ms() / 1000).is_some()) {
+    if witnesses.is_empty()
+        || (state_files.held_votes().is_some()
+            && state_files.active_timer("alone", uptime_ms() / 1000).is_some())
+    {
         return false;
     }
     let tokens = Arc::new(TokenRegistry::default());
     let (sender, replies) = channel();
     let token_text = tokens.text_for(MANUAL_CLAIM_TOKEN);
-    for (bit, witness) in (0..WitnessMask::BITS).map(|number| -> WitnessMask { 1 << number }).zip(witnesses) {
+    for (bit, witness) in
+        (0..WitnessMask::BITS).map(|number| -> WitnessMask { 1 << number }).zip(witnesses)
+    {
         let context = context.clone();
         let tokens = Arc::clone(&tokens);
         let sender = sender.clone();
@@ -110,11 +137,14 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
             return true;
         }
         if tally.granted {
-            // A full or read-only disk must not lose the votes, so they are then recorded under `/run`.
+            // A full or read-only disk must not lose the votes, so they are then recorded under
+            // `/run`.
             let on_disk = settings.var_dir.join("holding");
             let in_memory = settings.run_dir.join("holding");
-            let _ = files::write_durably(&on_disk, &token_text)
-                .map_or_else(|_| files::write_atomically(&in_memory, &token_text), |()| files::remove_if_exists(&in_memory));
+            let _ = files::write_durably(&on_disk, &token_text).map_or_else(
+                |_| files::write_atomically(&in_memory, &token_text),
+                |()| files::remove_if_exists(&in_memory),
+            );
             break;
         }
     }
@@ -125,7 +155,11 @@ fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
 const MANUAL_CLAIM_TOKEN: u64 = 1;
 
 /// Asks one witness for its vote, and returns the reply.
-fn request_vote(context: &StepContext, witness: SocketAddr, tokens: &TokenRegistry) -> WitnessReply {
+fn request_vote(
+    context: &StepContext,
+    witness: SocketAddr,
+    tokens: &TokenRegistry,
+) -> WitnessReply {
     let settings = &context.settings;
     let request = WitnessRequest {
         resource: &settings.resource,
@@ -135,10 +169,16 @@ fn request_vote(context: &StepContext, witness: SocketAddr, tokens: &TokenRegist
         token: MANUAL_CLAIM_TOKEN,
         context: Some(context.state_files().checkpoints.request_context(witness.ip())),
     };
-    witness_client::query_witness(witness, Duration::from_secs(settings.witness_timeout), &request, tokens)
+    witness_client::query_witness(
+        witness,
+        Duration::from_secs(settings.witness_timeout),
+        &request,
+        tokens,
+    )
 }
 
-/// Makes the resource Secondary. While DRBD refuses, releases whatever still holds the device and retries for 15 seconds.
+/// Makes the resource Secondary. While DRBD refuses, releases whatever still holds the device and
+/// retries for 15 seconds.
 pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
     while context.is_primary() {
@@ -155,17 +195,25 @@ pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs `drbdadm adjust`, which brings the resource in line with its configuration. Changes made before a failure stay in effect.
+/// Runs `drbdadm adjust`, which brings the resource in line with its configuration. Changes made
+/// before a failure stay in effect.
 fn adjust_resource(context: &StepContext) -> Result<(), String> {
     let stopwatch = UptimeStopwatch::start();
-    let outcome =
-        subprocess::run_while(Command::new("drbdadm").args(["adjust", &context.settings.resource]), || !stopwatch.has_elapsed(60));
+    let outcome = subprocess::run_while(
+        Command::new("drbdadm").args(["adjust", &context.settings.resource]),
+        || !stopwatch.has_elapsed(60),
+    );
     // The exit statuses are those that a shell would report.
     let (status, output) = match outcome {
-        Ok(outcome) => (outcome.status.map_or(124, |status| status.code().unwrap_or(128)), outcome.output),
+        Ok(outcome) => {
+            (outcome.status.map_or(124, |status| status.code().unwrap_or(128)), outcome.output)
+        }
         Err(error) => (127, error.to_string()),
     };
-    let message = format!("drbdadm adjust: exit {status}: {}", redact_shared_secret(&output).replace('\n', " "));
+    let message = format!(
+        "drbdadm adjust: exit {status}: {}",
+        redact_shared_secret(&output).replace('\n', " ")
+    );
     if status != 0 {
         return Err(message);
     }
@@ -175,8 +223,9 @@ fn adjust_resource(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Runs `drbdadm adjust` up to three times. A slow machine exceeds the 5 s that `drbdadm` gives each command, and a resource that is left
-/// before it connects would look as if an operator had disconnected it.
+/// Runs `drbdadm adjust` up to three times. A slow machine exceeds the 5 s that `drbdadm` gives
+/// each command, and a resource that is left before it connects would look as if an operator had
+/// disconnected it.
 pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String> {
     for _ in 0..2 {
         let Err(error) = adjust_resource(context) else { return Ok(()) };
@@ -186,7 +235,8 @@ pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String>
     adjust_resource(context)
 }
 
-/// Brings the DRBD resource up or reconnects it, and clears the failed state of its systemd units. Refuses a rolled-back disk.
+/// Brings the DRBD resource up or reconnects it, and clears the failed state of its systemd units.
+/// Refuses a rolled-back disk.
 pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
     // Just after a repair, the marker is still being removed in the background.
     poll_until(5, || context.state_files().rolled_back_offset().is_none());
@@ -194,7 +244,12 @@ pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
     record_outdated_disk(&context.settings);
     adjust_resource_with_retries(context)?;
     context.remove_marker("gave-up");
-    // If a unit stayed failed, the resource would be brought up again after an operator has taken it down.
-    let _ = run_with_timeout(10, "systemctl", &["reset-failed", &format!("drbd@{}.service", context.settings.resource), "drbd.service"]);
+    // If a unit stayed failed, the resource would be brought up again after an operator has taken
+    // it down.
+    let _ = run_with_timeout(
+        10,
+        "systemctl",
+        &["reset-failed", &format!("drbd@{}.service", context.settings.resource), "drbd.service"],
+    );
     Ok(())
 }

@@ -1,7 +1,9 @@
-//! Speeds up a switchover by killing mfsmaster when it begins to save its metadata. The entry point is [`start_save_skipper`].
+//! Speeds up a switchover by killing mfsmaster when it begins to save its metadata. The entry point
+//! is [`start_save_skipper`].
 //!
-//! As after a power cut, the last save and the changes since are enough for the next start. This requires that every change was flushed
-//! before it was acknowledged, that all changes are on the volume, and that mfsmaster can read them.
+//! As after a power cut, the last save and the changes since are enough for the next start. This
+//! requires that every change was flushed before it was acknowledged, that all changes are on the
+//! volume, and that mfsmaster can read them.
 
 use std::net::TcpStream;
 use std::path::Path;
@@ -29,7 +31,8 @@ const MAX_CHANGES_TO_REPLAY: u64 = 3_000_000;
 const REPLAY_CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 const MASTER_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The saved metadata from which the next start can replay the changes, as found while mfsmaster was still serving.
+/// The saved metadata from which the next start can replay the changes, as found while mfsmaster
+/// was still serving.
 struct ReplayBase {
     master_pid: u32,
     file_name: String,
@@ -44,30 +47,39 @@ pub struct SaveSkipper {
 }
 
 impl Drop for SaveSkipper {
-    /// Stops the watching thread and waits up to a second for it, so that its log line comes before the next step.
+    /// Stops the watching thread and waits up to a second for it, so that its log line comes before
+    /// the next step.
     fn drop(&mut self) {
         self.keep_alive = None;
         let _ = self.finished.recv_timeout(Duration::from_secs(1));
     }
 }
 
-/// Starts a thread that kills mfsmaster when it begins to save. Returns `None` if mfsmaster has to save: outside a switchover, if anything
-/// is uncertain, or if skipping the save would cost the next start more time than it gains.
+/// Starts a thread that kills mfsmaster when it begins to save. Returns `None` if mfsmaster has to
+/// save: outside a switchover, if anything is uncertain, or if skipping the save would cost the
+/// next start more time than it gains.
 pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
-    // The suffix `store` means that the peer runs another MooseFS release, which may be unable to read this one's changelogs.
-    let may_skip = context.state_files().read_value("switchover").is_some_and(|marker| !marker.ends_with(" store"));
-    if !may_skip || context.has_marker("was-full") || context.settings.var_dir.join("down").exists() {
+    // The suffix `store` means that the peer runs another MooseFS release, which may be unable to
+    // read this one's changelogs.
+    let may_skip = context
+        .state_files()
+        .read_value("switchover")
+        .is_some_and(|marker| !marker.ends_with(" store"));
+    if !may_skip || context.has_marker("was-full") || context.settings.var_dir.join("down").exists()
+    {
         return None;
     }
     let check_context = context.clone();
     let context = context.clone();
-    let replay_base = subprocess::run_in_thread_with_timeout(REPLAY_CHECK_TIMEOUT, move || find_replay_base(&check_context))??;
+    let replay_base = subprocess::run_in_thread_with_timeout(REPLAY_CHECK_TIMEOUT, move || {
+        find_replay_base(&check_context)
+    })??;
     let keep_alive = Arc::new(());
     let (finished_sender, finished) = channel();
     let weak_keep_alive = Arc::downgrade(&keep_alive);
     subprocess::spawn_detached(move || {
-        // This sets the priority of this thread only. mfsmaster runs at -19, so on a single processor nothing else would run until the save
-        // is complete.
+        // This sets the priority of this thread only. mfsmaster runs at -19, so on a single
+        // processor nothing else would run until the save is complete.
         let _ = setpriority_process(None, -20);
         kill_master_when_save_begins(&context, &replay_base, || weak_keep_alive.strong_count() > 0);
         drop(finished_sender);
@@ -75,8 +87,9 @@ pub fn start_save_skipper(context: &StepContext) -> Option<SaveSkipper> {
     Some(SaveSkipper { keep_alive: Some(keep_alive), finished })
 }
 
-/// Checks whether the save can be skipped, and returns the file from which the next start would replay. Returns `None` unless the metadata
-/// are large, every change is flushed, the changelogs are complete and readable, and replaying them is faster than saving.
+/// Checks whether the save can be skipped, and returns the file from which the next start would
+/// replay. Returns `None` unless the metadata are large, every change is flushed, the changelogs
+/// are complete and readable, and replaying them is faster than saving.
 fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
     let settings = &context.settings;
     let data = &context.settings.data_path;
@@ -88,31 +101,49 @@ fn find_replay_base(context: &StepContext) -> Option<ReplayBase> {
         return None;
     }
     let pid = master_unit::find_master_pid(context)?;
-    let version_output = release::query_version_output(&settings.proc.join(pid.to_string()).join("exe").to_string_lossy());
-    parse_package_version(&release::parse_release(&version_output)?).filter(|release| *release >= FIRST_FLUSHING_RELEASE)?;
-    let mut stream = TcpStream::connect_timeout(&context.master_address()?, MASTER_QUERY_TIMEOUT).ok()?;
+    let version_output = release::query_version_output(
+        &settings.proc.join(pid.to_string()).join("exe").to_string_lossy(),
+    );
+    parse_package_version(&release::parse_release(&version_output)?)
+        .filter(|release| *release >= FIRST_FLUSHING_RELEASE)?;
+    let mut stream =
+        TcpStream::connect_timeout(&context.master_address()?, MASTER_QUERY_TIMEOUT).ok()?;
     stream.set_read_timeout(Some(MASTER_QUERY_TIMEOUT)).ok()?;
-    let info = MasterClient::query_info(&mut stream).ok().filter(|info| info.metadata_version > 0)?;
-    let best =
-        base::find_newest_base(data, None).0.filter(|best| info.metadata_version.saturating_sub(best.version) <= MAX_CHANGES_TO_REPLAY)?;
+    let info =
+        MasterClient::query_info(&mut stream).ok().filter(|info| info.metadata_version > 0)?;
+    let best = base::find_newest_base(data, None).0.filter(|best| {
+        info.metadata_version.saturating_sub(best.version) <= MAX_CHANGES_TO_REPLAY
+    })?;
     let stopwatch = UptimeStopwatch::start();
-    let changes = changes::read_change_sequence(data, best.version).ok().filter(|changes| changes.next_id >= info.metadata_version)?;
-    // The stop and the next start each scan the changes as this function just did, and mfsmaster replays a million per second.
+    let changes = changes::read_change_sequence(data, best.version)
+        .ok()
+        .filter(|changes| changes.next_id >= info.metadata_version)?;
+    // The stop and the next start each scan the changes as this function just did, and mfsmaster
+    // replays a million per second.
     let replay_ms = 2 * stopwatch.elapsed_ms() + (changes.next_id - best.version) / 1000 + 500;
     // If mfsmaster has not saved since its start, 64 MiB per second are assumed.
-    let save_ms = Some(u64::from(info.last_save_duration_ms)).filter(|duration| *duration > 0).unwrap_or(mib * 1000 / 64);
-    let needs_correction = |number: &u32| corrections::may_need_corrections(&data.join(format!("changelog.{number}.mfs")), &version_output);
-    (save_ms > replay_ms && !changes.changelog_numbers.iter().any(needs_correction)).then_some(ReplayBase {
-        master_pid: pid,
-        file_name: best.name,
-        version: best.version,
-    })
+    let save_ms = Some(u64::from(info.last_save_duration_ms))
+        .filter(|duration| *duration > 0)
+        .unwrap_or(mib * 1000 / 64);
+    let needs_correction = |number: &u32| {
+        corrections::may_need_corrections(
+            &data.join(format!("changelog.{number}.mfs")),
+            &version_output,
+        )
+    };
+    (save_ms > replay_ms && !changes.changelog_numbers.iter().any(needs_correction))
+        .then_some(ReplayBase { master_pid: pid, file_name: best.name, version: best.version })
 }
 
-/// Waits for mfsmaster to begin its save, and kills it if the changelogs on the volume lead to exactly the version in the header of the new
-/// file. mfsmaster then holds nothing else. By that time it has answered all clients and written its charts. Gives up when `is_enabled`
-/// returns false.
-fn kill_master_when_save_begins(context: &StepContext, replay_base: &ReplayBase, is_enabled: impl Fn() -> bool) {
+/// Waits for mfsmaster to begin its save, and kills it if the changelogs on the volume lead to
+/// exactly the version in the header of the new file. mfsmaster then holds nothing else. By that
+/// time it has answered all clients and written its charts. Gives up when `is_enabled` returns
+/// false.
+fn kill_master_when_save_begins(
+    context: &StepContext,
+    replay_base: &ReplayBase,
+    is_enabled: impl Fn() -> bool,
+) {
     let partial_file = context.settings.data_path.join(PARTIAL_METADATA_FILE);
     let version = loop {
         match read_header_version(&partial_file) {
@@ -122,23 +153,34 @@ fn kill_master_when_save_begins(context: &StepContext, replay_base: &ReplayBase,
         }
     };
     if replayable_version(&context.settings.data_path, replay_base.version) != Some(version) {
-        return context.log(&format!("metadata: the changes on the volume do not lead to version {version}: all metadata are stored"));
+        return context.log(&format!(
+            "metadata: the changes on the volume do not lead to version {version}: all metadata \
+             are stored"
+        ));
     }
     // A complete save has been renamed, so the partial file shows that the kill came in time.
-    if is_enabled() && blocking_processes::send_signal(replay_base.master_pid, Signal::KILL) && partial_file.exists() {
+    if is_enabled()
+        && blocking_processes::send_signal(replay_base.master_pid, Signal::KILL)
+        && partial_file.exists()
+    {
         if let Err(error) = changes::undo_rotation(&context.settings.data_path) {
             context.log(&format!("metadata: the changelogs stay rotated: {error}"));
         }
         let base = &replay_base.file_name;
-        context
-            .log(&format!("metadata: mfsmaster ended without a store: {base} and the changes up to version {version} are on the volume"));
+        context.log(&format!(
+            "metadata: mfsmaster ended without a store: {base} and the changes up to version \
+             {version} are on the volume"
+        ));
     }
 }
 
-/// Returns the metadata version that the next start would reach from `base_version`, or `None` if the changelogs cannot be read or end in
-/// an incomplete line. mfsmaster has rotated its changelogs by now, and deleted those beyond `BACK_LOGS`.
+/// Returns the metadata version that the next start would reach from `base_version`, or `None` if
+/// the changelogs cannot be read or end in an incomplete line. mfsmaster has rotated its changelogs
+/// by now, and deleted those beyond `BACK_LOGS`.
 fn replayable_version(data: &Path, base_version: u64) -> Option<u64> {
-    let ends_with_newline = |log: &changes::ChangelogFile| changes::read_last_line(&log.path).is_ok_and(|(_, line)| line.ends_with(b"\n"));
+    let ends_with_newline = |log: &changes::ChangelogFile| {
+        changes::read_last_line(&log.path).is_ok_and(|(_, line)| line.ends_with(b"\n"))
+    };
     let next = changes::read_change_sequence(data, base_version).ok()?.next_id;
     changes::list_changelogs(data).first().is_none_or(ends_with_newline).then_some(next)
 }

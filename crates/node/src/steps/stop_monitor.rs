@@ -1,7 +1,9 @@
-//! Decides how long an mfsmaster that was asked to stop is waited for. The entry point is [`StopMonitor`].
+//! Decides how long an mfsmaster that was asked to stop is waited for. The entry point is
+//! [`StopMonitor`].
 //!
-//! mfsmaster saves its metadata before it exits. If that fails, it writes an emergency copy elsewhere, sleeps for ten seconds and tries again,
-//! for ever (mfsmaster/metadata.c, `meta_term`). Each attempt reads and writes, so activity alone is no sign of progress.
+//! mfsmaster saves its metadata before it exits. If that fails, it writes an emergency copy
+//! elsewhere, sleeps for ten seconds and tries again, for ever (mfsmaster/metadata.c, `meta_term`).
+//! Each attempt reads and writes, so activity alone is no sign of progress.
 
 use std::fmt;
 use std::fs;
@@ -21,8 +23,9 @@ use crate::settings::HaSettings;
 use crate::start::emergency;
 use crate::{files, metadata, space, subprocess};
 
-/// A process that sleeps for this long without being scheduled is in the pause between two attempts: mfsmaster's main loop wakes many times
-/// a second, and a wait for a disk has another state.
+/// A process that sleeps for this long without being scheduled is in the pause between two
+/// attempts: mfsmaster's main loop wakes many times a second, and a wait for a disk has another
+/// state.
 const RETRY_PAUSE_MIN_MS: Millis = 3_000;
 /// The next attempt follows a pause within this time. A longer sleep is a hang.
 const RETRY_PAUSE_MAX_MS: Millis = 15_000;
@@ -43,7 +46,9 @@ impl fmt::Display for StopFailure {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Self::Idle { seconds } => write!(f, "it did nothing for {seconds} s"),
-            Self::SaveFails { seconds } => write!(f, "saving its metadata has failed for {seconds} s"),
+            Self::SaveFails { seconds } => {
+                write!(f, "saving its metadata has failed for {seconds} s")
+            }
             Self::FileSystemShutDown => f.write_str("the metadata file system has shut down"),
         }
     }
@@ -60,7 +65,8 @@ enum SavePhase {
     Paused { failing_for: Millis },
 }
 
-/// Recognises the pauses between failed attempts from the scheduler's counters, without touching a disk.
+/// Recognises the pauses between failed attempts from the scheduler's counters, without touching a
+/// disk.
 #[derive(Default)]
 struct RetryDetector {
     /// The process state and its number of context switches, and since when they are the same.
@@ -70,17 +76,29 @@ struct RetryDetector {
 }
 
 impl RetryDetector {
-    /// Takes one sample of mfsmaster's process state and context switches, and returns its current phase. `worked_at` is when any process
-    /// of mfsmaster last did some work, because the main one may be waiting for a child that saves.
-    fn observe(&mut self, now: Millis, scheduler_state: Option<(char, u64)>, worked_at: Millis) -> SavePhase {
-        self.unchanged = scheduler_state.map(|sample| self.unchanged.filter(|(before, _)| *before == sample).unwrap_or((sample, now)));
+    /// Takes one sample of mfsmaster's process state and context switches, and returns its current
+    /// phase. `worked_at` is when any process of mfsmaster last did some work, because the main one
+    /// may be waiting for a child that saves.
+    fn observe(
+        &mut self,
+        now: Millis,
+        scheduler_state: Option<(char, u64)>,
+        worked_at: Millis,
+    ) -> SavePhase {
+        self.unchanged = scheduler_state.map(|sample| {
+            self.unchanged.filter(|(before, _)| *before == sample).unwrap_or((sample, now))
+        });
         let Some(((state, _), since)) = self.unchanged else { return SavePhase::NotRetrying };
         let still_for = now.saturating_sub(since.max(worked_at));
         if state == 'S' && (RETRY_PAUSE_MIN_MS..RETRY_PAUSE_MAX_MS).contains(&still_for) {
             self.last_pause = now;
-            return SavePhase::Paused { failing_for: now - *self.first_pause.get_or_insert(now - still_for) };
+            return SavePhase::Paused {
+                failing_for: now - *self.first_pause.get_or_insert(now - still_for),
+            };
         }
-        let retrying = self.first_pause.is_some() && now < self.last_pause + RETRY_PAUSE_MAX_MS && still_for < RETRY_PAUSE_MAX_MS;
+        let retrying = self.first_pause.is_some()
+            && now < self.last_pause + RETRY_PAUSE_MAX_MS
+            && still_for < RETRY_PAUSE_MAX_MS;
         if retrying { SavePhase::Retrying } else { SavePhase::NotRetrying }
     }
 }
@@ -124,8 +142,8 @@ impl<'a> StopMonitor<'a> {
         }
     }
 
-    /// Returns whether mfsmaster should still be waited for. If not, [`Self::failure`] holds the reason. May be called at any rate: it
-    /// checks once a second, and calls `each_second` then.
+    /// Returns whether mfsmaster should still be waited for. If not, [`Self::failure`] holds the
+    /// reason. May be called at any rate: it checks once a second, and calls `each_second` then.
     pub fn should_keep_waiting(&mut self, each_second: impl FnOnce()) -> bool {
         if self.failure.is_none() && self.check_timer.restart_if_elapsed(1) {
             each_second();
@@ -134,27 +152,38 @@ impl<'a> StopMonitor<'a> {
         self.failure.is_none()
     }
 
-    /// Samples mfsmaster, records any progress for the demotion's deadline, and returns the reason to stop waiting if there is one.
+    /// Samples mfsmaster, records any progress for the demotion's deadline, and returns the reason
+    /// to stop waiting if there is one.
     fn find_failure(&mut self) -> Option<StopFailure> {
         let context = self.context;
         let seconds = self.context.settings.stop_timeout;
         if volume::is_shut_down(context) {
             return Some(StopFailure::FileSystemShutDown);
         }
-        let activity = self.activity.get_or_insert_with(|| ActivityMonitor::start(&context.settings, None));
+        let activity =
+            self.activity.get_or_insert_with(|| ActivityMonitor::start(&context.settings, None));
         let now = uptime_ms();
         let worked_at = activity.sample_last_activity(now, seconds);
         let worked = std::mem::replace(&mut self.worked_at, worked_at) != worked_at;
-        // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child process.
-        let master = self.find_master_pid().filter(|master| !is_saved_by_child(&context.settings, *master));
-        let phase = self.retries.observe(now, master.and_then(|master| self.machine.scheduler_state(master)), worked_at);
-        let was_paused = matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
-        // The retries have their own limit below, and their end must be a kill between two attempts, not a reboot.
+        // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child
+        // process.
+        let master =
+            self.find_master_pid().filter(|master| !is_saved_by_child(&context.settings, *master));
+        let phase = self.retries.observe(
+            now,
+            master.and_then(|master| self.machine.scheduler_state(master)),
+            worked_at,
+        );
+        let was_paused =
+            matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
+        // The retries have their own limit below, and their end must be a kill between two
+        // attempts, not a reboot.
         if worked || phase != SavePhase::NotRetrying {
             record_progress();
         }
         match phase {
-            SavePhase::NotRetrying => (now.saturating_sub(worked_at) >= seconds * 1000).then_some(StopFailure::Idle { seconds }),
+            SavePhase::NotRetrying => (now.saturating_sub(worked_at) >= seconds * 1000)
+                .then_some(StopFailure::Idle { seconds }),
             // Somebody may have freed space, so that this attempt succeeds.
             SavePhase::Retrying => None,
             SavePhase::Paused { failing_for } => {
@@ -170,12 +199,16 @@ impl<'a> StopMonitor<'a> {
     /// Returns the pid of the unit's mfsmaster, or else of one that was started by hand.
     fn find_master_pid(&mut self) -> Option<u32> {
         let settings = &self.context.settings;
-        let is_master = |pid: &u32| blocking_processes::is_master(settings, &settings.proc.join(pid.to_string()));
-        self.machine.find_master_pid().or_else(|| machine::list_pids(&settings.proc).into_iter().filter(is_master).min())
+        let is_master = |pid: &u32| {
+            blocking_processes::is_master(settings, &settings.proc.join(pid.to_string()))
+        };
+        self.machine
+            .find_master_pid()
+            .or_else(|| machine::list_pids(&settings.proc).into_iter().filter(is_master).min())
     }
 
-    /// Frees as much space as possible for the next attempt, and learns from the failed attempt's emergency copy which metadata version
-    /// mfsmaster holds.
+    /// Frees as much space as possible for the next attempt, and learns from the failed attempt's
+    /// emergency copy which metadata version mfsmaster holds.
     fn prepare_next_attempt(&mut self) {
         if !self.waits_for_space {
             self.context.log_demotion("mfsmaster failed to save its metadata, and tries again");
@@ -185,7 +218,8 @@ impl<'a> StopMonitor<'a> {
         let started_at = self.started_at;
         let version = subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || {
             let version = read_emergency_version(&settings, started_at);
-            // The first emergency copy goes to the volume, where its beginning takes all free space.
+            // The first emergency copy goes to the volume, where its beginning takes all free
+            // space.
             emergency::remove_truncated_emergency_file(&settings.data_path);
             space::release_reserve_after_failed_save(&settings);
             version
@@ -193,14 +227,18 @@ impl<'a> StopMonitor<'a> {
         self.version_in_memory = self.version_in_memory.max(version.flatten());
     }
 
-    /// Returns whether a kill could lose changes, and starts a background scan of the changelogs when one is due. On a full volume
-    /// mfsmaster acknowledges changes that it cannot write to its changelog, so it is left alone until a scan has found them all on the
-    /// volume.
+    /// Returns whether a kill could lose changes, and starts a background scan of the changelogs
+    /// when one is due. On a full volume mfsmaster acknowledges changes that it cannot write to its
+    /// changelog, so it is left alone until a scan has found them all on the volume.
     fn may_have_unsaved_changes(&mut self) -> bool {
         if !files::may_exist(&self.context.settings.run_dir.join("was-full")) {
             return false;
         }
-        match self.scan.as_ref().map(|(result, age)| (result.try_recv(), age.has_elapsed(SCAN_INTERVAL_SECS))) {
+        match self
+            .scan
+            .as_ref()
+            .map(|(result, age)| (result.try_recv(), age.has_elapsed(SCAN_INTERVAL_SECS)))
+        {
             Some((Ok(true), _)) => return false,
             Some((Err(TryRecvError::Empty), _)) => {}
             Some((_, false)) => self.report_wait_for_space(),
@@ -208,8 +246,11 @@ impl<'a> StopMonitor<'a> {
                 let data = self.context.settings.data_path.clone();
                 let in_memory = self.version_in_memory;
                 let (sender, result) = channel();
-                let has_all =
-                    move || in_memory.is_some_and(|version| metadata::reachable_version(&data).is_ok_and(|reached| reached >= version));
+                let has_all = move || {
+                    in_memory.is_some_and(|version| {
+                        metadata::reachable_version(&data).is_ok_and(|reached| reached >= version)
+                    })
+                };
                 subprocess::spawn_detached(move || _ = sender.send(has_all()));
                 self.scan = Some((result, UptimeStopwatch::start()));
             }
@@ -217,19 +258,23 @@ impl<'a> StopMonitor<'a> {
         true
     }
 
-    /// Logs and alerts, once, that the demotion is waiting for free space, and updates the report of the full volume.
+    /// Logs and alerts, once, that the demotion is waiting for free space, and updates the report
+    /// of the full volume.
     fn report_wait_for_space(&mut self) {
         let settings = Arc::clone(&self.context.settings);
         if !std::mem::replace(&mut self.waits_for_space, true) {
             let message = format!(
-                "mfsmaster cannot save its metadata because {} is full, and may hold changes that are not on the volume. It is not killed, \
-                 and nobody serves until it has saved them: delete other files from the volume on {}",
+                "mfsmaster cannot save its metadata because {} is full, and may hold changes that \
+                 are not on the volume. It is not killed, and nobody serves until it has saved \
+                 them: delete other files from the volume on {}",
                 settings.mount_point, settings.node
             );
             self.context.log_demotion(&message);
             raise_alert(AlertSeverity::Critical, "volume-full", &message);
         }
-        subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || space::report_full(&settings));
+        subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || {
+            space::report_full(&settings)
+        });
     }
 }
 
@@ -241,24 +286,39 @@ impl Drop for StopMonitor<'_> {
     }
 }
 
-/// Returns whether a process of mfsmaster other than `master_pid` has the file open into which the metadata are saved.
+/// Returns whether a process of mfsmaster other than `master_pid` has the file open into which the
+/// metadata are saved.
 fn is_saved_by_child(settings: &HaSettings, master_pid: u32) -> bool {
     let name = blocking_processes::master_name(settings);
-    let others = machine::list_pids(&settings.proc).into_iter().filter(|process| *process != master_pid);
+    let others =
+        machine::list_pids(&settings.proc).into_iter().filter(|process| *process != master_pid);
     others
         .map(|process| settings.proc.join(process.to_string()))
-        .filter(|process| files::read_first_line(&process.join("comm")).is_some_and(|command| command.starts_with(name)))
+        .filter(|process| {
+            files::read_first_line(&process.join("comm"))
+                .is_some_and(|command| command.starts_with(name))
+        })
         .any(|process| {
-            blocking_processes::list_open_files(&process).any(|file| file == settings.data_path.join(volume::PARTIAL_METADATA_FILE))
+            blocking_processes::list_open_files(&process)
+                .any(|file| file == settings.data_path.join(volume::PARTIAL_METADATA_FILE))
         })
 }
 
-/// Returns the highest metadata version in the header of any emergency copy that mfsmaster has written after `since`, complete or not.
+/// Returns the highest metadata version in the header of any emergency copy that mfsmaster has
+/// written after `since`, complete or not.
 fn read_emergency_version(settings: &HaSettings, since: SystemTime) -> Option<u64> {
-    let home = config::resolve_master_account(&settings.master_cfg, &settings.passwd).ok().and_then(|(_, _, home)| home.map(PathBuf::from));
-    let directories = settings.emergency_directories.iter().chain([&settings.data_path]).chain(&home);
-    let is_new = |file: &PathBuf| fs::metadata(file).and_then(|attributes| attributes.modified()).is_ok_and(|written| written >= since);
-    let copies = directories.map(|directory| directory.join(emergency::EMERGENCY_FILE)).filter(is_new);
+    let home = config::resolve_master_account(&settings.master_cfg, &settings.passwd)
+        .ok()
+        .and_then(|(_, _, home)| home.map(PathBuf::from));
+    let directories =
+        settings.emergency_directories.iter().chain([&settings.data_path]).chain(&home);
+    let is_new = |file: &PathBuf| {
+        fs::metadata(file)
+            .and_then(|attributes| attributes.modified())
+            .is_ok_and(|written| written >= since)
+    };
+    let copies =
+        directories.map(|directory| directory.join(emergency::EMERGENCY_FILE)).filter(is_new);
     copies.filter_map(|file| volume::read_header_version(&file).ok()).max()
 }
 
@@ -266,8 +326,8 @@ fn read_emergency_version(settings: &HaSettings, since: SystemTime) -> Option<u6
 mod tests {
     use super::*;
 
-    /// Returns the phase at each of 60 seconds. `process` gives the state, the context switches and the time of the last work for each
-    /// second.
+    /// Returns the phase at each of 60 seconds. `process` gives the state, the context switches and
+    /// the time of the last work for each second.
     fn simulate_phases(process: impl Fn(u64) -> (char, u64, u64)) -> Vec<SavePhase> {
         let mut detector = RetryDetector::default();
         let observe = |second| {
@@ -295,6 +355,10 @@ mod tests {
 
     #[test]
     fn a_sleep_that_never_ends_is_a_hang() {
-        assert!(simulate_phases(|_| ('S', 1, 0))[15..].iter().all(|phase| *phase == SavePhase::NotRetrying));
+        assert!(
+            simulate_phases(|_| ('S', 1, 0))[15..]
+                .iter()
+                .all(|phase| *phase == SavePhase::NotRetrying)
+        );
     }
 }

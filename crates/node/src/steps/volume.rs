@@ -1,4 +1,5 @@
-//! Mounts and unmounts the file system on the replicated volume. The entry points are [`mount_volume`] and [`unmount_volume`].
+//! Mounts and unmounts the file system on the replicated volume. The entry points are
+//! [`mount_volume`] and [`unmount_volume`].
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -29,13 +30,14 @@ pub fn read_header_version(path: &Path) -> io::Result<u64> {
     Ok(u64::from_be_bytes(version))
 }
 
-/// Returns whether XFS has shut itself down, as it does after corruption or an I/O error of its log. It stays mounted then, but every call
-/// fails. The check does not wait for the disk.
+/// Returns whether XFS has shut itself down, as it does after corruption or an I/O error of its
+/// log. It stays mounted then, but every call fails. The check does not wait for the disk.
 pub fn is_shut_down(context: &StepContext) -> bool {
     context.is_mounted() && !Path::new(&context.settings.mount_point).join(".").exists()
 }
 
-/// Mounts the volume unless something is mounted there already, and verifies that the mount point holds the DRBD device.
+/// Mounts the volume unless something is mounted there already, and verifies that the mount point
+/// holds the DRBD device.
 pub fn mount_volume(context: &StepContext) -> Result<(), String> {
     let device = &context.settings.device;
     let mount_point = &context.settings.mount_point;
@@ -44,17 +46,24 @@ pub fn mount_volume(context: &StepContext) -> Result<(), String> {
         // The damage is on both masters, because DRBD replicates it too.
         run_mount(context).map_err(|output| {
             // On both masters: DRBD copies that, too.
-            let advice =
-                if indicates_damage(&output) { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
+            let advice = if indicates_damage(&output) {
+                "the file system is damaged, run `mfsctl restore-meta --repair-volume`: "
+            } else {
+                ""
+            };
             format!("{advice}mount {device}: {output}")
         })?;
     }
     let source = context.mount_source();
     if source.as_ref() != Some(device) {
-        return Err(format!("{} is mounted on {mount_point}, not {device}", source.as_deref().unwrap_or("nothing")));
+        return Err(format!(
+            "{} is mounted on {mount_point}, not {device}",
+            source.as_deref().unwrap_or("nothing")
+        ));
     }
 
-    // Until an adoption has moved the metadata, it may be undone, and the old mfsmaster may need to write the top directory.
+    // Until an adoption has moved the metadata, it may be undone, and the old mfsmaster may need to
+    // write the top directory.
     if context.settings.data_path.is_dir()
         && let Err(error) = volume_owner::restrict_to_root(Path::new(mount_point))
     {
@@ -64,9 +73,12 @@ pub fn mount_volume(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether the output of `mount` names an error with which XFS refuses a damaged file system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
+/// Returns whether the output of `mount` names an error with which XFS refuses a damaged file
+/// system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
 pub fn indicates_damage(mount_output: &str) -> bool {
-    ["needs cleaning", "Bad message", "bad superblock"].iter().any(|error| mount_output.contains(error))
+    ["needs cleaning", "Bad message", "bad superblock"]
+        .iter()
+        .any(|error| mount_output.contains(error))
 }
 
 /// Mounts the volume, which replays the log of its file system.
@@ -74,21 +86,35 @@ pub fn run_mount(context: &StepContext) -> Result<String, String> {
     run_with_timeout(
         60,
         "mount",
-        &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &context.settings.device, &context.settings.mount_point],
+        &[
+            "-t",
+            "xfs",
+            "-o",
+            "noatime,nodev,nosuid,noexec",
+            &context.settings.device,
+            &context.settings.mount_point,
+        ],
     )
 }
 
-/// Mounts a file system once more that has shut down because of corruption, to leave the record on it. The other master finds it there, even
-/// if this one never comes back. That costs little time, because this mount replays the log in place of the other master's.
+/// Mounts a file system once more that has shut down because of corruption, to leave the record on
+/// it. The other master finds it there, even if this one never comes back. That costs little time,
+/// because this mount replays the log in place of the other master's.
 fn record_corruption_on_volume(context: &StepContext) -> Result<(), String> {
-    if corruption::check_kernel_log(&context.settings) && context.is_primary() && run_mount(context).is_ok() {
+    if corruption::check_kernel_log(&context.settings)
+        && context.is_primary()
+        && run_mount(context).is_ok()
+    {
         let settings = Arc::clone(&context.settings);
-        subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || corruption::exchange_records(&settings));
+        subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || {
+            corruption::exchange_records(&settings)
+        });
     }
     release_mount_point(context)
 }
 
-/// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this process's own readers interrupted.
+/// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this
+/// process's own readers interrupted.
 pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
     let mount_point = &context.settings.mount_point;
     let stopwatch = UptimeStopwatch::start();
@@ -99,7 +125,10 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
             break;
         }
         if stopwatch.has_elapsed(20) {
-            return context.fail_demotion(format!("umount {mount_point}: {}", unmounted.err().unwrap_or_default()));
+            return context.fail_demotion(format!(
+                "umount {mount_point}: {}",
+                unmounted.err().unwrap_or_default()
+            ));
         }
         // If the unmount succeeded, another mount was below it.
         if unmounted.is_err() {
@@ -110,8 +139,9 @@ pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Flushes the saved metadata, and unmounts the volume from its mount point and from any other place. Records the corruption if the file
-/// system had shut down. Only a failure at the regular mount point is an error.
+/// Flushes the saved metadata, and unmounts the volume from its mount point and from any other
+/// place. Records the corruption if the file system had shut down. Only a failure at the regular
+/// mount point is an error.
 pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
     let was_shut_down = is_shut_down(context);
     if context.is_mounted() {
@@ -123,9 +153,14 @@ pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
         record_corruption_on_volume(context)?;
     }
     context.log_demotion(&format!("{} unmounted", context.settings.mount_point));
-    // Somebody may have mounted or bound the volume at another place, too: each of these mounts holds the device.
+    // Somebody may have mounted or bound the volume at another place, too: each of these mounts
+    // holds the device.
     for path in list_volume_mounts(context) {
-        context.log_demotion(&format!("{} is mounted at {}, too: unmounting it", context.settings.device, path.display()));
+        context.log_demotion(&format!(
+            "{} is mounted at {}, too: unmounting it",
+            context.settings.device,
+            path.display()
+        ));
         let unmounted = run_umount(5, &path).or_else(|_| {
             blocking_processes::kill_mount_users(context, &path);
             sleep_before_retry();
@@ -140,17 +175,24 @@ pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
 
 /// Runs `umount` with a timeout, and returns its output.
 fn run_umount(timeout_seconds: u64, mount_point: &Path) -> Result<String, String> {
-    subprocess::run_with_timeout(Duration::from_secs(timeout_seconds), Command::new("umount").arg(mount_point))
+    subprocess::run_with_timeout(
+        Duration::from_secs(timeout_seconds),
+        Command::new("umount").arg(mount_point),
+    )
 }
 
 /// Returns every path at which the DRBD device is mounted.
 pub fn list_volume_mounts(context: &StepContext) -> Vec<PathBuf> {
-    let parse_mount_point =
-        |line: &str| Some(unescape_mount_path(line.strip_prefix(&context.settings.device)?.strip_prefix(' ')?.split(' ').next()?));
+    let parse_mount_point = |line: &str| {
+        Some(unescape_mount_path(
+            line.strip_prefix(&context.settings.device)?.strip_prefix(' ')?.split(' ').next()?,
+        ))
+    };
     context.machine().read_mount_table().lines().filter_map(parse_mount_point).collect()
 }
 
-/// Decodes a path from `/proc/mounts`, where the kernel writes spaces and backslashes as `\040` and `\134`.
+/// Decodes a path from `/proc/mounts`, where the kernel writes spaces and backslashes as `\040` and
+/// `\134`.
 fn unescape_mount_path(name: &str) -> PathBuf {
     let mut parts = name.split('\\');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -162,11 +204,12 @@ fn unescape_mount_path(name: &str) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
-/// Flushes the metadata that mfsmaster has just saved, and waits for as long as data reach the disk. Gives up after five seconds without
-/// progress.
+/// Flushes the metadata that mfsmaster has just saved, and waits for as long as data reach the
+/// disk. Gives up after five seconds without progress.
 ///
-/// Gigabytes on a slow disk or link take longer than an unmount may, so they are flushed first. Only a background thread touches the
-/// volume, because on a hanging disk even the lookup of a name may never return.
+/// Gigabytes on a slow disk or link take longer than an unmount may, so they are flushed first.
+/// Only a background thread touches the volume, because on a hanging disk even the lookup of a name
+/// may never return.
 fn flush_saved_metadata(context: &StepContext) {
     let data = context.settings.data_path.clone();
     let (done_sender, done) = channel::<()>();
@@ -195,12 +238,15 @@ fn flush_saved_metadata(context: &StepContext) {
     }
 }
 
-/// Returns the DRBD device's written sectors and requests in flight from `/proc/diskstats`. Both are needed, because some kernels count
-/// sectors when a request begins and others when it completes.
+/// Returns the DRBD device's written sectors and requests in flight from `/proc/diskstats`. Both
+/// are needed, because some kernels count sectors when a request begins and others when it
+/// completes.
 fn read_write_counters(context: &StepContext) -> Option<[String; 2]> {
     let table = fs::read_to_string(context.settings.proc.join("diskstats")).ok()?;
     table.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["147", minor, _, _, _, _, _, _, _, sectors, _, in_flight, ..] if minor == context.settings.minor => {
+        ["147", minor, _, _, _, _, _, _, _, sectors, _, in_flight, ..]
+            if minor == context.settings.minor =>
+        {
             Some([sectors, in_flight].map(str::to_owned))
         }
         _ => None,

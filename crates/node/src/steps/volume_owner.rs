@@ -1,4 +1,5 @@
-//! Keeps the user mfs from redirecting the HA agent's directory on the volume. The entry point is [`restrict_to_root`].
+//! Keeps the user mfs from redirecting the HA agent's directory on the volume. The entry point is
+//! [`restrict_to_root`].
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -11,8 +12,8 @@ use crate::settings::AGENT_DIRECTORY;
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const SEARCHABLE_BY_OTHERS: u32 = 0o011;
 
-/// Lets only root write the volume's top directory and the agent's directory, and removes a link in the place of the latter. On an adopted
-/// volume, the top directory often belongs to mfs.
+/// Lets only root write the volume's top directory and the agent's directory, and removes a link in
+/// the place of the latter. On an adopted volume, the top directory often belongs to mfs.
 pub fn restrict_to_root(mount_point: &Path) -> io::Result<()> {
     take_over_directory(mount_point, SEARCHABLE_BY_OTHERS)?;
 
@@ -25,7 +26,8 @@ pub fn restrict_to_root(mount_point: &Path) -> io::Result<()> {
     }
 }
 
-/// Gives a directory that others can write to root. `added_mode` replaces what its former owner still needs.
+/// Gives a directory that others can write to root. `added_mode` replaces what its former owner
+/// still needs.
 fn take_over_directory(directory: &Path, added_mode: u32) -> io::Result<()> {
     let found = fs::metadata(directory)?;
     if found.uid() == 0 && found.mode() & WRITABLE_BY_OTHERS == 0 {
@@ -35,7 +37,10 @@ fn take_over_directory(directory: &Path, added_mode: u32) -> io::Result<()> {
     // In this order, an interruption does not lock mfsmaster out.
     fs::set_permissions(directory, Permissions::from_mode(found.mode() | added_mode))?;
     chown(directory, Some(0), None)?;
-    fs::set_permissions(directory, Permissions::from_mode((found.mode() | added_mode) & !WRITABLE_BY_OTHERS))
+    fs::set_permissions(
+        directory,
+        Permissions::from_mode((found.mode() | added_mode) & !WRITABLE_BY_OTHERS),
+    )
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! `mfs-ha-agent.service`: a separate process that reports the node as unhealthy when the HA agent has not renewed its lease. The entry
-//! point is [`run_lease_guard`].
+//! `mfs-ha-agent.service`: a separate process that reports the node as unhealthy when the HA agent
+//! has not renewed its lease. The entry point is [`run_lease_guard`].
 //!
-//! It writes the file `health`, so it works with every configuration of keepalived, and keepalived needs no reload for it.
+//! It writes the file `health`, so it works with every configuration of keepalived, and keepalived
+//! needs no reload for it.
 
 use std::sync::Arc;
 use std::thread;
@@ -23,8 +24,9 @@ static INSTALLATION_READER: DiskWorker = DiskWorker::new();
 
 /// Checks the lease for ever.
 ///
-/// The time without a renewal is counted instead of read from a clock, because a suspended machine gave the agent no time either. It
-/// starts over during a pause of failover, which freezes the health.
+/// The time without a renewal is counted instead of read from a clock, because a suspended machine
+/// gave the agent no time either. It starts over during a pause of failover, which freezes the
+/// health.
 pub fn run_lease_guard(settings: &HaSettings) -> ! {
     memory_protection::protect_this_process();
     journal::start_background_writer();
@@ -45,7 +47,8 @@ pub fn run_lease_guard(settings: &HaSettings) -> ! {
     }
 }
 
-/// Reports the node as unhealthy and not serving, unless that is done already or the lease is void. An agent that runs again corrects both.
+/// Reports the node as unhealthy and not serving, unless that is done already or the lease is void.
+/// An agent that runs again corrects both.
 fn revoke_health(settings: &Arc<HaSettings>, files: &StateFiles, lease: HealthLease) {
     let was_healthy = files.read_value("health").as_deref() == Some("0");
     if !was_healthy && files.read_value("why").as_deref() == Some(LEASE_EXPIRED_MESSAGE) {
@@ -60,7 +63,11 @@ fn revoke_health(settings: &Arc<HaSettings>, files: &StateFiles, lease: HealthLe
     files.write_value("health", "1");
     files.write_value("serving", "0");
     if was_healthy {
-        raise_alert(AlertSeverity::Warning, "unhealthy", &format!("not healthy: {LEASE_EXPIRED_MESSAGE}"));
+        raise_alert(
+            AlertSeverity::Warning,
+            "unhealthy",
+            &format!("not healthy: {LEASE_EXPIRED_MESSAGE}"),
+        );
     }
     log_message(&format!("health 1: {LEASE_EXPIRED_MESSAGE}"));
 }

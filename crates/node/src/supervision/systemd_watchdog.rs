@@ -1,4 +1,5 @@
-//! Notifies systemd as sd_notify(3) describes, and pings its service watchdog (`WatchdogSec=`). The main type is [`SystemdWatchdog`].
+//! Notifies systemd as sd_notify(3) describes, and pings its service watchdog (`WatchdogSec=`). The
+//! main type is [`SystemdWatchdog`].
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
@@ -21,7 +22,10 @@ impl SystemdNotifier {
     /// Returns `None` unless systemd has named a socket for notifications.
     pub fn from_environment() -> Option<Self> {
         let name = std::env::var_os(NOTIFY_SOCKET_VARIABLE)?;
-        let address = name.as_bytes().strip_prefix(b"@").map_or_else(|| SocketAddr::from_pathname(&name), SocketAddr::from_abstract_name);
+        let address = name
+            .as_bytes()
+            .strip_prefix(b"@")
+            .map_or_else(|| SocketAddr::from_pathname(&name), SocketAddr::from_abstract_name);
         Some(Self { socket: UnixDatagram::unbound().ok()?, address: address.ok()? })
     }
 
@@ -45,7 +49,8 @@ impl SystemdWatchdog {
         Some(Self { systemd, next_ping_at: 0 })
     }
 
-    /// Sends a ping if one is due. It never blocks: if systemd's queue is full, the next call tries again.
+    /// Sends a ping if one is due. It never blocks: if systemd's queue is full, the next call tries
+    /// again.
     pub fn ping(&mut self) {
         let now = uptime_ms();
         if now >= self.next_ping_at && self.systemd.send("WATCHDOG=1").is_ok() {

@@ -1,7 +1,9 @@
-//! Arms the machine's watchdog device (`ha.watchdog`), which reboots the machine unless it is fed. The main type is [`WatchdogDevice`].
+//! Arms the machine's watchdog device (`ha.watchdog`), which reboots the machine unless it is fed.
+//! The main type is [`WatchdogDevice`].
 //!
-//! Opening the device arms it, each write feeds it, and closing it after a `V` disarms it (Linux, `watchdog-api.rst`). An agent that
-//! crashes leaves it armed, and the file `watchdog-armed` in the run directory tells the next agent so.
+//! Opening the device arms it, each write feeds it, and closing it after a `V` disarms it (Linux,
+//! `watchdog-api.rst`). An agent that crashes leaves it armed, and the file `watchdog-armed` in the
+//! run directory tells the next agent so.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -16,11 +18,13 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::settings::HaSettings;
 use crate::{files, log_message};
 
-/// systemd restarts a stalled agent after 15 seconds. A timeout below this would reboot a machine whose agent is about to recover.
+/// systemd restarts a stalled agent after 15 seconds. A timeout below this would reboot a machine
+/// whose agent is about to recover.
 const MIN_TIMEOUT_SECONDS: i32 = 30;
 const PREFERRED_TIMEOUT_SECONDS: i32 = 60;
 
-/// The watchdog device of this machine. It does nothing unless one is configured, or an earlier agent has left one armed.
+/// The watchdog device of this machine. It does nothing unless one is configured, or an earlier
+/// agent has left one armed.
 pub struct WatchdogDevice {
     state: Arc<Mutex<DeviceState>>,
     /// The configured device.
@@ -33,13 +37,15 @@ pub struct WatchdogDevice {
     reported_error: Option<String>,
 }
 
-/// The part of a [`WatchdogDevice`] that the event loop shares with the thread that waits for a signal.
+/// The part of a [`WatchdogDevice`] that the event loop shares with the thread that waits for a
+/// signal.
 struct DeviceState {
     marker: PathBuf,
     /// The device that this agent or an earlier one has armed.
     armed_path: Option<PathBuf>,
     file: Option<File>,
-    /// The timeout of a device that cannot be given a long enough one. Such a device is not armed again.
+    /// The timeout of a device that cannot be given a long enough one. Such a device is not armed
+    /// again.
     short_timeout: Option<i32>,
 }
 
@@ -48,7 +54,12 @@ impl WatchdogDevice {
         let marker = settings.run_dir.join("watchdog-armed");
         let armed_path = files::read_first_line(&marker).map(PathBuf::from);
         let is_in_use = settings.watchdog_device.is_some() || armed_path.is_some();
-        let state = Arc::new(Mutex::new(DeviceState { marker, armed_path, file: None, short_timeout: None }));
+        let state = Arc::new(Mutex::new(DeviceState {
+            marker,
+            armed_path,
+            file: None,
+            short_timeout: None,
+        }));
         Self {
             handles_signals: is_in_use && disarm_on_termination(Arc::clone(&state)).is_ok(),
             state,
@@ -63,7 +74,8 @@ impl WatchdogDevice {
         lock_state(&self.state).armed_path.is_some()
     }
 
-    /// Arms and feeds the configured device, or disarms it. A failure raises one alert, and the node continues without the device.
+    /// Arms and feeds the configured device, or disarms it. A failure raises one alert, and the
+    /// node continues without the device.
     pub fn set_armed(&mut self, armed: bool) {
         let mut state = lock_state(&self.state);
         let result = match self.path.as_deref().filter(|_| armed) {
@@ -71,7 +83,8 @@ impl WatchdogDevice {
             Some(path) => self.check_can_be_disarmed().and_then(|()| state.feed(path)),
             None => state.disarm(),
         };
-        let error = result.err().map(|error| format!("the watchdog device cannot be used: {error}"));
+        let error =
+            result.err().map(|error| format!("the watchdog device cannot be used: {error}"));
         if let Some(error) = error.as_ref().filter(|_| error != self.reported_error) {
             log_message(error);
             raise_alert(AlertSeverity::Warning, "watchdog-unusable", error);
@@ -79,12 +92,17 @@ impl WatchdogDevice {
         self.reported_error = error;
     }
 
-    /// Fails if arming the device would reboot the machine after the next demotion, or after a stop of the agent.
+    /// Fails if arming the device would reboot the machine after the next demotion, or after a stop
+    /// of the agent.
     fn check_can_be_disarmed(&self) -> io::Result<()> {
         if files::read_first_line(&self.nowayout_file).as_deref() == Some("1") {
             return Err(io::Error::other("its driver cannot be disarmed (nowayout)"));
         }
-        if self.handles_signals { Ok(()) } else { Err(io::Error::other("there is no thread that disarms it when the agent stops")) }
+        if self.handles_signals {
+            Ok(())
+        } else {
+            Err(io::Error::other("there is no thread that disarms it when the agent stops"))
+        }
     }
 }
 
@@ -98,13 +116,19 @@ impl DeviceState {
 
             let timeout = raise_timeout(file);
             self.short_timeout = timeout.filter(|seconds| *seconds < MIN_TIMEOUT_SECONDS);
-            let timeout = timeout.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds} s"));
-            log_message(&format!("watchdog: {} is armed; its timeout is {timeout}", path.display()));
+            let timeout =
+                timeout.map_or_else(|| "unknown".to_owned(), |seconds| format!("{seconds} s"));
+            log_message(&format!(
+                "watchdog: {} is armed; its timeout is {timeout}",
+                path.display()
+            ));
         }
 
         if let Some(seconds) = self.short_timeout {
             self.disarm()?;
-            return Err(io::Error::other(format!("its timeout of {seconds} s cannot be raised to {MIN_TIMEOUT_SECONDS} s")));
+            return Err(io::Error::other(format!(
+                "its timeout of {seconds} s cannot be raised to {MIN_TIMEOUT_SECONDS} s"
+            )));
         }
         self.file.as_mut().map_or(Ok(()), |file| file.write_all(b"."))
     }
@@ -120,7 +144,8 @@ impl DeviceState {
     }
 }
 
-/// Raises a timeout that is too short, as far as the driver allows. Returns the timeout in effect, if the driver reports it.
+/// Raises a timeout that is too short, as far as the driver allows. Returns the timeout in effect,
+/// if the driver reports it.
 fn raise_timeout(device: &impl WatchdogTimeout) -> Option<i32> {
     let mut timeout = device.timeout().ok();
     for seconds in [PREFERRED_TIMEOUT_SECONDS, MIN_TIMEOUT_SECONDS] {
@@ -133,7 +158,10 @@ fn raise_timeout(device: &impl WatchdogTimeout) -> Option<i32> {
 
 /// Opens the device, which arms it. An error names the path.
 fn open_device(path: &Path) -> io::Result<File> {
-    OpenOptions::new().append(true).open(path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    OpenOptions::new()
+        .append(true)
+        .open(path)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
 /// Locks the device's state, even if the mutex is poisoned.
@@ -141,11 +169,12 @@ fn lock_state(state: &Mutex<DeviceState>) -> MutexGuard<'_, DeviceState> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Starts a thread that disarms the device and then ends the process when the agent is asked to stop. systemd's watchdog sends SIGABRT
-/// instead, which leaves the device armed.
+/// Starts a thread that disarms the device and then ends the process when the agent is asked to
+/// stop. systemd's watchdog sends SIGABRT instead, which leaves the device armed.
 fn disarm_on_termination(state: Arc<Mutex<DeviceState>>) -> io::Result<()> {
     let (sender, registered) = std::sync::mpsc::channel();
-    // The handlers are installed by the thread, because without it they would make the process ignore these signals.
+    // The handlers are installed by the thread, because without it they would make the process
+    // ignore these signals.
     std::thread::Builder::new().spawn(move || {
         let mut signals = match Signals::new([SIGHUP, SIGINT, SIGTERM]) {
             Ok(signals) => signals,
@@ -177,13 +206,19 @@ mod tests {
         }
 
         fn set_timeout(&self, seconds: i32) -> io::Result<i32> {
-            if seconds <= self.maximum { Ok(seconds) } else { Err(io::ErrorKind::InvalidInput.into()) }
+            if seconds <= self.maximum {
+                Ok(seconds)
+            } else {
+                Err(io::ErrorKind::InvalidInput.into())
+            }
         }
     }
 
     #[test]
     fn only_a_short_timeout_is_raised() {
-        for (initial, maximum, expected) in [(10, 600, 60), (10, 40, 30), (10, 15, 10), (30, 600, 30), (120, 600, 120)] {
+        for (initial, maximum, expected) in
+            [(10, 600, 60), (10, 40, 30), (10, 15, 10), (30, 600, 30), (120, 600, 120)]
+        {
             assert_eq!(raise_timeout(&FakeDriver { initial, maximum }), Some(expected));
         }
     }
@@ -193,7 +228,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watchdog");
         let file = File::create(&path).ok();
-        let mut state = DeviceState { marker: dir.path().join("marker"), armed_path: Some(path.clone()), file, short_timeout: Some(10) };
+        let mut state = DeviceState {
+            marker: dir.path().join("marker"),
+            armed_path: Some(path.clone()),
+            file,
+            short_timeout: Some(10),
+        };
 
         assert!(state.feed(&path).is_err() && state.feed(&path).is_err());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "V");

@@ -1,8 +1,8 @@
-//! The feeder's part of a promotion: it checks the warm process against the volume, completes it, and releases it. The entry point is
-//! [`hand_over`].
+//! The feeder's part of a promotion: it checks the warm process against the volume, completes it,
+//! and releases it. The entry point is [`hand_over`].
 //!
-//! mfsmaster's unit connects to the feeder's socket, and sends a line with the version that a cold start would reach. The feeder answers
-//! with one [`HandoverReply`].
+//! mfsmaster's unit connects to the feeder's socket, and sends a line with the version that a cold
+//! start would reach. The feeder answers with one [`HandoverReply`].
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -47,9 +47,20 @@ impl HandoverReply {
 
     /// Parses a line. Anything unexpected counts as a refusal.
     pub fn parse(line: &str) -> Self {
-        let version = line.strip_prefix("released ").and_then(|version| version.strip_suffix('\n')?.parse().ok());
-        version
-            .map_or_else(|| Self::Refused(line.strip_prefix("refused ").unwrap_or("the feeder has died").trim().to_owned()), Self::Released)
+        let version = line
+            .strip_prefix("released ")
+            .and_then(|version| version.strip_suffix('\n')?.parse().ok());
+        version.map_or_else(
+            || {
+                Self::Refused(
+                    line.strip_prefix("refused ")
+                        .unwrap_or("the feeder has died")
+                        .trim()
+                        .to_owned(),
+                )
+            },
+            Self::Released,
+        )
     }
 }
 
@@ -58,7 +69,8 @@ pub fn socket_path(settings: &HaSettings) -> PathBuf {
     settings.run_dir.join("warm-standby.sock")
 }
 
-/// Returns the path from which the warm process reads its configuration, at its start and at each reload.
+/// Returns the path from which the warm process reads its configuration, at its start and at each
+/// reload.
 pub fn warm_config_path(settings: &HaSettings) -> PathBuf {
     settings.run_dir.join("warm-master.cfg")
 }
@@ -79,18 +91,28 @@ impl WarmMaster {
     }
 }
 
-/// Returns whether a warm process of `release` would drop its sessions at once, because its grace period for clients passes while it waits.
+/// Returns whether a warm process of `release` would drop its sessions at once, because its grace
+/// period for clients passes while it waits.
 pub fn needs_session_grace(release: ReleaseVersion) -> bool {
     release.major < 4
 }
 
-/// Serves the request on `connection`. Returns the version at which the process was released, or else why it must be killed.
-pub fn hand_over(settings: &HaSettings, warm: &mut WarmMaster, connection: &UnixStream) -> HandoverResult<u64> {
+/// Serves the request on `connection`. Returns the version at which the process was released, or
+/// else why it must be killed.
+pub fn hand_over(
+    settings: &HaSettings,
+    warm: &mut WarmMaster,
+    connection: &UnixStream,
+) -> HandoverResult<u64> {
     connection.set_read_timeout(Some(Duration::from_secs(1)))?;
     let mut request = String::new();
     BufReader::new(connection).read_line(&mut request)?;
     let target_version: u64 = request.trim().parse()?;
-    let requester = rustix::net::sockopt::socket_peercred(connection)?.pid.as_raw_nonzero().get().cast_unsigned();
+    let requester = rustix::net::sockopt::socket_peercred(connection)?
+        .pid
+        .as_raw_nonzero()
+        .get()
+        .cast_unsigned();
 
     check_same_account(settings, warm.process.pid())?;
     let newest_base = check_same_file_system(settings, warm)?;
@@ -105,38 +127,62 @@ pub fn hand_over(settings: &HaSettings, warm: &mut WarmMaster, connection: &Unix
     Ok(warm.history.next_id())
 }
 
-/// Fails unless the process runs with the user and group IDs that a cold start would have now. The start check has given the files on the
-/// volume to those IDs, and an mfsmaster that cannot open its changelog still acknowledges every change.
+/// Fails unless the process runs with the user and group IDs that a cold start would have now. The
+/// start check has given the files on the volume to those IDs, and an mfsmaster that cannot open
+/// its changelog still acknowledges every change.
 fn check_same_account(settings: &HaSettings, pid: u32) -> HandoverResult<()> {
     let (user, group, _) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     // The last of the four IDs decides on file access.
-    let id_of = |key: &str| status.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().last()?.parse().ok();
+    let id_of = |key: &str| {
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(key))?
+            .split_whitespace()
+            .last()?
+            .parse()
+            .ok()
+    };
     if (id_of("Uid:"), id_of("Gid:")) != (Some(user), Some(group)) {
-        return Err(format!("mfsmaster's account has changed to {user}:{group} since the load").into());
+        return Err(
+            format!("mfsmaster's account has changed to {user}:{group} since the load").into()
+        );
     }
     Ok(())
 }
 
-/// Fails if the volume has another file system, or if a start has corrected changes that the warm process has already applied. Returns the
-/// name of the newest metadata file.
+/// Fails if the volume has another file system, or if a start has corrected changes that the warm
+/// process has already applied. Returns the name of the newest metadata file.
 fn check_same_file_system(settings: &HaSettings, warm: &WarmMaster) -> HandoverResult<String> {
-    let newest = base::try_find_newest_base(&settings.data_path, None)?.0.ok_or("the volume has no metadata")?;
-    let volume_id = moosefs::metadata::MetadataSummary::read(File::open(settings.data_path.join(&newest.name))?)?.file_system_id();
+    let newest = base::try_find_newest_base(&settings.data_path, None)?
+        .0
+        .ok_or("the volume has no metadata")?;
+    let volume_id = moosefs::metadata::MetadataSummary::read(File::open(
+        settings.data_path.join(&newest.name),
+    )?)?
+    .file_system_id();
     if volume_id != warm.file_system_id {
         return Err("the volume has another file system".into());
     }
-    // A correction that preceded the download was made at a lower version, and the warm process has the corrected changes.
-    let corrected_at = files::read_optional(&settings.agent_directory().join(LAST_CORRECTION_FILE))?;
-    if corrected_at.is_some_and(|version| !version.trim().parse().is_ok_and(|version: u64| version < warm.history.next_id())) {
+    // A correction that preceded the download was made at a lower version, and the warm process has
+    // the corrected changes.
+    let corrected_at =
+        files::read_optional(&settings.agent_directory().join(LAST_CORRECTION_FILE))?;
+    if corrected_at.is_some_and(|version| {
+        !version.trim().parse().is_ok_and(|version: u64| version < warm.history.next_id())
+    }) {
         return Err("the changelogs on the volume were corrected".into());
     }
     Ok(newest.name)
 }
 
-/// Compares the last applied changes with the changelogs on the volume, and feeds all later ones. Fails unless they lead to
-/// `target_version`.
-fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster, target_version: u64) -> HandoverResult<()> {
+/// Compares the last applied changes with the changelogs on the volume, and feeds all later ones.
+/// Fails unless they lead to `target_version`.
+fn apply_changes_from_volume(
+    settings: &HaSettings,
+    warm: &mut WarmMaster,
+    target_version: u64,
+) -> HandoverResult<()> {
     let first_id = warm.history.changes.begin_comparison();
     let mut needed = Vec::new();
     for log in changes::try_list_changelogs(&settings.data_path)? {
@@ -147,51 +193,77 @@ fn apply_changes_from_volume(settings: &HaSettings, warm: &mut WarmMaster, targe
         }
     }
     for path in needed.iter().rev() {
-        for_each_change_from(&mut File::open(path)?, first_id, |line, text| -> HandoverResult<()> {
-            if warm.history.follow_volume(line, text)? {
-                warm.feed(text);
-            }
-            while warm.process.backlog() > MAX_BACKLOG_BYTES {
-                warm.process.send_some()?;
-            }
-            Ok(())
-        })?;
+        for_each_change_from(
+            &mut File::open(path)?,
+            first_id,
+            |line, text| -> HandoverResult<()> {
+                if warm.history.follow_volume(line, text)? {
+                    warm.feed(text);
+                }
+                while warm.process.backlog() > MAX_BACKLOG_BYTES {
+                    warm.process.send_some()?;
+                }
+                Ok(())
+            },
+        )?;
     }
     Ok(warm.history.changes.finish_comparison(target_version)?)
 }
 
-/// Gives each session the time to reconnect that a cold start would give it, by changes that set its disconnection time. They are written
-/// to the volume first, like all changes.
-fn grant_session_grace(settings: &HaSettings, warm: &mut WarmMaster, newest_base: &str) -> HandoverResult<()> {
-    let sustain = sessions::parse_sustain_time(config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref());
-    let earliest = (jiff::Timestamp::now().as_second().cast_unsigned() + sessions::RECONNECT_GRACE).saturating_sub(sustain);
+/// Gives each session the time to reconnect that a cold start would give it, by changes that set
+/// its disconnection time. They are written to the volume first, like all changes.
+fn grant_session_grace(
+    settings: &HaSettings,
+    warm: &mut WarmMaster,
+    newest_base: &str,
+) -> HandoverResult<()> {
+    let sustain = sessions::parse_sustain_time(
+        config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref(),
+    );
+    let earliest = (jiff::Timestamp::now().as_second().cast_unsigned() + sessions::RECONNECT_GRACE)
+        .saturating_sub(sustain);
     let endangered = warm.history.sessions_disconnected_before(earliest);
     if endangered.is_empty() {
         return Ok(());
     }
-    let mut new: Vec<(u64, String)> = endangered.iter().map(|session| (earliest, format!("SESDISCONNECTED({session})"))).collect();
+    let mut new: Vec<(u64, String)> = endangered
+        .iter()
+        .map(|session| (earliest, format!("SESDISCONNECTED({session})")))
+        .collect();
     // A restore compares histories by the time of their last change, so that time must stay.
     new.push((warm.history.last_time(), corrections::NO_OP_CHANGE.to_owned()));
-    let mut sequence = ChangeSequence { next_id: warm.history.next_id(), changelog_numbers: Vec::new() };
+    let mut sequence =
+        ChangeSequence { next_id: warm.history.next_id(), changelog_numbers: Vec::new() };
     metadata::append_changes(&settings.data_path, newest_base, &mut sequence, &new)?;
     apply_changes_from_volume(settings, warm, sequence.next_id)
 }
 
-/// Makes the warm process and its children part of the unit of process `requester`, with the priority, the OOM score and the configuration
-/// that a cold start would have.
+/// Makes the warm process and its children part of the unit of process `requester`, with the
+/// priority, the OOM score and the configuration that a cold start would have.
 fn move_into_unit(settings: &HaSettings, pid: u32, requester: u32) -> HandoverResult<()> {
     let proc_file = |pid: u32, name: &str| PathBuf::from(format!("/proc/{pid}/{name}"));
     let cgroups = fs::read_to_string(proc_file(requester, "cgroup"))?;
-    let cgroup = cgroups.lines().find_map(|line| line.strip_prefix("0::/")).ok_or("mfsmaster's unit has no cgroup of version 2")?;
+    let cgroup = cgroups
+        .lines()
+        .find_map(|line| line.strip_prefix("0::/"))
+        .ok_or("mfsmaster's unit has no cgroup of version 2")?;
     // mfsmaster applies this setting only at its start, when the warm process had it turned off.
-    let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER").is_none_or(|value| value == "1");
+    let is_oom_exempt = config::read_config_value(&settings.master_cfg, "DISABLE_OOM_KILLER")
+        .is_none_or(|value| value == "1");
     let unit_oom_score = fs::read(proc_file(requester, "oom_score_adj"))?;
-    let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL").and_then(|level| level.parse().ok()).unwrap_or(-19);
-    let is_child =
-        |other: &u32| fs::read_to_string(proc_file(*other, "status")).is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")));
+    let nice = config::read_config_value(&settings.master_cfg, "NICE_LEVEL")
+        .and_then(|level| level.parse().ok())
+        .unwrap_or(-19);
+    let is_child = |other: &u32| {
+        fs::read_to_string(proc_file(*other, "status"))
+            .is_ok_and(|text| text.contains(&format!("\nPPid:\t{pid}\n")))
+    };
     let children = machine::list_pids("/proc".as_ref()).into_iter().filter(is_child);
     for member in children.chain([pid]) {
-        fs::write(settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"), format!("{member}\n"))?;
+        fs::write(
+            settings.sys.join("fs/cgroup").join(cgroup).join("cgroup.procs"),
+            format!("{member}\n"),
+        )?;
         // mfsmaster, too, runs on without these where the system does not permit them.
         let _ = fs::write(proc_file(member, "oom_score_adj"), &unit_oom_score);
         if is_oom_exempt {

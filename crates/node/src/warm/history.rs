@@ -1,4 +1,5 @@
-//! Tracks the changes that the warm process has received, and compares them with changelogs. The main type is [`AppliedHistory`].
+//! Tracks the changes that the warm process has received, and compares them with changelogs. The
+//! main type is [`AppliedHistory`].
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -6,16 +7,19 @@ use std::io::{self, Read, Seek, SeekFrom};
 use failover_core::AppliedChanges;
 use moosefs::metadata::{ChangelogLine, ChangelogReader};
 
-/// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one for the end of the changelog.
+/// mfsmaster reads a line into a buffer of 200,000 bytes. It would take the rest of a longer one
+/// for the end of the changelog.
 const MAX_REPLAYABLE_LINE: usize = 199_990;
 
-/// The changelog lines that the warm process has applied, and what follows from them for its sessions.
+/// The changelog lines that the warm process has applied, and what follows from them for its
+/// sessions.
 pub struct AppliedHistory {
     /// The lines have no newlines.
     pub changes: AppliedChanges<Vec<u8>>,
     /// The time of the last change.
     last_time: u64,
-    /// The disconnection time that the warm process has for each session. It is 0 for a session that has never disconnected.
+    /// The disconnection time that the warm process has for each session. It is 0 for a session
+    /// that has never disconnected.
     sessions: BTreeMap<u32, u64>,
 }
 
@@ -35,7 +39,11 @@ impl AppliedHistory {
 
     /// Returns the sessions whose disconnection time is before `earliest`.
     pub fn sessions_disconnected_before(&self, earliest: u64) -> Vec<u32> {
-        self.sessions.iter().filter(|(_, time)| **time < earliest).map(|(session, _)| *session).collect()
+        self.sessions
+            .iter()
+            .filter(|(_, time)| **time < earliest)
+            .map(|(session, _)| *session)
+            .collect()
     }
 
     /// Adds the next change, which the caller must then pass to the warm process.
@@ -43,23 +51,36 @@ impl AppliedHistory {
     /// # Errors
     /// `text` is not the next change, or mfsmaster could not read it.
     pub fn append(&mut self, text: &[u8]) -> Result<(), String> {
-        let line = ChangelogLine::parse(text).filter(|_| text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n'));
-        let line = line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
+        let line = ChangelogLine::parse(text)
+            .filter(|_| text.len() <= MAX_REPLAYABLE_LINE && !text.contains(&b'\n'));
+        let line =
+            line.ok_or_else(|| format!("change {} is damaged or too long", self.next_id()))?;
         self.changes.append(line.id, text.to_vec()).map_err(|gap| gap.to_string())?;
         let number = |digits: &[u8]| std::str::from_utf8(digits).ok()?.parse::<u32>().ok();
         match line.operation {
-            "SESADD" => self.sessions.extend(text.rsplit(|byte| *byte == b':').next().and_then(number).map(|session| (session, 0))),
-            "SESDISCONNECTED" => self.sessions.extend(number(line.arguments).map(|session| (session, line.time))),
-            "SESDEL" => drop(number(line.arguments).and_then(|session| self.sessions.remove(&session))),
+            "SESADD" => self.sessions.extend(
+                text.rsplit(|byte| *byte == b':')
+                    .next()
+                    .and_then(number)
+                    .map(|session| (session, 0)),
+            ),
+            "SESDISCONNECTED" => {
+                self.sessions.extend(number(line.arguments).map(|session| (session, line.time)))
+            }
+            "SESDEL" => {
+                drop(number(line.arguments).and_then(|session| self.sessions.remove(&session)))
+            }
             _ => {}
         }
         self.last_time = line.time;
         Ok(())
     }
 
-    /// Processes a line from a changelog of the master that has saved the metadata. Returns whether it is the next change, and was added.
+    /// Processes a line from a changelog of the master that has saved the metadata. Returns whether
+    /// it is the next change, and was added.
     ///
-    /// The change directly before the saved metadata is remembered, so that a history without later changes can be verified too.
+    /// The change directly before the saved metadata is remembered, so that a history without later
+    /// changes can be verified too.
     pub fn follow_master(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
         if line.id + 1 == self.next_id() && !self.changes.is_verifiable() {
             self.changes = AppliedChanges::new(self.next_id(), Some(text.to_vec()));
@@ -68,18 +89,20 @@ impl AppliedHistory {
         if line.id < self.next_id() { Ok(false) } else { self.append(text).map(|()| true) }
     }
 
-    /// Processes a line from a changelog on the volume during a comparison. Returns whether it is the next change, and was added.
+    /// Processes a line from a changelog on the volume during a comparison. Returns whether it is
+    /// the next change, and was added.
     ///
     /// # Errors
     /// The volume has another history, or lacks a change.
     pub fn follow_volume(&mut self, line: &ChangelogLine, text: &[u8]) -> Result<bool, String> {
-        let is_new = self.changes.compare(line.id, text).map_err(|mismatch| mismatch.to_string())?;
+        let is_new =
+            self.changes.compare(line.id, text).map_err(|mismatch| mismatch.to_string())?;
         if is_new { self.append(text).map(|()| true) } else { Ok(false) }
     }
 }
 
-/// Calls `visit` for each complete line of a changelog from change `first_id` on. The time that it takes depends on the number of those
-/// lines, and not on the size of the changelog.
+/// Calls `visit` for each complete line of a changelog from change `first_id` on. The time that it
+/// takes depends on the number of those lines, and not on the size of the changelog.
 pub fn for_each_change_from<E: From<io::Error>>(
     changelog: &mut (impl Read + Seek),
     first_id: u64,
@@ -87,20 +110,29 @@ pub fn for_each_change_from<E: From<io::Error>>(
 ) -> Result<(), E> {
     let size = changelog.seek(SeekFrom::End(0))?;
     let mut tail = 32_u64 << 10;
-    while tail < size && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id) {
+    while tail < size
+        && read_tail(changelog, size, tail)?.next_change()?.is_none_or(|line| line.id > first_id)
+    {
         tail *= 2;
     }
     let mut lines = read_tail(changelog, size, tail.min(size))?;
     while let Some(extent) = lines.read_line()? {
-        if let Some(line) = ChangelogLine::parse(&lines.line).filter(|line| extent.has_newline && line.id >= first_id) {
+        if let Some(line) = ChangelogLine::parse(&lines.line)
+            .filter(|line| extent.has_newline && line.id >= first_id)
+        {
             visit(&line, &lines.line)?;
         }
     }
     Ok(())
 }
 
-/// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size` bytes.
-fn read_tail<F: Read + Seek>(changelog: &mut F, size: u64, tail: u64) -> io::Result<ChangelogReader<&mut F>> {
+/// Returns a reader for the lines that begin in the last `tail` bytes of a changelog of `size`
+/// bytes.
+fn read_tail<F: Read + Seek>(
+    changelog: &mut F,
+    size: u64,
+    tail: u64,
+) -> io::Result<ChangelogReader<&mut F>> {
     changelog.seek(SeekFrom::Start(size - tail))?;
     let mut lines = ChangelogReader::new(changelog, tail);
     if tail < size {
@@ -127,11 +159,16 @@ mod tests {
         history
     }
 
-    /// Follows a volume with these lines, and returns whether it matched and the version that was reached.
-    fn follow(mut history: AppliedHistory, volume: impl Iterator<Item = String>) -> Result<(bool, u64), String> {
+    /// Follows a volume with these lines, and returns whether it matched and the version that was
+    /// reached.
+    fn follow(
+        mut history: AppliedHistory,
+        volume: impl Iterator<Item = String>,
+    ) -> Result<(bool, u64), String> {
         history.changes.begin_comparison();
         for text in volume {
-            history.follow_volume(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes())?;
+            history
+                .follow_volume(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes())?;
         }
         Ok((history.changes.finish_comparison(history.next_id()).is_ok(), history.next_id()))
     }
@@ -141,27 +178,47 @@ mod tests {
         assert_eq!(follow(history_up_to(900), (1..950).map(change)), Ok((true, 950)));
         assert_eq!(follow(history_up_to(900), (899..900).map(change)), Ok((true, 900)));
         assert_eq!(follow(history_up_to(900), (1..899).map(change)), Ok((false, 900)));
-        assert!(follow(history_up_to(900), (900..950).map(change)).unwrap_err().contains("change 899, the last one in memory"));
-        assert!(follow(history_up_to(900), (1..920).chain(921..950).map(change)).unwrap_err().contains("change 920 is missing"));
+        assert!(
+            follow(history_up_to(900), (900..950).map(change))
+                .unwrap_err()
+                .contains("change 899, the last one in memory")
+        );
+        assert!(
+            follow(history_up_to(900), (1..920).chain(921..950).map(change))
+                .unwrap_err()
+                .contains("change 920 is missing")
+        );
         for differing in [644, 800, 899] {
-            let volume = (1..950).map(|id| if id == differing { format!("{id}: 1|ACCESS(1)") } else { change(id) });
-            assert!(follow(history_up_to(900), volume).unwrap_err().contains(&format!("change {differing} on the volume differs")));
+            let volume = (1..950)
+                .map(|id| if id == differing { format!("{id}: 1|ACCESS(1)") } else { change(id) });
+            assert!(
+                follow(history_up_to(900), volume)
+                    .unwrap_err()
+                    .contains(&format!("change {differing} on the volume differs"))
+            );
         }
     }
 
     #[test]
     fn saved_metadata_alone_need_the_change_before_them() {
-        assert!(!history_up_to(10).changes.is_verifiable() && follow(history_up_to(10), (1..20).map(change)).is_err());
+        assert!(
+            !history_up_to(10).changes.is_verifiable()
+                && follow(history_up_to(10), (1..20).map(change)).is_err()
+        );
         let mut history = history_up_to(10);
         let text = change(9);
-        assert_eq!(history.follow_master(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes()), Ok(false));
+        assert_eq!(
+            history.follow_master(&ChangelogLine::parse(text.as_bytes()).unwrap(), text.as_bytes()),
+            Ok(false)
+        );
         assert_eq!(follow(history, (1..20).map(change)), Ok((true, 20)));
     }
 
     #[test]
     fn a_line_that_would_end_the_replay_is_refused() {
         let long = format!("10: 1|SETXATTR({})", "x".repeat(MAX_REPLAYABLE_LINE));
-        for text in ["9: 1|ACCESS(1)", "11: 1|ACCESS(1)", "10: 1|ACCESS(1)\n(x)", "garbage", &long] {
+        for text in ["9: 1|ACCESS(1)", "11: 1|ACCESS(1)", "10: 1|ACCESS(1)\n(x)", "garbage", &long]
+        {
             assert!(history_up_to(10).append(text.as_bytes()).is_err());
         }
     }
@@ -169,7 +226,12 @@ mod tests {
     #[test]
     fn sessions_follow_the_changes() {
         let mut history = AppliedHistory::new(1, BTreeMap::from([(1, 0), (2, 0), (3, 900)]));
-        for text in ["1: 500|SESADD(#1,1,/mnt):4", "2: 800|SESDISCONNECTED(1)", "3: 801|SESDEL(2)", "4: 100|SESDISCONNECTED(3)"] {
+        for text in [
+            "1: 500|SESADD(#1,1,/mnt):4",
+            "2: 800|SESDISCONNECTED(1)",
+            "3: 801|SESDEL(2)",
+            "4: 100|SESDISCONNECTED(3)",
+        ] {
             history.append(text.as_bytes()).unwrap();
         }
         assert_eq!(history.sessions_disconnected_before(700), [3, 4]);
@@ -177,7 +239,10 @@ mod tests {
 
     #[test]
     fn a_changelog_is_read_from_any_change_on() {
-        let text: String = (1..20_000).map(|id| change(id) + "\n").chain(["20000: 1|ACCESS(1)".to_owned()]).collect();
+        let text: String = (1..20_000)
+            .map(|id| change(id) + "\n")
+            .chain(["20000: 1|ACCESS(1)".to_owned()])
+            .collect();
         for first in (0..21_000).step_by(617) {
             let mut ids = Vec::new();
             let collect = |line: &ChangelogLine, _: &[u8]| -> io::Result<()> {

@@ -1,7 +1,9 @@
-//! The connection over which the feeder gets the metadata and the changes of the active master. The main type is [`MasterLink`].
+//! The connection over which the feeder gets the metadata and the changes of the active master. The
+//! main type is [`MasterLink`].
 //!
-//! A warm process is fed from a single connection, and so from a single run of mfsmaster. What it has applied is therefore a prefix of that
-//! run's history. After a lost connection it is only kept for a promotion.
+//! A warm process is fed from a single connection, and so from a single run of mfsmaster. What it
+//! has applied is therefore a prefix of that run's history. After a lost connection it is only kept
+//! for a promotion.
 
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -9,7 +11,9 @@ use std::time::Duration;
 
 use agent_status::WARM_STANDBY_PROTOCOL_VERSION;
 use moosefs::metadata::{ChangelogReader, MetadataSummary};
-use moosefs::protocol::replication::{ChangeDecoder, MasterDownload, MasterFile, send_keepalive, subscribe_to_changes};
+use moosefs::protocol::replication::{
+    ChangeDecoder, MasterDownload, MasterFile, send_keepalive, subscribe_to_changes,
+};
 use moosefs::protocol::{MasterClient, MasterInfo, ReleaseVersion};
 
 use crate::machine::{config, uptime_ms};
@@ -46,23 +50,40 @@ impl Keepalive {
 
 impl MasterLink {
     pub fn connect(settings: &HaSettings) -> io::Result<Self> {
-        let port = config::read_config_value(&settings.master_cfg, "MATOML_LISTEN_PORT").and_then(|port| port.parse().ok());
+        let port = config::read_config_value(&settings.master_cfg, "MATOML_LISTEN_PORT")
+            .and_then(|port| port.parse().ok());
         let stream = connect_to_vip(settings, port.unwrap_or(9419))?;
         let keepalive = Keepalive { stream: stream.try_clone()?, next_at: 0 };
-        Ok(Self { stream, keepalive, decoder: ChangeDecoder::default(), last_received_at: uptime_ms() })
+        Ok(Self {
+            stream,
+            keepalive,
+            decoder: ChangeDecoder::default(),
+            last_received_at: uptime_ms(),
+        })
     }
 
     /// Opens one of the master's files. See [`MasterFile`] for the order in which that is possible.
-    pub fn download(&mut self, file: MasterFile) -> io::Result<(MasterDownload<'_, TcpStream>, &mut Keepalive)> {
-        Ok((MasterDownload::open(&mut self.stream, file).map_err(io::Error::other)?, &mut self.keepalive))
+    pub fn download(
+        &mut self,
+        file: MasterFile,
+    ) -> io::Result<(MasterDownload<'_, TcpStream>, &mut Keepalive)> {
+        Ok((
+            MasterDownload::open(&mut self.stream, file).map_err(io::Error::other)?,
+            &mut self.keepalive,
+        ))
     }
 
-    /// Returns the header of the master's saved metadata, and the ID of the oldest change that can be downloaded, if there is one.
+    /// Returns the header of the master's saved metadata, and the ID of the oldest change that can
+    /// be downloaded, if there is one.
     pub fn survey(&mut self) -> io::Result<(MetadataSummary, Option<u64>)> {
         let saved = MetadataSummary::read(self.download(MasterFile::Metadata)?.0)?;
         let mut first_ids = Vec::new();
         for file in [MasterFile::PreviousChangelog, MasterFile::CurrentChangelog] {
-            first_ids.extend(ChangelogReader::new(self.download(file)?.0, u64::MAX).next_change()?.map(|line| line.id));
+            first_ids.extend(
+                ChangelogReader::new(self.download(file)?.0, u64::MAX)
+                    .next_change()?
+                    .map(|line| line.id),
+            );
         }
         Ok((saved, first_ids.into_iter().min()))
     }
@@ -70,7 +91,12 @@ impl MasterLink {
     /// Asks the master for all changes from `first_change` on. From then on nothing blocks.
     pub fn subscribe(&mut self, first_change: u64) -> io::Result<()> {
         let (major, minor, patch) = WARM_STANDBY_PROTOCOL_VERSION;
-        subscribe_to_changes(&mut self.stream, ReleaseVersion::new(major, minor, patch), first_change).map_err(io::Error::other)?;
+        subscribe_to_changes(
+            &mut self.stream,
+            ReleaseVersion::new(major, minor, patch),
+            first_change,
+        )
+        .map_err(io::Error::other)?;
         self.last_received_at = uptime_ms();
         self.stream.set_nonblocking(true)
     }
@@ -85,13 +111,18 @@ impl MasterLink {
                 self.decoder.decode(&buffer[..count]).map_err(io::Error::other)
             }
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
-            Err(_) if Duration::from_millis(uptime_ms() - self.last_received_at) > SILENCE_TIMEOUT => Err(io::ErrorKind::TimedOut.into()),
+            Err(_)
+                if Duration::from_millis(uptime_ms() - self.last_received_at) > SILENCE_TIMEOUT =>
+            {
+                Err(io::ErrorKind::TimedOut.into())
+            }
             Err(_) => Ok(Vec::new()),
         }
     }
 }
 
-/// An open connection to the client port, which shows whether the same run of mfsmaster still serves.
+/// An open connection to the client port, which shows whether the same run of mfsmaster still
+/// serves.
 pub struct MasterRunWatch(TcpStream);
 
 impl MasterRunWatch {
@@ -99,7 +130,8 @@ impl MasterRunWatch {
         connect_to_vip(settings, settings.master_port).map(Self)
     }
 
-    /// Returns whether the connection is lost. mfsmaster closes it unless this is called every ten seconds.
+    /// Returns whether the connection is lost. mfsmaster closes it unless this is called every ten
+    /// seconds.
     pub fn has_ended(&mut self) -> bool {
         MasterClient::query_info(&mut self.0).is_err()
     }
@@ -113,7 +145,10 @@ pub fn query_master_info(settings: &HaSettings) -> io::Result<MasterInfo> {
 }
 
 fn connect_to_vip(settings: &HaSettings, port: u16) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&SocketAddr::new(settings.vip.parse().map_err(io::Error::other)?, port), CONNECT_TIMEOUT)?;
+    let stream = TcpStream::connect_timeout(
+        &SocketAddr::new(settings.vip.parse().map_err(io::Error::other)?, port),
+        CONNECT_TIMEOUT,
+    )?;
     stream.set_read_timeout(Some(SILENCE_TIMEOUT))?;
     stream.set_write_timeout(Some(SILENCE_TIMEOUT))?;
     stream.set_nodelay(true)?;

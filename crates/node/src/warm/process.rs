@@ -1,9 +1,11 @@
-//! Runs an mfsmaster that has loaded saved metadata and replays a changelog which is a pipe. The main type is [`WarmProcess`].
+//! Runs an mfsmaster that has loaded saved metadata and replays a changelog which is a pipe. The
+//! main type is [`WarmProcess`].
 //!
-//! `mfsmaster -a` opens each changelog three times: for its first line, for its last line, and for the replay. It skips a pipe in the first
-//! two steps, so it first finds a regular file. The next changelog in its directory is a pipe, the barrier, at which it stops until the
-//! regular file has been replaced. It inherits a writing end of the pipe, so only a line with a lower ID ends the replay, never the death of
-//! the feeder.
+//! `mfsmaster -a` opens each changelog three times: for its first line, for its last line, and for
+//! the replay. It skips a pipe in the first two steps, so it first finds a regular file. The next
+//! changelog in its directory is a pipe, the barrier, at which it stops until the regular file has
+//! been replaced. It inherits a writing end of the pipe, so only a line with a lower ID ends the
+//! replay, never the death of the feeder.
 
 use std::fs::{self, File};
 use std::io::{self, PipeReader, Read, Write};
@@ -21,7 +23,8 @@ use crate::settings::HaSettings;
 
 /// The name of the saved metadata in the staging directory.
 pub const STAGED_METADATA: &str = "metadata.mfs.back";
-/// The settings that differ while the process waits. It yields the processor and its memory to everything else on the standby.
+/// The settings that differ while the process waits. It yields the processor and its memory to
+/// everything else on the standby.
 const WAITING_SETTINGS: &str = "DATA_PATH = .\nNICE_LEVEL = 10\nDISABLE_OOM_KILLER = 0\n";
 /// A process that has neither run nor taken any input for this long is frozen.
 const FROZEN_AFTER_MS: u64 = 10_000;
@@ -71,7 +74,8 @@ enum Ownership {
     HandedOver,
 }
 
-/// A waiting mfsmaster, which shares its working directory with this process. It is killed on drop, unless it was handed over.
+/// A waiting mfsmaster, which shares its working directory with this process. It is killed on drop,
+/// unless it was handed over.
 pub struct WarmProcess {
     pid: u32,
     ownership: Ownership,
@@ -90,8 +94,9 @@ pub struct WarmProcess {
 }
 
 impl WarmProcess {
-    /// Starts mfsmaster on the saved metadata of `version` in `staging`. Its configuration is written to `config_path`: `config_text`
-    /// followed by the settings for the wait. `command_prefix` goes in front of its command line.
+    /// Starts mfsmaster on the saved metadata of `version` in `staging`. Its configuration is
+    /// written to `config_path`: `config_text` followed by the settings for the wait.
+    /// `command_prefix` goes in front of its command line.
     pub fn start(
         settings: &HaSettings,
         staging: StagingDirectory,
@@ -102,32 +107,53 @@ impl WarmProcess {
     ) -> Result<Self, ProcessError> {
         let directory = &staging.0;
         crate::files::remove_if_exists(config_path)?;
-        let mut config_file = File::options().write(true).create_new(true).mode(0o600).open(config_path)?;
+        let mut config_file =
+            File::options().write(true).create_new(true).mode(0o600).open(config_path)?;
         config_file.write_all(&[config_text, b"\n", WAITING_SETTINGS.as_bytes()].concat())?;
 
         // Links keep the order of the directory's entries stable while their targets are replaced.
         for number in 0..2 {
             symlink(format!("target.{number}"), directory.join(format!("changelog.{number}.mfs")))?;
         }
-        let links = fs::read_dir(directory)?.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
-        let [feed_path, barrier_path] = <[PathBuf; 2]>::try_from(links.map(|target| directory.join(target)).collect::<Vec<_>>())
-            .map_err(|_| io::Error::other("the staging directory cannot be listed"))?;
-        // With equal first and last IDs, mfsmaster computes no progress, in which it could divide by zero.
+        let links =
+            fs::read_dir(directory)?.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
+        let [feed_path, barrier_path] = <[PathBuf; 2]>::try_from(
+            links.map(|target| directory.join(target)).collect::<Vec<_>>(),
+        )
+        .map_err(|_| io::Error::other("the staging directory cannot be listed"))?;
+        // With equal first and last IDs, mfsmaster computes no progress, in which it could divide
+        // by zero.
         fs::write(&feed_path, format!("{version}: probe\n{version}: probe\n"))?;
         for pipe in [&barrier_path, &directory.join("feed")] {
-            mknodat(CWD, pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).map_err(io::Error::from)?;
+            mknodat(CWD, pipe, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)
+                .map_err(io::Error::from)?;
         }
         fs::write(directory.join("empty"), "")?;
-        let (user, group, _) = config::resolve_master_account(&settings.master_cfg, &settings.passwd).map_err(io::Error::other)?;
-        for path in fs::read_dir(directory)?.flatten().map(|entry| entry.path()).chain([directory.clone()]) {
+        let (user, group, _) =
+            config::resolve_master_account(&settings.master_cfg, &settings.passwd)
+                .map_err(io::Error::other)?;
+        for path in
+            fs::read_dir(directory)?.flatten().map(|entry| entry.path()).chain([directory.clone()])
+        {
             chown(path, Some(user), Some(group))?;
         }
 
-        let feed = File::options().read(true).write(true).custom_flags(PIPE_FLAGS).open(directory.join("feed"))?;
+        let feed = File::options()
+            .read(true)
+            .write(true)
+            .custom_flags(PIPE_FLAGS)
+            .open(directory.join("feed"))?;
         let (output_pipe, output_writer) = io::pipe()?;
         fcntl_setfl(&output_pipe, OFlags::NONBLOCK).map_err(io::Error::from)?;
         std::env::set_current_dir(directory)?;
-        let command = [settings.master_bin.as_str(), "-c", &config_path.to_string_lossy(), "-a", "-f", "start"];
+        let command = [
+            settings.master_bin.as_str(),
+            "-c",
+            &config_path.to_string_lossy(),
+            "-a",
+            "-f",
+            "start",
+        ];
         let argv: Vec<&str> = command_prefix.iter().map(String::as_str).chain(command).collect();
         let pid = launcher::spawn_sharing_directory(&argv, feed.as_fd(), output_writer.as_fd())?;
         // If memory runs short, the kernel kills this process first.
@@ -151,10 +177,13 @@ impl WarmProcess {
         self.pid
     }
 
-    /// Returns false after a short wait if the process is still loading. Otherwise it lets the process begin its replay, and returns true.
+    /// Returns false after a short wait if the process is still loading. Otherwise it lets the
+    /// process begin its replay, and returns true.
     pub fn poll_loaded(&mut self) -> Result<bool, ProcessError> {
         // This fails until mfsmaster has opened the barrier for reading.
-        let Ok(barrier) = File::options().write(true).custom_flags(PIPE_FLAGS).open(&self.barrier_path) else {
+        let Ok(barrier) =
+            File::options().write(true).custom_flags(PIPE_FLAGS).open(&self.barrier_path)
+        else {
             std::thread::sleep(Duration::from_millis(50));
             return self.check_progress().map(|()| false);
         };
@@ -179,7 +208,8 @@ impl WarmProcess {
         self.unsent.len()
     }
 
-    /// Writes as many of the queued changes as the pipe takes. If it is full, this waits for a moment.
+    /// Writes as many of the queued changes as the pipe takes. If it is full, this waits for a
+    /// moment.
     pub fn send_some(&mut self) -> Result<(), ProcessError> {
         if self.unsent.is_empty() {
             return Ok(());
@@ -198,7 +228,8 @@ impl WarmProcess {
         }
     }
 
-    /// Returns whether the process has applied every queued change. If not, this sends more of them or waits for a moment.
+    /// Returns whether the process has applied every queued change. If not, this sends more of them
+    /// or waits for a moment.
     pub fn poll_applied(&mut self) -> Result<bool, ProcessError> {
         if !self.unsent.is_empty() {
             return self.send_some().map(|()| false);
@@ -231,8 +262,8 @@ impl WarmProcess {
         Err(ProcessError::Exited(String::from_utf8_lossy(&self.output).into_owned()))
     }
 
-    /// Moves the process to `data_directory` and ends its replay, after which it begins to serve. Call it only when
-    /// [`Self::poll_applied`] has returned true.
+    /// Moves the process to `data_directory` and ends its replay, after which it begins to serve.
+    /// Call it only when [`Self::poll_applied`] has returned true.
     pub fn release(&mut self, data_directory: &Path) -> Result<(), ProcessError> {
         std::env::set_current_dir(data_directory)?;
         Ok(self.feed.write_all(b"0: end\n")?)
@@ -249,7 +280,11 @@ impl WarmProcess {
         if matches!(self.scheduler_state(), Some('R' | 'D')) {
             self.last_activity_at = uptime_ms();
         }
-        if uptime_ms() > self.last_activity_at + FROZEN_AFTER_MS { Err(ProcessError::Frozen) } else { Ok(()) }
+        if uptime_ms() > self.last_activity_at + FROZEN_AFTER_MS {
+            Err(ProcessError::Frozen)
+        } else {
+            Ok(())
+        }
     }
 
     fn scheduler_state(&self) -> Option<char> {
@@ -257,7 +292,9 @@ impl WarmProcess {
     }
 
     fn wait(&self, options: WaitOptions) -> Option<WaitStatus> {
-        waitpid(Some(Pid::from_raw(self.pid.cast_signed())?), options).ok()?.map(|(_, status)| status)
+        waitpid(Some(Pid::from_raw(self.pid.cast_signed())?), options)
+            .ok()?
+            .map(|(_, status)| status)
     }
 }
 
@@ -266,7 +303,9 @@ impl Drop for WarmProcess {
         if self.ownership == Ownership::HandedOver {
             return;
         }
-        if let Some(pid) = Pid::from_raw(self.pid.cast_signed()).filter(|_| self.ownership == Ownership::Child) {
+        if let Some(pid) =
+            Pid::from_raw(self.pid.cast_signed()).filter(|_| self.ownership == Ownership::Child)
+        {
             let _ = kill_process(pid, Signal::KILL);
             self.wait(WaitOptions::empty());
         }

@@ -1,5 +1,5 @@
-//! The part of a promotion that runs in mfsmaster's unit: it requests the warm process from the feeder, and makes it the unit's main
-//! process. The entry point is [`promote_warm_master`].
+//! The part of a promotion that runs in mfsmaster's unit: it requests the warm process from the
+//! feeder, and makes it the unit's main process. The entry point is [`promote_warm_master`].
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -29,13 +29,17 @@ const LOCK_FILE: &str = ".mfsmaster.lock";
 
 type PromotionResult<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Promotes the warm process if there is one, and returns true after the promoted mfsmaster has exited. Returns false if the caller must start
-/// mfsmaster cold. The warm process is then dead, and the volume is prepared for that start.
+/// Promotes the warm process if there is one, and returns true after the promoted mfsmaster has
+/// exited. Returns false if the caller must start mfsmaster cold. The warm process is then dead,
+/// and the volume is prepared for that start.
 ///
 /// # Errors
 /// A failed promotion has changed the volume, and the start check now refuses it.
 pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
-    let Some(pid) = status::read_status(settings).and_then(|status| status.pid).filter(|pid| is_warm_process(settings, *pid)) else {
+    let Some(pid) = status::read_status(settings)
+        .and_then(|status| status.pid)
+        .filter(|pid| is_warm_process(settings, *pid))
+    else {
         return Ok(false);
     };
     let volume_before = list_data_files(settings);
@@ -47,7 +51,8 @@ pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
         Err(reason) => {
             send_signal(pid, Signal::KILL);
             log_message(&format!("warm standby: not used, mfsmaster loads the metadata: {reason}"));
-            // A process that was released holds the ports until it is gone. One that was not may take its time to free its memory.
+            // A process that was released holds the ports until it is gone. One that was not may
+            // take its time to free its memory.
             if fs::read_link(warm_config_path(settings)).is_ok() {
                 wait_for_exit(pid);
             }
@@ -59,19 +64,26 @@ pub fn promote_warm_master(settings: &HaSettings) -> Result<bool, String> {
     }
 }
 
-/// Gets the warm process from the feeder, and waits until it serves the volume's version. Returns the locked lock file, and the signals
-/// that this process must forward.
+/// Gets the warm process from the feeder, and waits until it serves the volume's version. Returns
+/// the locked lock file, and the signals that this process must forward.
 fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)> {
-    let target_version = start::read_start_version(settings).ok_or("the start uses emergency metadata, or its version is unknown")?;
-    let systemd = SystemdNotifier::from_environment().ok_or("mfsmaster's unit lacks NotifyAccess=main: run mfsctl provision")?;
+    let target_version = start::read_start_version(settings)
+        .ok_or("the start uses emergency metadata, or its version is unknown")?;
+    let systemd = SystemdNotifier::from_environment()
+        .ok_or("mfsmaster's unit lacks NotifyAccess=main: run mfsctl provision")?;
     let lock = lock_data_directory(settings)?;
     let mut feeder = UnixStream::connect(socket_path(settings)).map_err(|_| "it is not ready")?;
-    let feeder_pid = rustix::net::sockopt::socket_peercred(&feeder)?.pid.as_raw_nonzero().get().cast_unsigned();
+    let feeder_pid =
+        rustix::net::sockopt::socket_peercred(&feeder)?.pid.as_raw_nonzero().get().cast_unsigned();
     writeln!(feeder, "{target_version}")?;
     feeder.set_nonblocking(true)?;
     let mut reply = Vec::new();
-    let has_replied =
-        || !feeder.read_to_end(&mut reply).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) || reply.ends_with(b"\n");
+    let has_replied = || {
+        !feeder
+            .read_to_end(&mut reply)
+            .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+            || reply.ends_with(b"\n")
+    };
     if let Err(reason) = wait_while_active(&[feeder_pid, pid], has_replied) {
         // It must not write to the volume if it wakes up later. systemd starts a new one.
         send_signal(feeder_pid, Signal::KILL);
@@ -92,16 +104,24 @@ fn take_over(settings: &HaSettings, pid: u32) -> PromotionResult<(File, Signals)
     let signals = Signals::new([SIGHUP, SIGINT, SIGTERM, SIGUSR1])?;
     // It still has the settings for its wait.
     send_signal(pid, Signal::HUP);
-    log_message(&format!("warm standby: promoted at version {version}; the \"garbage\" that mfsmaster reports was the signal for that"));
+    log_message(&format!(
+        "warm standby: promoted at version {version}; the \"garbage\" that mfsmaster reports was \
+         the signal for that"
+    ));
     Ok((lock, signals))
 }
 
-/// Returns the metadata version of the released process. It may be too busy with its chunkservers to answer the first query.
+/// Returns the metadata version of the released process. It may be too busy with its chunkservers
+/// to answer the first query.
 fn query_served_version(settings: &HaSettings, pid: u32) -> io::Result<u64> {
     let started = Instant::now();
     loop {
         match master_link::query_master_info(settings) {
-            Err(error) if error.kind() != io::ErrorKind::ConnectionRefused && is_running(pid) && started.elapsed() < HANDOVER_TIMEOUT => {
+            Err(error)
+                if error.kind() != io::ErrorKind::ConnectionRefused
+                    && is_running(pid)
+                    && started.elapsed() < HANDOVER_TIMEOUT =>
+            {
                 thread::sleep(POLL_INTERVAL);
             }
             result => return result.map(|info| info.metadata_version),
@@ -109,8 +129,8 @@ fn query_served_version(settings: &HaSettings, pid: u32) -> io::Result<u64> {
     }
 }
 
-/// Takes the lock by which `mfsmaster test`, `stop` and `reload` find a running master, and which keeps a second one from starting. The
-/// warm process has its own lock in the staging directory.
+/// Takes the lock by which `mfsmaster test`, `stop` and `reload` find a running master, and which
+/// keeps a second one from starting. The warm process has its own lock in the staging directory.
 fn lock_data_directory(settings: &HaSettings) -> io::Result<File> {
     let path = settings.data_path.join(LOCK_FILE);
     let lock = no_follow::options().write(true).create(true).truncate(false).open(&path)?;
@@ -121,7 +141,11 @@ fn lock_data_directory(settings: &HaSettings) -> io::Result<File> {
 
 /// Returns the names and sizes of mfsmaster's files on the volume, by which a change is noticed.
 fn list_data_files(settings: &HaSettings) -> Vec<(std::ffi::OsString, Option<u64>)> {
-    let entries = fs::read_dir(&settings.data_path).into_iter().flatten().flatten().filter(|entry| entry.file_name() != LOCK_FILE);
+    let entries = fs::read_dir(&settings.data_path)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| entry.file_name() != LOCK_FILE);
     entries.map(|entry| (entry.file_name(), entry.metadata().ok().map(|meta| meta.len()))).collect()
 }
 
@@ -147,12 +171,16 @@ fn wait_while_active(pids: &[u32], mut is_done: impl FnMut() -> bool) -> Result<
 
 /// Passes the signals for the owner of the lock file on to mfsmaster, until that has exited.
 fn forward_signals_until_exit(pid: u32, mut signals: Signals) {
-    // SIGKILL, as from `mfsmaster kill`, cannot be caught. This shell passes it on when its input closes, so that mfsmaster never runs
-    // without the lock on the volume.
+    // SIGKILL, as from `mfsmaster kill`, cannot be caught. This shell passes it on when its input
+    // closes, so that mfsmaster never runs without the lock on the volume.
     let mut shell = Command::new("sh");
-    let relay = shell.args(["-c", &format!("read -r _; kill -KILL {pid}")]).stdin(Stdio::piped()).spawn();
+    let relay =
+        shell.args(["-c", &format!("read -r _; kill -KILL {pid}")]).stdin(Stdio::piped()).spawn();
     crate::subprocess::spawn_detached(move || {
-        signals.forever().filter_map(Signal::from_named_raw).for_each(|signal| send_signal(pid, signal));
+        signals
+            .forever()
+            .filter_map(Signal::from_named_raw)
+            .for_each(|signal| send_signal(pid, signal));
     });
     // systemd ends this process together with mfsmaster, so the interval delays nothing.
     while is_running(pid) {
@@ -163,11 +191,14 @@ fn forward_signals_until_exit(pid: u32, mut signals: Signals) {
     }
 }
 
-/// Returns whether `pid` is a warm mfsmaster, and not another process that has got the pid of a dead one.
+/// Returns whether `pid` is a warm mfsmaster, and not another process that has got the pid of a
+/// dead one.
 fn is_warm_process(settings: &HaSettings, pid: u32) -> bool {
     let config_path = warm_config_path(settings);
     let command_line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    command_line.split(|byte| *byte == 0).any(|argument| argument == config_path.as_os_str().as_encoded_bytes())
+    command_line
+        .split(|byte| *byte == 0)
+        .any(|argument| argument == config_path.as_os_str().as_encoded_bytes())
 }
 
 /// Waits until a killed process is gone, for [`HANDOVER_TIMEOUT`] at most.

@@ -1,4 +1,5 @@
-//! Decides whether this node may run a warm standby. Each function returns the reason if it may not.
+//! Decides whether this node may run a warm standby. Each function returns the reason if it may
+//! not.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -19,21 +20,26 @@ use crate::start::release;
 use crate::subprocess;
 
 const MIB: u64 = 1 << 20;
-/// The memory of an mfsmaster without files, and what each inode or chunk adds. They matter while mfsmaster does not yet report its size.
+/// The memory of an mfsmaster without files, and what each inode or chunk adds. They matter while
+/// mfsmaster does not yet report its size.
 const EMPTY_MASTER_BYTES: u64 = 220 * MIB;
 const BYTES_PER_OBJECT: u64 = 150;
 /// The space that must stay free on the system disk after the download.
 const DISK_RESERVE_BYTES: u64 = 256 * MIB;
 
-/// Fails if this node is or is becoming the active master, or if the cluster was stopped on purpose.
+/// Fails if this node is or is becoming the active master, or if the cluster was stopped on
+/// purpose.
 pub fn check_is_standby(settings: &HaSettings) -> Result<(), ColdReason> {
-    if LocalMachine::new(&settings.proc).has_address(&settings.vip) || machine::unit_has_processes(settings, MASTER_UNIT) {
+    if LocalMachine::new(&settings.proc).has_address(&settings.vip)
+        || machine::unit_has_processes(settings, MASTER_UNIT)
+    {
         return Err(ColdReason::new(NotStandby, "this node is the active master"));
     }
     check_no_master_listens(settings)
 }
 
-/// Fails if an mfsmaster listens on this node, or if the cluster was stopped on purpose. If the listener is the warm process, its replay has ended early.
+/// Fails if an mfsmaster listens on this node, or if the cluster was stopped on purpose. If the
+/// listener is the warm process, its replay has ended early.
 pub fn check_no_master_listens(settings: &HaSettings) -> Result<(), ColdReason> {
     if machine::is_port_listening(&settings.proc, settings.master_port) {
         return Err(ColdReason::new(NotStandby, "an mfsmaster listens on this node"));
@@ -44,58 +50,94 @@ pub fn check_no_master_listens(settings: &HaSettings) -> Result<(), ColdReason> 
     Ok(())
 }
 
-/// Fails unless the system, the installed mfsmaster and its configuration allow a warm standby for the active `master`.
+/// Fails unless the system, the installed mfsmaster and its configuration allow a warm standby for
+/// the active `master`.
 pub fn check_supported(settings: &HaSettings, master: &MasterInfo) -> Result<(), ColdReason> {
     let unsupported = |text: String| Err(ColdReason::new(Unsupported, text));
     if !settings.sys.join("fs/cgroup/cgroup.controllers").exists() {
         return unsupported("this system does not use cgroups version 2".to_owned());
     }
-    // In the other modes a change may reach the standby before the volume, or a background writer stays in the staging directory.
-    if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref() != Some("2") {
+    // In the other modes a change may reach the standby before the volume, or a background writer
+    // stays in the staging directory.
+    if config::read_config_value(&settings.master_cfg, "CHANGELOG_SAVE_MODE").as_deref()
+        != Some("2")
+    {
         return unsupported("CHANGELOG_SAVE_MODE is not 2".to_owned());
     }
-    let installed = release::parse_release(&release::query_version_output(&settings.master_bin)).unwrap_or_default();
+    let installed = release::parse_release(&release::query_version_output(&settings.master_bin))
+        .unwrap_or_default();
     if installed != master.version.to_string() {
-        return unsupported(format!("the active master runs MooseFS {}, and this node has {installed}", master.version));
+        return unsupported(format!(
+            "the active master runs MooseFS {}, and this node has {installed}",
+            master.version
+        ));
     }
-    // A promoted mfsmaster 3.0 has no grace period for its chunkservers, so its clients must be held back.
-    if let Err(output) = subprocess::run_with_timeout(Duration::from_secs(10), Command::new("ip").args(["xfrm", "policy", "count"])) {
-        return unsupported(format!("clients cannot be held back during a promotion: ip xfrm policy: {output}"));
+    // A promoted mfsmaster 3.0 has no grace period for its chunkservers, so its clients must be
+    // held back.
+    if let Err(output) = subprocess::run_with_timeout(
+        Duration::from_secs(10),
+        Command::new("ip").args(["xfrm", "policy", "count"]),
+    ) {
+        return unsupported(format!(
+            "clients cannot be held back during a promotion: ip xfrm policy: {output}"
+        ));
     }
     Ok(())
 }
 
-/// Fails if this node has emergency metadata that mfsmaster would load instead of `saved` (metadata.c, `meta_loadall`). The warm process
-/// would then skip its replay and begin to serve them. Only a start on this node can tell whether they are still needed.
-pub fn check_no_newer_emergency_metadata(settings: &HaSettings, saved: &MetadataSummary) -> Result<(), ColdReason> {
-    let (_, _, home) = config::resolve_master_account(&settings.master_cfg, &settings.passwd).map_err(ColdReason::failed)?;
+/// Fails if this node has emergency metadata that mfsmaster would load instead of `saved`
+/// (metadata.c, `meta_loadall`). The warm process would then skip its replay and begin to serve
+/// them. Only a start on this node can tell whether they are still needed.
+pub fn check_no_newer_emergency_metadata(
+    settings: &HaSettings,
+    saved: &MetadataSummary,
+) -> Result<(), ColdReason> {
+    let (_, _, home) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)
+        .map_err(ColdReason::failed)?;
     let directories = settings.emergency_directories.iter().cloned().chain(home.map(PathBuf::from));
-    for file in directories.map(|directory| directory.join(EMERGENCY_FILE)).filter(|file| file.is_file()) {
+    for file in
+        directories.map(|directory| directory.join(EMERGENCY_FILE)).filter(|file| file.is_file())
+    {
         let found = fs::File::open(&file).and_then(MetadataSummary::read);
-        if !found.is_ok_and(|found| found.file_system_id() != saved.file_system_id() || found.version() <= saved.version()) {
-            let reason = format!("mfsmaster would load {}: move it to another directory", file.display());
+        if !found.is_ok_and(|found| {
+            found.file_system_id() != saved.file_system_id() || found.version() <= saved.version()
+        }) {
+            let reason =
+                format!("mfsmaster would load {}: move it to another directory", file.display());
             return Err(ColdReason::new(Unsupported, reason));
         }
     }
     Ok(())
 }
 
-/// Returns the number of inodes and chunks, which determines the time and the memory that loading takes.
+/// Returns the number of inodes and chunks, which determines the time and the memory that loading
+/// takes.
 pub fn count_objects(master: &MasterInfo) -> u64 {
     u64::from(master.inodes) + u64::from(master.chunks)
 }
 
-/// Fails unless this node has the memory for a copy of `master` and a quarter more, in addition to its reserve.
+/// Fails unless this node has the memory for a copy of `master` and a quarter more, in addition to
+/// its reserve.
 pub fn check_memory_for(settings: &HaSettings, master: &MasterInfo) -> Result<(), ColdReason> {
     let expected = master.memory.max(EMPTY_MASTER_BYTES + count_objects(master) * BYTES_PER_OBJECT);
     check_memory(settings, expected + expected / 4)
 }
 
-/// Fails unless `bytes` of memory are available in addition to a reserve of 5 % of the machine's memory, at least 128 MiB.
+/// Fails unless `bytes` of memory are available in addition to a reserve of 5 % of the machine's
+/// memory, at least 128 MiB.
 pub fn check_memory(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason> {
     let text = fs::read_to_string(settings.proc.join("meminfo")).unwrap_or_default();
-    let bytes_of =
-        |key: &str| Some(text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse::<u64>().ok()? << 10);
+    let bytes_of = |key: &str| {
+        Some(
+            text.lines()
+                .find_map(|line| line.strip_prefix(key))?
+                .split_whitespace()
+                .next()?
+                .parse::<u64>()
+                .ok()?
+                << 10,
+        )
+    };
     let (Some(total), Some(available)) = (bytes_of("MemTotal:"), bytes_of("MemAvailable:")) else {
         return Err(ColdReason::new(LacksResources, "the available memory is unknown"));
     };
@@ -103,7 +145,11 @@ pub fn check_memory(settings: &HaSettings, bytes: u64) -> Result<(), ColdReason>
     if available < needed {
         return Err(ColdReason::new(
             LacksResources,
-            format!("{} MiB of memory are available, {} MiB are needed", available / MIB, needed / MIB),
+            format!(
+                "{} MiB of memory are available, {} MiB are needed",
+                available / MIB,
+                needed / MIB
+            ),
         ));
     }
     Ok(())
@@ -115,20 +161,26 @@ pub fn check_disk_space(settings: &HaSettings, bytes: u64) -> Result<(), ColdRea
     let needed = bytes + DISK_RESERVE_BYTES;
     if free < needed {
         let directory = settings.var_dir.display();
-        return Err(ColdReason::new(LacksResources, format!("{directory} has {} MiB free, {} MiB are needed", free / MIB, needed / MIB)));
+        return Err(ColdReason::new(
+            LacksResources,
+            format!("{directory} has {} MiB free, {} MiB are needed", free / MIB, needed / MIB),
+        ));
     }
     Ok(())
 }
 
-/// Identifies the files that the feeder and the warm process have read at their start. If one of them changes, both must start again.
+/// Identifies the files that the feeder and the warm process have read at their start. If one of
+/// them changes, both must start again.
 #[derive(PartialEq, Eq)]
 pub struct InputFingerprint(Vec<Option<(u64, i64, i64)>>);
 
 impl InputFingerprint {
-    /// Reads the inode number and the change time of each of those files. `settings_path` is the path of `mfs-ha.conf`.
+    /// Reads the inode number and the change time of each of those files. `settings_path` is the
+    /// path of `mfs-ha.conf`.
     pub fn read(settings: &HaSettings, settings_path: &Path) -> Self {
         let beside_config = |key: &str, name: &str| {
-            config::read_config_value(&settings.master_cfg, key).map_or_else(|| settings.master_cfg.with_file_name(name), PathBuf::from)
+            config::read_config_value(&settings.master_cfg, key)
+                .map_or_else(|| settings.master_cfg.with_file_name(name), PathBuf::from)
         };
         let paths = [
             settings_path.to_owned(),
@@ -140,6 +192,15 @@ impl InputFingerprint {
             beside_config("EXPORTS_FILENAME", "mfsexports.cfg"),
             beside_config("TOPOLOGY_FILENAME", "mfstopology.cfg"),
         ];
-        Self(paths.iter().map(|path| fs::metadata(path).ok().map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))).collect())
+        Self(
+            paths
+                .iter()
+                .map(|path| {
+                    fs::metadata(path)
+                        .ok()
+                        .map(|meta| (meta.ino(), meta.ctime(), meta.ctime_nsec()))
+                })
+                .collect(),
+        )
     }
 }

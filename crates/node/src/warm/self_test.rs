@@ -1,6 +1,8 @@
-//! Tests that the installed mfsmaster works as a warm standby, which MooseFS does not promise. The entry point is [`run_self_test`].
+//! Tests that the installed mfsmaster works as a warm standby, which MooseFS does not promise. The
+//! entry point is [`run_self_test`].
 //!
-//! Like the trial of the configuration, the test runs on an empty file system and in a network namespace of its own.
+//! Like the trial of the configuration, the test runs on an empty file system and in a network
+//! namespace of its own.
 
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -24,15 +26,18 @@ const LAST_CHANGE: u64 = 4;
 
 type TestResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Loads an empty file system into a warm process, feeds it some changes, promotes it into another directory, and stops it.
-/// `while_waiting` is called several times a second.
+/// Loads an empty file system into a warm process, feeds it some changes, promotes it into another
+/// directory, and stops it. `while_waiting` is called several times a second.
 ///
 /// # Errors
 /// Where mfsmaster has behaved differently than a warm standby needs.
 pub fn run_self_test(settings: &HaSettings, mut while_waiting: impl FnMut()) -> Result<(), String> {
     thread::scope(|scope| {
-        // Only the new thread, with the processes that it starts, leaves the node's network namespace.
-        let test = thread::Builder::new().spawn_scoped(scope, || test_in_isolation(settings)).map_err(|error| error.to_string())?;
+        // Only the new thread, with the processes that it starts, leaves the node's network
+        // namespace.
+        let test = thread::Builder::new()
+            .spawn_scoped(scope, || test_in_isolation(settings))
+            .map_err(|error| error.to_string())?;
         while !test.is_finished() {
             while_waiting();
             thread::sleep(Duration::from_millis(200));
@@ -50,20 +55,25 @@ fn test_in_isolation(settings: &HaSettings) -> TestResult<()> {
     chown(&volume.0, Some(user), Some(group))?;
     fs::write(staging.0.join(STAGED_METADATA), "MFSM NEW")?;
     let config_path = staging.0.join("trial.cfg");
-    let mut process = WarmProcess::start(settings, staging, 1, &config_path, config_text.as_bytes(), &[])?;
+    let mut process =
+        WarmProcess::start(settings, staging, 1, &config_path, config_text.as_bytes(), &[])?;
     wait_for("load its metadata", || Ok(process.poll_loaded()?))?;
 
     let address = SocketAddr::new(settings.vip.parse()?, settings.master_port);
     for id in 1..=LAST_CHANGE {
         let change = if id == 1 { "SETMETAID(1)" } else { NO_OP_CHANGE };
-        process.queue_change(format!("{id}: {}|{change}", jiff::Timestamp::now().as_second()).as_bytes());
+        process.queue_change(
+            format!("{id}: {}|{change}", jiff::Timestamp::now().as_second()).as_bytes(),
+        );
         wait_for("apply a change", || Ok(process.poll_applied()?))?;
         if TcpStream::connect(address).is_ok() {
             return Err("mfsmaster began to serve before its promotion".into());
         }
     }
     process.release(&volume.0)?;
-    wait_for("listen after its promotion", || Ok(process.check_alive().map(|()| TcpStream::connect(address).is_ok())?))?;
+    wait_for("listen after its promotion", || {
+        Ok(process.check_alive().map(|()| TcpStream::connect(address).is_ok())?)
+    })?;
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let version = MasterClient::query_info(&mut stream)?.metadata_version;
@@ -74,12 +84,15 @@ fn test_in_isolation(settings: &HaSettings) -> TestResult<()> {
     kill_process(Pid::from_raw(process.pid().cast_signed()).ok_or("invalid pid")?, Signal::TERM)?;
     wait_for("stop", || Ok(matches!(process.check_alive(), Err(ProcessError::Exited(_)))))?;
     if base::read_base(&volume.0, "metadata.mfs").is_none_or(|saved| saved.version < version) {
-        return Err("mfsmaster did not save its metadata in the directory to which it was moved".into());
+        return Err(
+            "mfsmaster did not save its metadata in the directory to which it was moved".into()
+        );
     }
     Ok(())
 }
 
-/// Polls `is_done` until it returns true or fails. `action` names what mfsmaster has to do, for the error after the timeout.
+/// Polls `is_done` until it returns true or fails. `action` names what mfsmaster has to do, for the
+/// error after the timeout.
 fn wait_for(action: &str, mut is_done: impl FnMut() -> TestResult<bool>) -> TestResult<()> {
     let started = Instant::now();
     while !is_done()? {

@@ -1,4 +1,5 @@
-//! Writes and reads the status of the warm standby. The main types are [`StatusReporter`] and [`ColdReason`].
+//! Writes and reads the status of the warm standby. The main types are [`StatusReporter`] and
+//! [`ColdReason`].
 
 use std::fs;
 use std::path::PathBuf;
@@ -52,7 +53,14 @@ pub struct StatusReporter {
 impl StatusReporter {
     pub fn new(settings: &HaSettings) -> Self {
         let state = WarmStandbyState::WaitingForMaster;
-        let status = WarmStandbyStatus { state, reason: String::new(), updated_at: 0, load_ms: None, next_change: None, pid: None };
+        let status = WarmStandbyStatus {
+            state,
+            reason: String::new(),
+            updated_at: 0,
+            load_ms: None,
+            next_change: None,
+            pid: None,
+        };
         Self { path: status_path(settings), status }
     }
 
@@ -91,5 +99,7 @@ pub fn read_status(settings: &HaSettings) -> Option<WarmStandbyStatus> {
 
 /// Returns whether the next start on this node is expected to be warm.
 pub fn is_standby_warm(settings: &HaSettings) -> bool {
-    read_status(settings).is_some_and(|status| status.state == WarmStandbyState::Warm && status.is_current(uptime_ms() / 1000))
+    read_status(settings).is_some_and(|status| {
+        status.state == WarmStandbyState::Warm && status.is_current(uptime_ms() / 1000)
+    })
 }

@@ -2,7 +2,10 @@
 
 use std::time::Instant;
 
-use crate::alert::sandbox::{AlertSandbox, account_settings, parse_delivery_test, start_unavailable_webhook, webhook_settings};
+use crate::alert::sandbox::{
+    AlertSandbox, account_settings, parse_delivery_test, start_unavailable_webhook,
+    webhook_settings,
+};
 use crate::alert::server::{MailServer, MailServerBehaviour, WebhookServer};
 
 #[test]
@@ -11,15 +14,23 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
         rejected_recipients: vec![("gone@example.com", "550 5.1.1 no such user")],
         ..MailServerBehaviour::default()
     });
-    let strict = MailServer::start(MailServerBehaviour { login: Some(("mfs", "right")), ..MailServerBehaviour::default() });
-    let silent = MailServer::start(MailServerBehaviour { silent: true, ..MailServerBehaviour::default() });
+    let strict = MailServer::start(MailServerBehaviour {
+        login: Some(("mfs", "right")),
+        ..MailServerBehaviour::default()
+    });
+    let silent =
+        MailServer::start(MailServerBehaviour { silent: true, ..MailServerBehaviour::default() });
     let hook = WebhookServer::start(&["403 Forbidden\r\n\r\ninvalid_token"]);
-    let accounts =
-        [account_settings(1, good.port, "none"), account_settings(2, strict.port, "none"), account_settings(3, silent.port, "none")]
-            .concat();
+    let accounts = [
+        account_settings(1, good.port, "none"),
+        account_settings(2, strict.port, "none"),
+        account_settings(3, silent.port, "none"),
+    ]
+    .concat();
     let node = AlertSandbox::new(&format!("TO='ops@example.com gone@example.com'\n{accounts}"));
     node.add_settings(&format!(
-        "A2_LOGIN=mfs A2_PASSWORD=wrong-password HOOK_SECRET=http://{}/T0/path-secret TOKEN_SECRET=token-secret",
+        "A2_LOGIN=mfs A2_PASSWORD=wrong-password HOOK_SECRET=http://{}/T0/path-secret \
+         TOKEN_SECRET=token-secret",
         hook.address
     ));
     node.add_settings("CONNECT=8 DEADLINE=10");
@@ -32,7 +43,8 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
     let rows = parse_delivery_test(text.as_bytes());
     let sum_of_durations: f64 = rows.iter().map(|r| r.seconds).sum();
     assert!(elapsed < sum_of_durations, "all at once: {elapsed} s for {sum_of_durations} s");
-    let actual: Vec<(String, &str, bool)> = rows.iter().map(|r| (r.channel.clone(), r.to.as_str(), r.ok)).collect();
+    let actual: Vec<(String, &str, bool)> =
+        rows.iter().map(|r| (r.channel.clone(), r.to.as_str(), r.ok)).collect();
     let row = |channel: &str, to, ok| (channel.to_owned(), to, ok);
     let expected = vec![
         row("worker", "", true),
@@ -58,11 +70,14 @@ fn test_command_tries_every_channel_at_once_and_reports_each_result() {
     assert_eq!(node.count_entries("run"), 6, "nothing of it is left");
 }
 
-/// Many mail servers deliver only the first of two messages with the same ID, so the second account would seem not to work.
+/// Many mail servers deliver only the first of two messages with the same ID, so the second account
+/// would seem not to work.
 #[test]
 fn each_account_sends_its_test_mail_with_a_distinct_message_id() {
     let server = MailServer::start(MailServerBehaviour::default());
-    let accounts = [account_settings(1, server.port, "none"), account_settings(2, server.port, "none")].concat();
+    let accounts =
+        [account_settings(1, server.port, "none"), account_settings(2, server.port, "none")]
+            .concat();
     AlertSandbox::new(&format!("TO='ops@example.com'\n{accounts}")).alert_stdout(&["test"]);
     let ids: Vec<String> = server.mails().iter().map(|mail| mail.header("Message-ID")).collect();
     assert!(ids.len() == 2 && ids[0] != ids[1], "{ids:?}");
@@ -101,26 +116,43 @@ fn test_on_a_full_disk_reports_a_failure_for_every_channel() {
         $P alert test 2>/dev/null";
     let out = node.run_in_mount_namespace(script);
     let rows = parse_delivery_test(&out.stdout);
-    let actual: Vec<(&str, &str, bool, i64)> = rows.iter().map(|r| (r.channel.as_str(), r.to.as_str(), r.ok, r.curl_status)).collect();
-    assert_eq!(actual, [("worker", "", true, 0), ("mail", "ops@example.com", false, -1), ("webhook", "", false, -1)]);
+    let actual: Vec<(&str, &str, bool, i64)> =
+        rows.iter().map(|r| (r.channel.as_str(), r.to.as_str(), r.ok, r.curl_status)).collect();
+    assert_eq!(
+        actual,
+        [
+            ("worker", "", true, 0),
+            ("mail", "ops@example.com", false, -1),
+            ("webhook", "", false, -1)
+        ]
+    );
 }
 
 #[test]
 fn queue_command_lists_pending_alerts_with_the_last_error() {
-    let server = MailServer::start(MailServerBehaviour { rejection: Some("421 4.3.2 closed"), ..MailServerBehaviour::default() });
-    let node =
-        AlertSandbox::new(&format!("TO='ops@example.com'\n{}LAST_PAUSE=600 FIRST_PAUSE=600", account_settings(1, server.port, "none")));
+    let server = MailServer::start(MailServerBehaviour {
+        rejection: Some("421 4.3.2 closed"),
+        ..MailServerBehaviour::default()
+    });
+    let node = AlertSandbox::new(&format!(
+        "TO='ops@example.com'\n{}LAST_PAUSE=600 FIRST_PAUSE=600",
+        account_settings(1, server.port, "none")
+    ));
     assert_eq!(node.alert_stdout(&["queue"]), "nothing is waiting\n");
     assert!(node.run_alert(&["send", "warning", "by-hand", "look", "here"]).status.success());
     let worker = node.spawn_worker();
     node.wait_until("it fails", |n| n.read("log").contains("421 4.3.2 closed"));
     let text = node.alert_stdout(&["queue"]);
     assert!(
-        text.starts_with("ops@example.com: 1 since 20") && text.contains("1 failures, next try in ") && text.contains("421 4.3.2"),
+        text.starts_with("ops@example.com: 1 since 20")
+            && text.contains("1 failures, next try in ")
+            && text.contains("421 4.3.2"),
         "{text}"
     );
     drop(worker);
-    for wrong in [&["send"][..], &["send", "loud", "x", "y"], &["send", "notice", "x"], &["frobnicate"], &[]] {
+    for wrong in
+        [&["send"][..], &["send", "loud", "x", "y"], &["send", "notice", "x"], &["frobnicate"], &[]]
+    {
         assert_eq!(node.run_alert(wrong).status.code(), Some(64), "{wrong:?}");
     }
 }
@@ -134,7 +166,10 @@ fn missing_settings_and_missing_curl_have_distinct_statuses() {
     assert_eq!(node.run_delivery_test()[1].curl_status, 127);
     std::fs::remove_file(node.path("conf")).unwrap();
     let out = node.run_alert(&["test"]);
-    assert!(out.status.code() == Some(78) && out.stderr.starts_with(b"mfs-alert: cannot read "), "{out:?}");
+    assert!(
+        out.status.code() == Some(78) && out.stderr.starts_with(b"mfs-alert: cannot read "),
+        "{out:?}"
+    );
 }
 
 /// An upgrade or a downgrade may happen while alerts are pending.
@@ -161,6 +196,6 @@ fn queue_files_keep_the_format_of_other_versions() {
     }
     let out = node.alert_command(&["queue"]).env("TZ", "CET-1").output().unwrap();
     let expected = "2 alerts were dropped since the boot: too many were waiting\n\
-                  b@example.com: 1 since 2023-11-14 23:13:20 CET, 3 failures: 550 gone\n";
+                    b@example.com: 1 since 2023-11-14 23:13:20 CET, 3 failures: 550 gone\n";
     assert_eq!(String::from_utf8_lossy(&out.stdout), expected);
 }

@@ -5,12 +5,17 @@ use std::time::{Duration, Instant};
 use crate::alert::sandbox::{AlertSandbox, account_settings};
 use crate::alert::server::{MailServer, MailServerBehaviour, ReceivedMail};
 
-/// Returns a sandbox that mails its alerts to `ops@example.com` through `server`, with additional `settings`.
+/// Returns a sandbox that mails its alerts to `ops@example.com` through `server`, with additional
+/// `settings`.
 fn sandbox_mailing_to(server: &MailServer, settings: &str) -> AlertSandbox {
-    AlertSandbox::new(&format!("TO='ops@example.com'\n{}{settings}", account_settings(1, server.port, "none")))
+    AlertSandbox::new(&format!(
+        "TO='ops@example.com'\n{}{settings}",
+        account_settings(1, server.port, "none")
+    ))
 }
 
-/// Returns the non-empty lines of a mail before its signature. The lines of notices are reduced to the alert's text.
+/// Returns the non-empty lines of a mail before its signature. The lines of notices are reduced to
+/// the alert's text.
 fn alert_lines(mail: &ReceivedMail) -> Vec<String> {
     let text = mail.text();
     let body = text.split("\n-- \n").next().unwrap().to_owned();
@@ -28,7 +33,9 @@ fn flood_is_batched_into_a_few_mails_in_order_without_loss() {
     node.raise_numbered_alerts(1..=55);
     // The path unit would start another worker if the first had exited before any alert arrived.
     let second_worker = node.spawn_worker();
-    node.wait_until("all is sent", |n| n.count_entries("run/in") == 0 && n.count_entries("run/queue") == 0);
+    node.wait_until("all is sent", |n| {
+        n.count_entries("run/in") == 0 && n.count_entries("run/queue") == 0
+    });
     drop((worker, second_worker));
     node.drain_queue();
     let mails = server.mails();
@@ -36,8 +43,11 @@ fn flood_is_batched_into_a_few_mails_in_order_without_loss() {
     let all: Vec<String> = mails.iter().flat_map(alert_lines).collect();
     let expected: Vec<String> = (1..=55).map(|n| format!("alert {n}")).collect();
     assert_eq!(all, expected);
-    let more: usize =
-        mails.iter().map(|m| m.header("Subject")).filter_map(|s| s.split_once("(+")?.1.trim_end_matches(')').parse::<usize>().ok()).sum();
+    let more: usize = mails
+        .iter()
+        .map(|m| m.header("Subject"))
+        .filter_map(|s| s.split_once("(+")?.1.trim_end_matches(')').parse::<usize>().ok())
+        .sum();
     assert_eq!(more + mails.len(), 55, "the subjects say how many");
 }
 
@@ -51,7 +61,10 @@ fn batch_of_a_hundred_alerts_shows_only_the_first_and_the_last_ones() {
     assert_eq!(mails.len(), 1);
     let shown = alert_lines(&mails[0]);
     assert_eq!(shown.len(), 61);
-    assert_eq!((shown[9].as_str(), shown[10].as_str(), shown[11].as_str()), ("alert 10", "... 40 more ...", "alert 51"));
+    assert_eq!(
+        (shown[9].as_str(), shown[10].as_str(), shown[11].as_str()),
+        ("alert 10", "... 40 more ...", "alert 51")
+    );
 }
 
 #[test]
@@ -101,7 +114,11 @@ fn full_queue_drops_the_oldest_alerts_and_reports_that_once() {
     node.raise_numbered_alerts(1..=12);
     node.drain_queue();
     let mail = &server.mails()[0];
-    assert!(alert_lines(mail).starts_with(&["alert 8".to_owned(), "alert 9".to_owned()]), "{}", mail.text());
+    assert!(
+        alert_lines(mail).starts_with(&["alert 8".to_owned(), "alert 9".to_owned()]),
+        "{}",
+        mail.text()
+    );
     assert!(mail.text().contains("7 older alerts were dropped"), "{}", mail.text());
     assert!(node.read("log").contains("7 alerts dropped"), "{}", node.read("log"));
     node.raise_alert("notice", "test", "next");
@@ -117,43 +134,65 @@ fn critical_alerts_are_dropped_last() {
     node.raise_numbered_alerts(1..=12);
     node.drain_queue();
     let text = server.mails()[0].text();
-    assert!(text.contains("unfit") && text.contains("alert 9") && text.contains("8 older alerts were dropped"), "{text}");
+    assert!(
+        text.contains("unfit")
+            && text.contains("alert 9")
+            && text.contains("8 older alerts were dropped"),
+        "{text}"
+    );
 }
 
-/// The address of a former employee rejects every mail, so the queue overflows. The other recipients have lost nothing.
+/// The address of a former employee rejects every mail, so the queue overflows. The other
+/// recipients have lost nothing.
 #[test]
 fn recipient_who_received_an_alert_is_not_notified_when_it_is_dropped() {
     let server = MailServer::start(MailServerBehaviour {
         rejected_recipients: vec![("gone@example.com", "550 gone")],
         ..MailServerBehaviour::default()
     });
-    let node = AlertSandbox::new(&format!("TO='ops@example.com gone@example.com'\n{}MOST=2", account_settings(1, server.port, "none")));
+    let node = AlertSandbox::new(&format!(
+        "TO='ops@example.com gone@example.com'\n{}MOST=2",
+        account_settings(1, server.port, "none")
+    ));
     node.raise_alert("notice", "test", "alert 1");
     let worker = node.spawn_worker();
     for n in 2..=5 {
         server.wait_for_mails(n - 1, 30);
-        node.wait_until("it is noted", |node| node.count_entries("run/done/ops@example.com") == (n - 1).min(2));
+        node.wait_until("it is noted", |node| {
+            node.count_entries("run/done/ops@example.com") == (n - 1).min(2)
+        });
         node.raise_alert("notice", "test", format!("alert {n}"));
     }
     let mails = server.wait_for_mails(5, 30);
-    assert!(node.read("log").contains("1 alerts dropped") && !mails.iter().any(|m| m.text().contains("dropped")), "{}", node.read("log"));
+    assert!(
+        node.read("log").contains("1 alerts dropped")
+            && !mails.iter().any(|m| m.text().contains("dropped")),
+        "{}",
+        node.read("log")
+    );
     drop(worker);
 }
 
-/// The address of a former employee rejects every mail, so alerts that the others have received stay queued for days.
+/// The address of a former employee rejects every mail, so alerts that the others have received
+/// stay queued for days.
 #[test]
 fn alerts_that_nobody_has_received_are_dropped_last() {
     let server = MailServer::start(MailServerBehaviour {
         rejected_recipients: vec![("gone@example.com", "550 gone")],
         ..MailServerBehaviour::default()
     });
-    let node = AlertSandbox::new(&format!("TO='ops@example.com gone@example.com'\n{}MOST=2", account_settings(1, server.port, "none")));
+    let node = AlertSandbox::new(&format!(
+        "TO='ops@example.com gone@example.com'\n{}MOST=2",
+        account_settings(1, server.port, "none")
+    ));
     let mut workers = Vec::new();
     for (n, severity) in ["critical", "critical", "notice"].into_iter().enumerate() {
         node.raise_alert(severity, "test", format!("alert {n}"));
         workers.push(node.spawn_worker());
         assert!(server.wait_for_mails(n + 1, 30)[n].text().contains(&format!("alert {n}")));
-        node.wait_until("it is noted", |node| node.count_entries("run/done/ops@example.com") >= (n + 1).min(2));
+        node.wait_until("it is noted", |node| {
+            node.count_entries("run/done/ops@example.com") >= (n + 1).min(2)
+        });
     }
     drop(workers);
 }
@@ -183,13 +222,19 @@ fn alerts_that_the_ha_agent_dropped_from_the_inbox_are_counted() {
     std::fs::write(node.path("run/overflow"), "\n".repeat(30)).unwrap();
     node.drain_queue();
     let mail = &server.mails()[0];
-    assert_eq!(alert_lines(mail)[..20], (31..=50).map(|n| format!("alert {n}")).collect::<Vec<_>>());
+    assert_eq!(
+        alert_lines(mail)[..20],
+        (31..=50).map(|n| format!("alert {n}")).collect::<Vec<_>>()
+    );
     assert!(mail.text().contains("30 older alerts were dropped"), "{}", mail.text());
 }
 
 #[test]
 fn undeliverable_alert_expires_and_the_next_mail_reports_the_loss() {
-    let server = MailServer::start(MailServerBehaviour { rejection: Some("421 4.3.2 closed"), ..MailServerBehaviour::default() });
+    let server = MailServer::start(MailServerBehaviour {
+        rejection: Some("421 4.3.2 closed"),
+        ..MailServerBehaviour::default()
+    });
     let node = sandbox_mailing_to(&server, "LONGEST=3 LAST_PAUSE=1");
     let begin = Instant::now();
     node.raise_alert("notice", "test", "x");
@@ -197,7 +242,8 @@ fn undeliverable_alert_expires_and_the_next_mail_reports_the_loss() {
     // The sender counts whole seconds, so its three seconds can be little more than two.
     assert!(begin.elapsed() > Duration::from_secs(2), "{:?}", begin.elapsed());
     assert!(
-        node.read("log").contains("1 alerts are given up after 3 s") && node.read("log").contains("421 4.3.2 closed"),
+        node.read("log").contains("1 alerts are given up after 3 s")
+            && node.read("log").contains("421 4.3.2 closed"),
         "{}",
         node.read("log")
     );
@@ -208,21 +254,28 @@ fn undeliverable_alert_expires_and_the_next_mail_reports_the_loss() {
         node.raise_alert("notice", "test", text);
         node.drain_queue();
     }
-    let reports_loss: Vec<bool> = repaired.mails().iter().map(|m| m.text().contains("1 older alerts were dropped")).collect();
+    let reports_loss: Vec<bool> =
+        repaired.mails().iter().map(|m| m.text().contains("1 older alerts were dropped")).collect();
     assert_eq!(reports_loss, [true, false]);
 }
 
 /// The clock may be years behind at boot, and be corrected afterwards.
 #[test]
 fn clock_jump_does_not_expire_alerts() {
-    let server = MailServer::start(MailServerBehaviour { rejection: Some("421 4.3.2 closed"), ..MailServerBehaviour::default() });
+    let server = MailServer::start(MailServerBehaviour {
+        rejection: Some("421 4.3.2 closed"),
+        ..MailServerBehaviour::default()
+    });
     let node = sandbox_mailing_to(&server, "LAST_PAUSE=1");
     node.raise_alert("critical", "fault", "from the boot");
-    let alert_file = std::fs::read_dir(node.path("run/in")).unwrap().next().unwrap().unwrap().path();
+    let alert_file =
+        std::fs::read_dir(node.path("run/in")).unwrap().next().unwrap().unwrap().path();
     let years_ago = std::time::SystemTime::now() - Duration::from_secs(3 * 365 * 86400);
     std::fs::File::open(&alert_file).unwrap().set_modified(years_ago).unwrap();
     let worker = node.spawn_worker();
-    node.wait_until("it failed four times", |n| n.read("run/way/ops@example.com/fails").trim().parse().unwrap_or(0) >= 4);
+    node.wait_until("it failed four times", |n| {
+        n.read("run/way/ops@example.com/fails").trim().parse().unwrap_or(0) >= 4
+    });
     assert_eq!(node.count_entries("run/queue"), 1, "{}", node.read("log"));
     drop(worker);
 }
@@ -233,7 +286,10 @@ fn pending_alerts_go_to_the_new_recipients_after_a_change() {
         rejected_recipients: vec![("old@example.com", "550 gone")],
         ..MailServerBehaviour::default()
     });
-    let node = AlertSandbox::new(&format!("TO='old@example.com'\n{}", account_settings(1, server.port, "none")));
+    let node = AlertSandbox::new(&format!(
+        "TO='old@example.com'\n{}",
+        account_settings(1, server.port, "none")
+    ));
     node.raise_alert("notice", "test", "x");
     let worker = node.spawn_worker();
     node.wait_until("it fails", |n| n.read("log").contains("550 gone"));

@@ -1,4 +1,5 @@
-//! The environment of `mfs-alert` on a master, in a temporary directory. The entry point is [`AlertSandbox`].
+//! The environment of `mfs-alert` on a master, in a temporary directory. The entry point is
+//! [`AlertSandbox`].
 
 use std::ffi::OsStr;
 use std::fs;
@@ -13,14 +14,15 @@ use std::time::{Duration, Instant};
 use crate::alert::server::WebhookServer;
 use crate::node_binary::program_path;
 
-/// A temporary directory with the settings and the queue of `mfs-alert`, and with fakes of `hostname`, `logger` and `systemctl`. The fake
-/// `logger` appends to the file `log`.
+/// A temporary directory with the settings and the queue of `mfs-alert`, and with fakes of
+/// `hostname`, `logger` and `systemctl`. The fake `logger` appends to the file `log`.
 pub struct AlertSandbox {
     pub dir: tempfile::TempDir,
 }
 
 impl AlertSandbox {
-    /// Creates a sandbox with short retry delays. `settings` are further shell assignments, as in the node's settings file.
+    /// Creates a sandbox with short retry delays. `settings` are further shell assignments, as in
+    /// the node's settings file.
     pub fn new(settings: &str) -> Self {
         // Build the program now, before any test measures a duration.
         program_path();
@@ -28,12 +30,25 @@ impl AlertSandbox {
         let dir = node.dir.path().display().to_string();
         fs::create_dir(node.path("bin")).unwrap();
         node.write_executable("bin/hostname", "#!/bin/sh\necho m1.example.com\n");
-        node.write_executable("bin/logger", &format!("#!/bin/sh\nshift 3\necho \"$*\" >>{dir}/log\n"));
+        node.write_executable(
+            "bin/logger",
+            &format!("#!/bin/sh\nshift 3\necho \"$*\" >>{dir}/log\n"),
+        );
         node.write_executable("bin/systemctl", "#!/bin/sh\necho active\n");
         let path = shell_quote(&format!("{dir}/bin:{}", std::env::var("PATH").unwrap()));
-        node.add_settings("# Written by mfsctl.\nNODE=m1\nCLUSTER=test\nHOOK_SECRET=''\nTOKEN_SECRET=''\nHEADERS=0\nCA=''");
+        node.add_settings(
+            "# Written by mfsctl.\n\
+             NODE=m1\n\
+             CLUSTER=test\n\
+             HOOK_SECRET=''\n\
+             TOKEN_SECRET=''\n\
+             HEADERS=0\n\
+             CA=''",
+        );
         node.add_settings(&format!(
-            "RUN={dir}/run VAR={dir}/var PATH={path} FIRST_PAUSE=1 LAST_PAUSE=2 CONNECT=20 DEADLINE=20 NAP=0.1\n{settings}"
+            "RUN={dir}/run VAR={dir}/var PATH={path} FIRST_PAUSE=1 LAST_PAUSE=2 CONNECT=20 \
+             DEADLINE=20 NAP=0.1\n\
+             {settings}"
         ));
         // On a real node, the path unit creates these directories.
         for relative_path in ["run/in", "var/in"] {
@@ -63,7 +78,8 @@ impl AlertSandbox {
         fs::write(self.path("conf"), self.read("conf") + settings + "\n").unwrap();
     }
 
-    /// Returns a command for `program` that uses this sandbox's settings and ignores the machine's proxy variables.
+    /// Returns a command for `program` that uses this sandbox's settings and ignores the machine's
+    /// proxy variables.
     fn sandboxed_command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         for proxy in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
@@ -101,22 +117,35 @@ impl AlertSandbox {
 
     /// Starts `mfs-alert work` in the background, in a process group of its own.
     pub fn spawn_worker(&self) -> WorkerProcess {
-        WorkerProcess(self.alert_command(&["work"]).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+        WorkerProcess(
+            self.alert_command(&["work"])
+                .process_group(0)
+                .stdout(Stdio::null())
+                .stderr(Stdio::null())
+                .spawn()
+                .unwrap(),
+        )
     }
 
-    /// Runs the worker until it exits, which it does when no alert is pending. Panics after two minutes.
+    /// Runs the worker until it exits, which it does when no alert is pending. Panics after two
+    /// minutes.
     #[track_caller]
     pub fn drain_queue(&self) {
         let end = Instant::now() + Duration::from_secs(120);
         let mut worker = self.spawn_worker();
         while worker.0.try_wait().unwrap().is_none() {
-            assert!(Instant::now() < end, "it does not end; log:\n{}\n{}", self.read("log"), self.alert_stdout(&["queue"]));
+            assert!(
+                Instant::now() < end,
+                "it does not end; log:\n{}\n{}",
+                self.read("log"),
+                self.alert_stdout(&["queue"])
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// Runs a shell script in a private mount namespace and asserts that it succeeds. `$D` is the sandbox's directory and `$P` the node
-    /// program. Needs root.
+    /// Runs a shell script in a private mount namespace and asserts that it succeeds. `$D` is the
+    /// sandbox's directory and `$P` the node program. Needs root.
     #[track_caller]
     pub fn run_in_mount_namespace(&self, script: &str) -> Output {
         let mut unshare = self.sandboxed_command("unshare");
@@ -136,7 +165,8 @@ impl AlertSandbox {
         numbers.for_each(|n| self.raise_alert("notice", "test", format!("alert {n}")));
     }
 
-    /// Writes a critical `self-fence` alert to the inbox on disk, as a node does that is about to reboot.
+    /// Writes a critical `self-fence` alert to the inbox on disk, as a node does that is about to
+    /// reboot.
     pub fn raise_self_fence_alert(&self, text: &str) {
         self.write_inbox_file("var/in", "critical", "self-fence", text.as_bytes());
     }
@@ -145,7 +175,11 @@ impl AlertSandbox {
     fn write_inbox_file(&self, inbox: &str, severity: &str, kind: &str, text: &[u8]) {
         static NUMBER: AtomicU32 = AtomicU32::new(100_000);
         let name = format!("4711.7.{}", NUMBER.fetch_add(1, Ordering::Relaxed));
-        fs::write(self.path(inbox).join(name), [format!("{severity}\n{kind}\n").as_bytes(), text, b"\n.\n"].concat()).unwrap();
+        fs::write(
+            self.path(inbox).join(name),
+            [format!("{severity}\n{kind}\n").as_bytes(), text, b"\n.\n"].concat(),
+        )
+        .unwrap();
     }
 
     /// Polls until `condition` is true. Panics with `description` and the log after one minute.
@@ -153,7 +187,11 @@ impl AlertSandbox {
     pub fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let end = Instant::now() + Duration::from_secs(60);
         while !condition(self) {
-            assert!(Instant::now() < end, "{description} did not happen; log:\n{}", self.read("log"));
+            assert!(
+                Instant::now() < end,
+                "{description} did not happen; log:\n{}",
+                self.read("log")
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -174,11 +212,17 @@ impl Drop for WorkerProcess {
     }
 }
 
-/// Returns the settings of mail account `number` for a server at a loopback port. They also set the count of accounts to `number`.
+/// Returns the settings of mail account `number` for a server at a loopback port. They also set the
+/// count of accounts to `number`.
 pub fn account_settings(number: usize, port: u16, security: &str) -> String {
     format!(
-        "ACCOUNTS={number}\nA{number}_HOST=127.0.0.1\nA{number}_PORT={port}\nA{number}_SECURITY={security}\n\
-         A{number}_FROM=mfs@example.com\nA{number}_LOGIN=''\nA{number}_PASSWORD=''\n"
+        "ACCOUNTS={number}\n\
+         A{number}_HOST=127.0.0.1\n\
+         A{number}_PORT={port}\n\
+         A{number}_SECURITY={security}\n\
+         A{number}_FROM=mfs@example.com\n\
+         A{number}_LOGIN=''\n\
+         A{number}_PASSWORD=''\n"
     )
 }
 
@@ -215,7 +259,8 @@ pub struct DeliveryTestRow {
 pub fn parse_delivery_test(stdout: &[u8]) -> Vec<DeliveryTestRow> {
     let row = |line: &str| {
         let json: serde_json::Value = serde_json::from_str(line).unwrap();
-        let [channel, account, to, message] = ["way", "account", "to", "words"].map(|name| json[name].as_str().unwrap().to_owned());
+        let [channel, account, to, message] =
+            ["way", "account", "to", "words"].map(|name| json[name].as_str().unwrap().to_owned());
         let ok = json["ok"].as_bool().unwrap();
         let curl_status = json["curl"].as_i64().unwrap();
         let seconds = json["seconds"].as_f64().unwrap();

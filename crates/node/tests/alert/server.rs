@@ -1,5 +1,5 @@
-//! A small SMTP server ([`MailServer`]) and a small HTTP server ([`WebhookServer`]) that record what they receive and can misbehave as real
-//! ones do.
+//! A small SMTP server ([`MailServer`]) and a small HTTP server ([`WebhookServer`]) that record
+//! what they receive and can misbehave as real ones do.
 #![allow(dead_code)]
 
 use std::io::{Read, Write};
@@ -34,13 +34,19 @@ impl TlsIdentity {
         let name = name.build();
         let mut builder = X509::builder().unwrap();
         builder.set_version(2).unwrap();
-        builder.set_serial_number(&BigNum::from_u32(1).unwrap().to_asn1_integer().unwrap()).unwrap();
+        builder
+            .set_serial_number(&BigNum::from_u32(1).unwrap().to_asn1_integer().unwrap())
+            .unwrap();
         builder.set_subject_name(&name).unwrap();
         builder.set_issuer_name(&name).unwrap();
         builder.set_pubkey(&key).unwrap();
         // Clocks of virtual machines may be a little behind.
-        let yesterday = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() - 86_400;
-        builder.set_not_before(&Asn1Time::from_unix(i64::try_from(yesterday).unwrap()).unwrap()).unwrap();
+        let yesterday =
+            std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
+                - 86_400;
+        builder
+            .set_not_before(&Asn1Time::from_unix(i64::try_from(yesterday).unwrap()).unwrap())
+            .unwrap();
         builder.set_not_after(&Asn1Time::days_from_now(30).unwrap()).unwrap();
         builder.append_extension(BasicConstraints::new().critical().ca().build().unwrap()).unwrap();
         let mut names = SubjectAlternativeName::new();
@@ -81,7 +87,8 @@ impl ReceivedMail {
     /// Returns the unfolded value of a header. Panics if the mail has no such header.
     pub fn header(&self, name: &str) -> String {
         let head = self.data.split("\r\n\r\n").next().unwrap().replace("\r\n ", " ");
-        let line = head.lines().find_map(|l| l.strip_prefix(&format!("{name}: ")).map(str::to_owned));
+        let line =
+            head.lines().find_map(|l| l.strip_prefix(&format!("{name}: ")).map(str::to_owned));
         line.unwrap_or_else(|| panic!("no {name} in {}", self.data))
     }
 
@@ -149,8 +156,13 @@ impl MailServer {
         let port = listener.local_addr().unwrap().port();
         let acceptor = behaviour.identity.as_ref().map(TlsIdentity::acceptor);
         let greylist_remaining = AtomicUsize::new(behaviour.greylist_count);
-        let shared =
-            Arc::new(MailServerState { behaviour, acceptor, greylist_remaining, mails: Mutex::default(), commands: Mutex::default() });
+        let shared = Arc::new(MailServerState {
+            behaviour,
+            acceptor,
+            greylist_remaining,
+            mails: Mutex::default(),
+            commands: Mutex::default(),
+        });
         let listener_state = Arc::clone(&shared);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -171,12 +183,18 @@ impl MailServer {
         self.shared.commands.lock().unwrap().clone()
     }
 
-    /// Waits until at least `count` mails were accepted, and returns all of them. Panics on a timeout.
+    /// Waits until at least `count` mails were accepted, and returns all of them. Panics on a
+    /// timeout.
     #[track_caller]
     pub fn wait_for_mails(&self, count: usize, timeout_seconds: u64) -> Vec<ReceivedMail> {
         let end = Instant::now() + Duration::from_secs(timeout_seconds);
         while self.mails().len() < count {
-            assert!(Instant::now() < end, "{} mails instead of {count}; it heard: {:?}", self.mails().len(), self.received_commands());
+            assert!(
+                Instant::now() < end,
+                "{} mails instead of {count}; it heard: {:?}",
+                self.mails().len(),
+                self.received_commands()
+            );
             thread::sleep(Duration::from_millis(20));
         }
         self.mails()
@@ -202,8 +220,14 @@ impl MailServerState {
         self.run_smtp_session(Box::new(stream), Some(raw), false)
     }
 
-    /// Speaks SMTP until the client quits or an error occurs. `raw` is a second handle of the TCP connection, for STARTTLS.
-    fn run_smtp_session(&self, mut stream: Box<dyn DuplexStream>, raw: Option<TcpStream>, mut tls: bool) -> Option<()> {
+    /// Speaks SMTP until the client quits or an error occurs. `raw` is a second handle of the TCP
+    /// connection, for STARTTLS.
+    fn run_smtp_session(
+        &self,
+        mut stream: Box<dyn DuplexStream>,
+        raw: Option<TcpStream>,
+        mut tls: bool,
+    ) -> Option<()> {
         let mut raw = raw;
         if let Some(words) = self.behaviour.rejection {
             return write_reply(&mut stream, words);
@@ -240,7 +264,10 @@ impl MailServerState {
                         encoded = read_line(&mut stream)?;
                     }
                     let words = String::from_utf8(decode_block(&encoded).ok()?).ok()?;
-                    let expected = self.behaviour.login.map(|(user, password)| format!("\0{user}\0{password}"));
+                    let expected = self
+                        .behaviour
+                        .login
+                        .map(|(user, password)| format!("\0{user}\0{password}"));
                     if Some(words) == expected {
                         login = self.behaviour.login.map(|(user, _)| user.to_owned());
                         write_reply(&mut stream, "235 2.7.0 welcome")?;
@@ -248,7 +275,9 @@ impl MailServerState {
                         write_reply(&mut stream, "535 5.7.8 authentication failed")?;
                     }
                 }
-                "MAIL" if self.behaviour.login.is_some() && login.is_none() => write_reply(&mut stream, "530 5.7.0 log in first")?,
+                "MAIL" if self.behaviour.login.is_some() && login.is_none() => {
+                    write_reply(&mut stream, "530 5.7.0 log in first")?
+                }
                 "MAIL" => {
                     line.clone_into(&mut from);
                     to.clear();
@@ -256,12 +285,17 @@ impl MailServerState {
                 }
                 "RCPT" => {
                     let address = line.split(['<', '>']).nth(1).unwrap_or_default().to_owned();
-                    let refused = self.behaviour.rejected_recipients.iter().find(|(who, _)| *who == address);
-                    let is_greylisted =
-                        self.greylist_remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
+                    let refused =
+                        self.behaviour.rejected_recipients.iter().find(|(who, _)| *who == address);
+                    let is_greylisted = self
+                        .greylist_remaining
+                        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1))
+                        .is_ok();
                     match refused {
                         Some((_, words)) => write_reply(&mut stream, words)?,
-                        None if is_greylisted => write_reply(&mut stream, "451 4.7.1 greylisted, come again")?,
+                        None if is_greylisted => {
+                            write_reply(&mut stream, "451 4.7.1 greylisted, come again")?
+                        }
                         None => {
                             to.push(address);
                             write_reply(&mut stream, "250 2.1.5 fine")?;
@@ -280,7 +314,13 @@ impl MailServerState {
                         data.push_str("\r\n");
                     }
                     thread::sleep(self.behaviour.accept_delay);
-                    let mail = ReceivedMail { from: from.clone(), to: to.clone(), data, login: login.clone(), tls };
+                    let mail = ReceivedMail {
+                        from: from.clone(),
+                        to: to.clone(),
+                        data,
+                        login: login.clone(),
+                        tls,
+                    };
                     self.mails.lock().unwrap().push(mail);
                     write_reply(&mut stream, "250 2.0.0 queued as 4711")?;
                 }
@@ -296,7 +336,8 @@ fn write_reply(stream: &mut Box<dyn DuplexStream>, reply: &str) -> Option<()> {
     stream.write_all(format!("{reply}\r\n").as_bytes()).and_then(|()| stream.flush()).ok()
 }
 
-/// Reads one line without its line ending. It reads byte by byte, because whatever follows STARTTLS belongs to the TLS handshake.
+/// Reads one line without its line ending. It reads byte by byte, because whatever follows STARTTLS
+/// belongs to the TLS handshake.
 fn read_line(stream: &mut Box<dyn DuplexStream>) -> Option<String> {
     let mut line = Vec::new();
     let mut byte = [0];
@@ -319,7 +360,8 @@ pub struct ReceivedPost {
 impl ReceivedPost {
     /// Parses the body as JSON. Panics if it is invalid.
     pub fn json(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&self.body)))
+        serde_json::from_slice(&self.body)
+            .unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&self.body)))
     }
 }
 
@@ -330,8 +372,8 @@ pub struct WebhookServer {
 }
 
 impl WebhookServer {
-    /// Starts a server on a free loopback port. It sends `responses` in order and then repeats the last one. Each is the text after
-    /// `HTTP/1.1 `.
+    /// Starts a server on a free loopback port. It sends `responses` in order and then repeats the
+    /// last one. Each is the text after `HTTP/1.1 `.
     pub fn start(responses: &[&'static str]) -> Self {
         Self::start_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), responses)
     }
@@ -344,7 +386,11 @@ impl WebhookServer {
         let responses = responses.to_vec();
         thread::spawn(move || {
             for (count, stream) in listener.incoming().flatten().enumerate() {
-                let response = responses.get(count).or(responses.last()).copied().unwrap_or("200 OK\r\n\r\nok");
+                let response = responses
+                    .get(count)
+                    .or(responses.last())
+                    .copied()
+                    .unwrap_or("200 OK\r\n\r\nok");
                 let recorded = Arc::clone(&recorded);
                 thread::spawn(move || handle_post(stream, response, &recorded));
             }
@@ -357,7 +403,8 @@ impl WebhookServer {
         self.posts.lock().unwrap().clone()
     }
 
-    /// Waits until at least `count` requests were received, and returns all of them. Panics on a timeout.
+    /// Waits until at least `count` requests were received, and returns all of them. Panics on a
+    /// timeout.
     #[track_caller]
     pub fn wait_for_posts(&self, count: usize, timeout_seconds: u64) -> Vec<ReceivedPost> {
         let end = Instant::now() + Duration::from_secs(timeout_seconds);
@@ -370,7 +417,11 @@ impl WebhookServer {
 }
 
 /// Reads one HTTP request, appends it to `posts`, and sends `response`. Returns `None` on an error.
-fn handle_post(mut stream: TcpStream, response: &str, posts: &Mutex<Vec<ReceivedPost>>) -> Option<()> {
+fn handle_post(
+    mut stream: TcpStream,
+    response: &str,
+    posts: &Mutex<Vec<ReceivedPost>>,
+) -> Option<()> {
     stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
     let mut received = Vec::new();
     let mut block = [0; 4096];
@@ -382,7 +433,9 @@ fn handle_post(mut stream: TcpStream, response: &str, posts: &Mutex<Vec<Received
         }
     };
     let text = String::from_utf8_lossy(&received[..head]).into_owned();
-    let length = text.lines().find_map(|l| l.to_ascii_lowercase().strip_prefix("content-length:").map(str::trim).map(str::to_owned));
+    let length = text.lines().find_map(|l| {
+        l.to_ascii_lowercase().strip_prefix("content-length:").map(str::trim).map(str::to_owned)
+    });
     let length: usize = if text.starts_with("GET ") { 0 } else { length?.parse().ok()? };
     while received.len() < head + 4 + length {
         let n = stream.read(&mut block).ok().filter(|n| *n > 0)?;

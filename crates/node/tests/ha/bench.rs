@@ -10,5 +10,8 @@ pub fn benchmark_seconds() -> Option<u64> {
 /// Prints one row of the benchmark table, and returns whether `figure` is within `limit`.
 pub fn report_benchmark_row(label: &str, figure: f64, unit: &str, limit: f64) -> bool {
     let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../bench/row"));
-    row.args([label, &format!("{figure:.2}"), unit, "-", "-", &limit.to_string(), "1"]).status().unwrap().success()
+    row.args([label, &format!("{figure:.2}"), unit, "-", "-", &limit.to_string(), "1"])
+        .status()
+        .unwrap()
+        .success()
 }

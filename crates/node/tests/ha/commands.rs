@@ -1,4 +1,5 @@
-//! Tests the `mfs-ha` commands that operators, mfsctl and keepalived run on a master. This file holds their shared helpers.
+//! Tests the `mfs-ha` commands that operators, mfsctl and keepalived run on a master. This file
+//! holds their shared helpers.
 
 mod down;
 mod explain;
@@ -16,13 +17,16 @@ use std::net::TcpListener;
 
 use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text};
 
-/// Starts a server on a free port of the virtual IP that answers as mfsmaster does, and configures `node` to use that port.
+/// Starts a server on a free port of the virtual IP that answers as mfsmaster does, and configures
+/// `node` to use that port.
 fn with_fake_mfsmaster(node: MasterSandbox) -> MasterSandbox {
     let listener = TcpListener::bind("127.0.0.9:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let _ = stream.read_exact(&mut [0; 8]).and_then(|()| stream.write_all(&[0, 0, 0, 11, 0, 0, 0, 0]));
+            let _ = stream
+                .read_exact(&mut [0; 8])
+                .and_then(|()| stream.write_all(&[0, 0, 0, 11, 0, 0, 0, 0]));
         }
     });
     node.add_settings(&format!("MASTER_PORT={port} INTERFACE=lo PEER_ADDRESS=127.0.0.9"));
@@ -44,11 +48,22 @@ fn start_healthy_active_master() -> (MasterSandbox, ChildGuard) {
 /// Runs `mfs-ha ARGS` and asserts that it succeeds.
 fn assert_succeeds(node: &MasterSandbox, args: &[&str]) {
     let out = node.run_ha(args);
-    assert!(out.status.success(), "{args:?}: {}{}{}", lossy_text(&out.stdout), lossy_text(&out.stderr), node.read("log"));
+    assert!(
+        out.status.success(),
+        "{args:?}: {}{}{}",
+        lossy_text(&out.stdout),
+        lossy_text(&out.stderr),
+        node.read("log")
+    );
 }
 
-/// Asserts that `condition` remains true for 3.5 seconds. That is as long as the HA agent needs to change a decision, plus one tick.
-fn assert_stays_true(node: &MasterSandbox, description: &str, condition: impl Fn(&MasterSandbox) -> bool) {
+/// Asserts that `condition` remains true for 3.5 seconds. That is as long as the HA agent needs to
+/// change a decision, plus one tick.
+fn assert_stays_true(
+    node: &MasterSandbox,
+    description: &str,
+    condition: impl Fn(&MasterSandbox) -> bool,
+) {
     for _ in 0..70 {
         assert!(condition(node), "{description}: not for long; log:\n{}", node.read("log"));
         std::thread::sleep(std::time::Duration::from_millis(50));
@@ -57,7 +72,10 @@ fn assert_stays_true(node: &MasterSandbox, description: &str, condition: impl Fn
 
 /// Returns all values of `key` in `key=value` lines.
 fn values_of_key(lines: &str, key: &str) -> Vec<String> {
-    lines.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=').map(str::to_owned)).collect()
+    lines
+        .lines()
+        .filter_map(|line| line.strip_prefix(key)?.strip_prefix('=').map(str::to_owned))
+        .collect()
 }
 
 /// Returns the last value of `key` in `key=value` lines. Panics if there is none.

@@ -1,4 +1,5 @@
-//! Tests group commit with the real mfsmaster: the order of its system calls, its faults, and the trial.
+//! Tests group commit with the real mfsmaster: the order of its system calls, its faults, and the
+//! trial.
 
 mod faults;
 mod trace;
@@ -15,7 +16,11 @@ impl MasterSandbox {
     /// Allows group commit, and makes `executable` the node's mfsmaster.
     pub fn enable_group_commit(&self, executable: &std::path::Path) {
         let library = self.path("group-commit.so");
-        self.add_settings(&format!("GROUP_COMMIT=auto MASTER_BIN={} PRELOAD_LIBRARY={}", executable.display(), library.display()));
+        self.add_settings(&format!(
+            "GROUP_COMMIT=auto MASTER_BIN={} PRELOAD_LIBRARY={}",
+            executable.display(),
+            library.display()
+        ));
     }
 }
 

@@ -1,4 +1,5 @@
-//! Tests the decisions of the HA agent on votes, fencing and roles. This file holds their shared helpers.
+//! Tests the decisions of the HA agent on votes, fencing and roles. This file holds their shared
+//! helpers.
 
 mod fence;
 mod operator;
@@ -19,7 +20,8 @@ use crate::ha::witnesses::WitnessSandbox;
 
 /// Starts the HA agent and waits until it accepts requests.
 fn start_agent(node: &MasterSandbox) -> ChildGuard {
-    let begins = |node: &MasterSandbox| node.read("log").lines().filter(|line| *line == "begins").count();
+    let begins =
+        |node: &MasterSandbox| node.read("log").lines().filter(|line| *line == "begins").count();
     let before = begins(node);
     let service = node.spawn_agent();
     node.wait_until("the service begins", |n| begins(n) > before);
@@ -35,7 +37,8 @@ fn connect_peer_channel(first: &MasterSandbox, second: &MasterSandbox) {
 /// A function that either starts the HA agent on a node or does nothing.
 type AgentStarter<'a> = &'a dyn Fn(&MasterSandbox) -> Option<ChildGuard>;
 
-/// Runs `test` twice, with a starter that starts the HA agent and with one that does not. The commands must behave the same in both cases.
+/// Runs `test` twice, with a starter that starts the HA agent and with one that does not. The
+/// commands must behave the same in both cases.
 fn with_and_without_agent(test: impl Fn(AgentStarter)) {
     test(&|node| Some(start_agent(node)));
     test(&|_| None);
@@ -49,13 +52,16 @@ fn master_with_lost_peer(role: &str) -> (WitnessSandbox, MasterSandbox) {
     (witnesses, node)
 }
 
-/// Returns three witnesses, `node1` and its HA agent. The node is elected and serving, has lost its peer, and holds all votes.
+/// Returns three witnesses, `node1` and its HA agent. The node is elected and serving, has lost its
+/// peer, and holds all votes.
 fn active_master_with_votes() -> (WitnessSandbox, MasterSandbox, ChildGuard) {
     active_master_with_votes_after(|_| {})
 }
 
 /// Like [`active_master_with_votes`], but calls `prepare` on the node before its HA agent starts.
-fn active_master_with_votes_after(prepare: impl FnOnce(&MasterSandbox)) -> (WitnessSandbox, MasterSandbox, ChildGuard) {
+fn active_master_with_votes_after(
+    prepare: impl FnOnce(&MasterSandbox),
+) -> (WitnessSandbox, MasterSandbox, ChildGuard) {
     let witnesses = WitnessSandbox::new(3);
     let node = witnesses.create_master("node1");
     node.set_serving();
@@ -77,8 +83,8 @@ fn standby_with_lost_peer(witnesses: &WitnessSandbox) -> MasterSandbox {
     node
 }
 
-/// Runs `mfs-ha fence`, DRBD's fence-peer handler, and asserts its exit status: 4 lets the node proceed without its peer, and 1 refuses
-/// that.
+/// Runs `mfs-ha fence`, DRBD's fence-peer handler, and asserts its exit status: 4 lets the node
+/// proceed without its peer, and 1 refuses that.
 #[track_caller]
 fn assert_fence_status(node: &MasterSandbox, status: i32) {
     assert_exit_status(node, &["fence"], status);
@@ -100,9 +106,13 @@ fn wait_for_log(node: &MasterSandbox, message: &str) {
     node.wait_until(message, |n| n.read("log").contains(message));
 }
 
-/// Returns how many calls of the fake programs began with `prefix`. The query for the backing disk changes nothing, and does not count.
+/// Returns how many calls of the fake programs began with `prefix`. The query for the backing disk
+/// changes nothing, and does not count.
 fn count_calls(node: &MasterSandbox, prefix: &str) -> usize {
-    node.read("calls").lines().filter(|line| line.starts_with(prefix) && !line.starts_with("drbdadm sh-ll-dev")).count()
+    node.read("calls")
+        .lines()
+        .filter(|line| line.starts_with(prefix) && !line.starts_with("drbdadm sh-ll-dev"))
+        .count()
 }
 
 /// Returns whether the node has the virtual IP.
@@ -120,7 +130,8 @@ fn uptime_seconds(node: &MasterSandbox) -> u64 {
     node.read("proc/uptime").split('.').next().unwrap().parse().unwrap()
 }
 
-/// Waits for `count` more ticks of the HA agent. It detects a tick by writing an expired marker, which each tick removes.
+/// Waits for `count` more ticks of the HA agent. It detects a tick by writing an expired marker,
+/// which each tick removes.
 fn wait_for_ticks(node: &MasterSandbox, count: usize) {
     for _ in 0..count {
         node.write("run/stopping", "1 long ago\n");

@@ -13,9 +13,10 @@ use crate::node_binary::program_path;
 
 /// The names and shell scripts of the fake system programs. `$S` is the sandbox's directory.
 ///
-/// `drbdadm` edits `proc/drbd`, `mount` and `umount` edit `proc/mounts`, and `systemctl` keeps the state of mfsmaster's unit in `unit`. A
-/// test injects a failure by creating a file such as `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can
-/// have. The file `disk` is DRBD's backing disk.
+/// `drbdadm` edits `proc/drbd`, `mount` and `umount` edit `proc/mounts`, and `systemctl` keeps the
+/// state of mfsmaster's unit in `unit`. A test injects a failure by creating a file such as
+/// `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can have. The
+/// file `disk` is DRBD's backing disk.
 const FAKE_PROGRAMS: &[(&str, &str)] = &[
     (
         "drbdadm",
@@ -92,26 +93,39 @@ fn replace_with_link(path: &Path, target: &Path) {
     fs::rename(link, path).unwrap();
 }
 
-/// A simulated master on which the real node program runs: a temporary directory with its settings, its state files, a fake `/proc` and
-/// fake system programs.
+/// A simulated master on which the real node program runs: a temporary directory with its settings,
+/// its state files, a fake `/proc` and fake system programs.
 ///
-/// The fake programs keep the machine's state in files, and append each call to the file `calls`. Log messages go to the file `log`.
+/// The fake programs keep the machine's state in files, and append each call to the file `calls`.
+/// Log messages go to the file `log`.
 pub struct MasterSandbox {
     pub dir: tempfile::TempDir,
     name: String,
 }
 
-/// A line of shell that makes a fake mfsmaster accept its configuration when it is started as `mfs-trial`.
-const ACCEPT_CONFIG_TRIAL: &str = "[ \"${0##*/}\" != mfs-trial ] || exec echo 'mfsmaster daemon initialized properly'";
+/// A line of shell that makes a fake mfsmaster accept its configuration when it is started as
+/// `mfs-trial`.
+const ACCEPT_CONFIG_TRIAL: &str = "[ \"${0##*/}\" != mfs-trial ] || exec echo 'mfsmaster daemon \
+                                   initialized properly'";
 
 impl MasterSandbox {
-    /// Creates a healthy, connected standby called `name`, which is `node1` or `node2`. `witnesses` lists the witnesses' addresses,
-    /// separated by spaces.
+    /// Creates a healthy, connected standby called `name`, which is `node1` or `node2`. `witnesses`
+    /// lists the witnesses' addresses, separated by spaces.
     pub fn new(name: &str, witnesses: &str, witness_port: u16) -> Self {
         let node = Self { dir: tempfile::tempdir().unwrap(), name: name.to_owned() };
-        for relative_path in
-            ["bin", "run", "var", "etc", "emergency", "home", "process", "sys", "proc/net", "proc/sys/kernel/random", "data/mfs"]
-        {
+        for relative_path in [
+            "bin",
+            "run",
+            "var",
+            "etc",
+            "emergency",
+            "home",
+            "process",
+            "sys",
+            "proc/net",
+            "proc/sys/kernel/random",
+            "data/mfs",
+        ] {
             fs::create_dir_all(node.path(relative_path)).unwrap();
         }
         let peer = if name == "node1" { "node2" } else { "node1" };
@@ -119,7 +133,11 @@ impl MasterSandbox {
         // The fake programs get their settings from the same file.
         node.write(
             "mfs-ha",
-            &format!("#!/bin/sh\n. \"$MFS_HA_CONF\"; export PATH MFS_HA_SANDBOX={dir}; exec {} \"$@\"\n", program_path().display()),
+            &format!(
+                "#!/bin/sh\n\
+                 . \"$MFS_HA_CONF\"; export PATH MFS_HA_SANDBOX={dir}; exec {} \"$@\"\n",
+                program_path().display()
+            ),
         );
         node.make_executable("mfs-ha");
         node.write(
@@ -127,11 +145,15 @@ impl MasterSandbox {
             &format!(
                 "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS= INTERFACE=\n\
                  VIP=127.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
-                 WITNESSES='{witnesses}' WITNESS_PORT={witness_port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
+                 WITNESSES='{witnesses}' WITNESS_PORT={witness_port} WITNESS_SECRET='s3cret $x' \
+                 WITNESS_WAIT=20\n\
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
-                 PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
+                 PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd \
+                 EMERGENCY_PLACES={dir}/emergency\n\
                  PROMOTE_WAIT=2 STOP_WAIT=20 FENCE_WAIT=20 FENCE_HANDICAP_CENTIS=0 SETTLE=1\n\
-                 WRAPPER={dir}/mfs-ha RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
+                 WRAPPER={dir}/mfs-ha RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log \
+                 ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\n\
+                 export S PROC MOUNT_POINT\n",
                 program_path().display()
             ),
         );
@@ -141,11 +163,22 @@ impl MasterSandbox {
         node.write("process/comm", "mfsmaster\n");
         node.write("process/cgroup", "0::/system.slice/moosefs-master.service\n");
         let owner = fs::metadata(node.path("data/mfs")).unwrap();
-        node.write_master_cfg(&format!("WORKING_USER = #{}\nWORKING_GROUP = #{}\n", owner.uid(), owner.gid()));
+        node.write_master_cfg(&format!(
+            "WORKING_USER = #{}\nWORKING_GROUP = #{}\n",
+            owner.uid(),
+            owner.gid()
+        ));
         node.write("etc/mfsexports.cfg", "* / rw\n");
-        node.write("bin/mfsmaster", &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"));
+        node.write(
+            "bin/mfsmaster",
+            &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"),
+        );
         node.make_executable("bin/mfsmaster");
-        node.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n");
+        node.write(
+            "addresses",
+            "1: lo inet 127.0.0.1/8 scope host lo\n\
+             2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n",
+        );
         node.set_disk_position(2);
         node.write("unit", "inactive\n");
         node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
@@ -175,7 +208,8 @@ impl MasterSandbox {
         self.dir.path().join(relative_path)
     }
 
-    /// Atomically replaces a file in the sandbox, and keeps its mode. Writing `addresses` also updates `proc/net/fib_trie`.
+    /// Atomically replaces a file in the sandbox, and keeps its mode. Writing `addresses` also
+    /// updates `proc/net/fib_trie`.
     pub fn write(&self, relative_path: &str, text: &str) {
         let path = self.path(relative_path);
         let new = self.path(&format!("{relative_path}.new"));
@@ -186,18 +220,26 @@ impl MasterSandbox {
         fs::rename(new, path).unwrap();
         // The node program reads the addresses from the kernel's routing table.
         if relative_path == "addresses" {
-            let address = |line: &str| Some(line.split(" inet ").nth(1)?.split('/').next()?.to_owned());
-            let table = text.lines().filter_map(address).map(|address| format!("|-- {address}\n/32 host LOCAL\n"));
+            let address =
+                |line: &str| Some(line.split(" inet ").nth(1)?.split('/').next()?.to_owned());
+            let table = text
+                .lines()
+                .filter_map(address)
+                .map(|address| format!("|-- {address}\n/32 host LOCAL\n"));
             self.write("proc/net/fib_trie", &table.collect::<String>());
         }
     }
 
     /// Writes `mfsmaster.cfg` with the sandbox's `DATA_PATH`, followed by `settings`.
     pub fn write_master_cfg(&self, settings: &str) {
-        self.write("etc/mfsmaster.cfg", &format!("DATA_PATH = {}\n{settings}", self.path("data/mfs").display()));
+        self.write(
+            "etc/mfsmaster.cfg",
+            &format!("DATA_PATH = {}\n{settings}", self.path("data/mfs").display()),
+        );
     }
 
-    /// Appends shell assignments to the settings of `mfs-ha`. The last assignment of a variable wins.
+    /// Appends shell assignments to the settings of `mfs-ha`. The last assignment of a variable
+    /// wins.
     pub fn add_settings(&self, settings: &str) {
         self.write("conf", &format!("{}\n{settings}\n", self.read("conf")));
     }
@@ -212,9 +254,18 @@ impl MasterSandbox {
         self.path(relative_path).exists()
     }
 
-    /// Installs a fake of `program` that records its call in `calls` and then runs the shell script `body`.
+    /// Installs a fake of `program` that records its call in `calls` and then runs the shell script
+    /// `body`.
     pub fn fake_program(&self, program: &str, body: &str) {
-        self.write(&format!("bin/{program}"), &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"{program} $*\" >>\"$S/calls\"\n{body}\n"));
+        self.write(
+            &format!("bin/{program}"),
+            &format!(
+                "#!/bin/sh\n\
+                 {ACCEPT_CONFIG_TRIAL}\n\
+                 echo \"{program} $*\" >>\"$S/calls\"\n\
+                 {body}\n"
+            ),
+        );
         self.make_executable(&format!("bin/{program}"));
     }
 
@@ -223,12 +274,13 @@ impl MasterSandbox {
         fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Makes the backing disk an XFS with the identity 7, whose log of 64 sectors has been written up to `sector` in its first cycle.
-    /// Returns the offset of that position.
+    /// Makes the backing disk an XFS with the identity 7, whose log of 64 sectors has been written
+    /// up to `sector` in its first cycle. Returns the offset of that position.
     pub fn set_disk_position(&self, sector: usize) -> u64 {
         let mut disk = vec![0; 4096 * 9];
         disk[..4].copy_from_slice(b"XFSB");
-        // One byte each of the block size, the UUID, the log's start, a group's size, the log's size, the sector size and a group's shift.
+        // One byte each of the block size, the UUID, the log's start, a group's size, the log's
+        // size, the sector size and a group's shift.
         for (offset, byte) in [(6, 16), (47, 7), (55, 1), (87, 16), (99, 8), (102, 2), (124, 4)] {
             disk[offset] = byte;
         }
@@ -239,45 +291,66 @@ impl MasterSandbox {
 
     /// Sets the state line of `/proc/drbd`, in the format of DRBD 8.4.
     pub fn set_drbd_state(&self, state: &str) {
-        self.write("proc/drbd", &format!("version: 8.4.11 (api:1/proto:86-101)\nsrcversion: 059B\n 0: {state}\n    ns:0 nr:0\n"));
+        self.write(
+            "proc/drbd",
+            &format!(
+                "version: 8.4.11 (api:1/proto:86-101)\n\
+                 srcversion: 059B\n 0: {state}\n    ns:0 nr:0\n"
+            ),
+        );
     }
 
-    /// Sets DRBD to connected with both disks up to date. `roles` holds this node's role and the peer's, such as `Primary/Secondary`.
+    /// Sets DRBD to connected with both disks up to date. `roles` holds this node's role and the
+    /// peer's, such as `Primary/Secondary`.
     pub fn set_in_sync(&self, roles: &str) {
         self.set_drbd_state(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"));
     }
 
     /// Sets DRBD to waiting for a lost peer, with this node in `role` and its disk up to date.
     pub fn set_peer_lost(&self, role: &str) {
-        self.set_drbd_state(&format!("cs:WFConnection ro:{role}/Unknown ds:UpToDate/DUnknown C r-----"));
+        self.set_drbd_state(&format!(
+            "cs:WFConnection ro:{role}/Unknown ds:UpToDate/DUnknown C r-----"
+        ));
     }
 
-    /// Sets the state of a serving master: DRBD is Primary and in sync, the volume is mounted, the virtual IP is present, and mfsmaster
-    /// listens.
+    /// Sets the state of a serving master: DRBD is Primary and in sync, the volume is mounted, the
+    /// virtual IP is present, and mfsmaster listens.
     pub fn set_serving(&self) {
         self.set_in_sync("Primary/Secondary");
-        self.write("proc/mounts", &format!("/dev/drbd0 {} xfs rw 0 0\n", self.path("data").display()));
+        self.write(
+            "proc/mounts",
+            &format!("/dev/drbd0 {} xfs rw 0 0\n", self.path("data").display()),
+        );
         self.write("unit", "active\n");
         fs::create_dir_all(self.path("proc/5000000")).unwrap();
         for name in ["comm", "cgroup"] {
             self.write(&format!("proc/5000000/{name}"), &self.read(&format!("process/{name}")));
         }
         self.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A x\n");
-        self.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 127.0.0.9/24 scope global eth0\n");
+        self.write(
+            "addresses",
+            "2: eth0 inet 10.0.0.1/24 scope global eth0\n\
+             2: eth0 inet 127.0.0.9/24 scope global eth0\n",
+        );
     }
 
-    /// Makes 127.0.0.1 the virtual IP, and makes mfsmaster appear to listen on `port`. The caller provides the server.
+    /// Makes 127.0.0.1 the virtual IP, and makes mfsmaster appear to listen on `port`. The caller
+    /// provides the server.
     pub fn set_listening_on(&self, port: u16) {
         self.add_settings(&format!("VIP=127.0.0.1 MASTER_PORT={port} INTERFACE=lo"));
         self.write("proc/net/tcp", &format!("  sl\n0: 00000000:{port:04X} 00000000:0000 0A x\n"));
         self.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n");
     }
 
-    /// Returns a command for `program` with this sandbox's settings and the default signal handlers, without starting it.
+    /// Returns a command for `program` with this sandbox's settings and the default signal
+    /// handlers, without starting it.
     pub fn command(&self, program: &str) -> Command {
         // If the tests run in the background, they may have inherited an ignored SIGINT.
         let mut command = Command::new("env");
-        command.args(["--default-signal", program]).env("MFS_HA_CONF", self.path("conf")).stdin(Stdio::null());
+        command
+            .args(["--default-signal", program])
+            .env("MFS_HA_CONF", self.path("conf"))
+            .stdin(Stdio::null());
         command.env("MFS_JOBS_ROOT", self.dir.path());
         command
     }
@@ -289,30 +362,55 @@ impl MasterSandbox {
 
     /// Starts `mfs-ha ARGS` in the background.
     pub fn spawn_ha(&self, args: &[&str]) -> ChildGuard {
-        let child = self.command("sh").arg(self.path("mfs-ha")).args(args).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+        let child = self
+            .command("sh")
+            .arg(self.path("mfs-ha"))
+            .args(args)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn();
         ChildGuard(child.unwrap())
     }
 
-    /// Starts the HA agent in the background. What it would write to the journal goes to the file `log`.
+    /// Starts the HA agent in the background. What it would write to the journal goes to the file
+    /// `log`.
     pub fn spawn_agent(&self) -> ChildGuard {
         let log = fs::OpenOptions::new().append(true).create(true).open(self.path("log")).unwrap();
-        ChildGuard(self.command("sh").arg(self.path("mfs-ha")).arg("worker").stdout(Stdio::null()).stderr(log).spawn().unwrap())
+        ChildGuard(
+            self.command("sh")
+                .arg(self.path("mfs-ha"))
+                .arg("worker")
+                .stdout(Stdio::null())
+                .stderr(log)
+                .spawn()
+                .unwrap(),
+        )
     }
 
-    /// Runs a shell script as mfsctl would send it, with the installed paths of `mfs-ha` replaced by those of the sandbox.
+    /// Runs a shell script as mfsctl would send it, with the installed paths of `mfs-ha` replaced
+    /// by those of the sandbox.
     pub fn run_mfsctl_script(&self, script: &str, args: &[&str]) -> Output {
-        let places = [("/usr/local/sbin/mfs-ha", "mfs-ha"), ("/etc/mfs-ha.conf", "conf"), ("/run/mfs-ha", "run")];
-        let relocate =
-            |text: String, (path, relative_path): (&str, &str)| text.replace(path, &self.path(relative_path).display().to_string());
+        let places = [
+            ("/usr/local/sbin/mfs-ha", "mfs-ha"),
+            ("/etc/mfs-ha.conf", "conf"),
+            ("/run/mfs-ha", "run"),
+        ];
+        let relocate = |text: String, (path, relative_path): (&str, &str)| {
+            text.replace(path, &self.path(relative_path).display().to_string())
+        };
         let script = places.into_iter().fold(script.to_owned(), relocate);
         let path = format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap());
         let mut command = self.command("sh");
-        command.args(["-c", &script, "mfsctl"]).args(args).env("PATH", path).env("S", self.dir.path());
+        command
+            .args(["-c", &script, "mfsctl"])
+            .args(args)
+            .env("PATH", path)
+            .env("S", self.dir.path());
         command.output().unwrap()
     }
 
-    /// Mounts a small tmpfs on the run directory, runs the shell commands `setup`, fills the tmpfs, and runs `script`. Returns their
-    /// standard output. `$HA` runs `mfs-ha`.
+    /// Mounts a small tmpfs on the run directory, runs the shell commands `setup`, fills the tmpfs,
+    /// and runs `script`. Returns their standard output. `$HA` runs `mfs-ha`.
     pub fn run_with_full_run_dir(&self, setup: &str, script: &str) -> String {
         let script = format!(
             "HA=\"sh $S/mfs-ha\"; mount -t tmpfs -o size=64k none \"$S/run\" || exit; {setup}
@@ -321,8 +419,8 @@ impl MasterSandbox {
         self.run_in_mount_namespace(&script)
     }
 
-    /// Copies `dir` to a tmpfs of `kib` KiB that is mounted in its place, fills the tmpfs, and runs `script`. Returns its standard output.
-    /// `$HA` runs `mfs-ha`.
+    /// Copies `dir` to a tmpfs of `kib` KiB that is mounted in its place, fills the tmpfs, and runs
+    /// `script`. Returns its standard output. `$HA` runs `mfs-ha`.
     pub fn run_with_full_dir(&self, dir: &str, kib: u32, script: &str) -> String {
         let script = format!(
             "HA=\"sh $S/mfs-ha\"; mkdir \"$S/full\" && mount -t tmpfs -o size={kib}k none \"$S/full\" && cp -a \"$S/{dir}/.\" \"$S/full\" &&
@@ -331,10 +429,14 @@ impl MasterSandbox {
         self.run_in_mount_namespace(&script)
     }
 
-    /// Runs a shell script in a private mount namespace and returns its standard output. `$S` is the sandbox's directory.
+    /// Runs a shell script in a private mount namespace and returns its standard output. `$S` is
+    /// the sandbox's directory.
     fn run_in_mount_namespace(&self, script: &str) -> String {
         let mut unshare = Command::new("unshare");
-        unshare.args(["--mount", "sh", "-c", script]).env("S", self.dir.path()).env("MFS_HA_CONF", self.path("conf"));
+        unshare
+            .args(["--mount", "sh", "-c", script])
+            .env("S", self.dir.path())
+            .env("MFS_HA_CONF", self.path("conf"));
         lossy_text(&unshare.output().unwrap().stdout)
     }
 
@@ -358,29 +460,37 @@ impl MasterSandbox {
         lossy_text(&self.run_ha(args).stdout)
     }
 
-    /// Reports a state change of keepalived with `mfs-ha notify`, and asserts that the command succeeds.
+    /// Reports a state change of keepalived with `mfs-ha notify`, and asserts that the command
+    /// succeeds.
     pub fn notify(&self, state: &str) {
         assert_eq!(self.ha_exit_status(&["notify", state]), 0);
     }
 
-    /// Reports a state change of keepalived, and waits with `mfs-ha reconcile` until the node has acted on it.
+    /// Reports a state change of keepalived, and waits with `mfs-ha reconcile` until the node has
+    /// acted on it.
     pub fn notify_and_reconcile(&self, state: &str) {
         self.notify(state);
         assert_eq!(self.ha_exit_status(&["reconcile"]), 0, "{}", self.read("log"));
     }
 
-    /// Asserts that the fake programs were called in this order. Each entry is a prefix of a command line, and only its first occurrence
-    /// counts.
+    /// Asserts that the fake programs were called in this order. Each entry is a prefix of a
+    /// command line, and only its first occurrence counts.
     pub fn assert_call_order(&self, calls: &[&str]) {
         let all = self.read("calls");
-        let at = |call: &&str| all.lines().position(|l| l.starts_with(*call)).unwrap_or_else(|| panic!("no {call} in {all}"));
+        let at = |call: &&str| {
+            all.lines()
+                .position(|l| l.starts_with(*call))
+                .unwrap_or_else(|| panic!("no {call} in {all}"))
+        };
         assert!(calls.iter().map(at).is_sorted(), "{calls:?}: {all}");
     }
 
     /// Returns the sorted names of the entries in a directory of the sandbox.
     pub fn list_dir(&self, relative_path: &str) -> Vec<String> {
-        let mut names: Vec<String> =
-            fs::read_dir(self.path(relative_path)).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        let mut names: Vec<String> = fs::read_dir(self.path(relative_path))
+            .unwrap()
+            .map(|e| e.unwrap().file_name().into_string().unwrap())
+            .collect();
         names.sort();
         names
     }
@@ -388,12 +498,13 @@ impl MasterSandbox {
     /// Returns the value of `key` in the output of `mfs-ha status`. Panics if the key is missing.
     pub fn status_value(&self, key: &str) -> String {
         let out = self.ha_stdout(&["status"]);
-        let value = out.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=').map(str::to_owned));
+        let value =
+            out.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=').map(str::to_owned));
         value.unwrap_or_else(|| panic!("no {key} in {out}"))
     }
 
-    /// Waits until a state file has a message with this status code. Released versions know only the message, so it must also mean that code
-    /// to them.
+    /// Waits until a state file has a message with this status code. Released versions know only
+    /// the message, so it must also mean that code to them.
     pub fn expect_code<Code>(&self, file: &str, code: Code)
     where
         Code: StatusCode + FromLegacyMessage + PartialEq + std::fmt::Debug,
@@ -402,31 +513,42 @@ impl MasterSandbox {
             let codes = node.read(&format!("{file}.codes"));
             let messages = node.read(file);
             let mut entries = codes.lines().filter_map(|line| line.split_once(' '));
-            entries
-                .any(|(token, message)| token == code.token() && messages.contains(message) && Code::from_legacy_message(message) == code)
+            entries.any(|(token, message)| {
+                token == code.token()
+                    && messages.contains(message)
+                    && Code::from_legacy_message(message) == code
+            })
         });
     }
 
-    /// Polls until `condition` is true, and panics with `description` and the log after 30 seconds. The timeout is short enough that work
-    /// done once a minute does not satisfy a test.
+    /// Polls until `condition` is true, and panics with `description` and the log after 30 seconds.
+    /// The timeout is short enough that work done once a minute does not satisfy a test.
     pub fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let end = Instant::now() + Duration::from_secs(30);
         while !condition(self) {
-            assert!(Instant::now() < end, "{}: {description} did not happen; log:\n{}", self.name, self.read("log"));
+            assert!(
+                Instant::now() < end,
+                "{}: {description} did not happen; log:\n{}",
+                self.name,
+                self.read("log")
+            );
             std::thread::sleep(Duration::from_millis(30));
         }
     }
 }
 
 impl Drop for MasterSandbox {
-    /// Kills the background processes that have outlived the node program. They are recognised by the sandbox's directory in their
-    /// environment, which no other process has.
+    /// Kills the background processes that have outlived the node program. They are recognised by
+    /// the sandbox's directory in their environment, which no other process has.
     fn drop(&mut self) {
         let marker = format!("MFS_HA_SANDBOX={}\0", self.dir.path().display());
-        let processes =
-            fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().into_string().ok()?.parse::<u32>().ok());
+        let processes = fs::read_dir("/proc")
+            .unwrap()
+            .flatten()
+            .filter_map(|entry| entry.file_name().into_string().ok()?.parse::<u32>().ok());
         let ours = |process: &u32| {
-            fs::read(format!("/proc/{process}/environ")).is_ok_and(|environment| lossy_text(&environment).contains(&marker))
+            fs::read(format!("/proc/{process}/environ"))
+                .is_ok_and(|environment| lossy_text(&environment).contains(&marker))
         };
         let pids: Vec<String> = processes.filter(ours).map(|process| process.to_string()).collect();
         if !pids.is_empty() {

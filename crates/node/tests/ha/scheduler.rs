@@ -15,8 +15,13 @@ use crate::node_binary::program_path;
 
 const JOB_CGROUP: &str = "0::/system.slice/system-mfs\\x2djob.slice/mfs-job@backup.service\n";
 
-/// Writes a configuration for the master `node1` with these jobs, after `edit` has changed it. The virtual IP is the loopback address.
-fn configure_jobs(node: &MasterSandbox, jobs: &[(&str, JobTask)], edit: impl FnOnce(&mut JobsConfig)) {
+/// Writes a configuration for the master `node1` with these jobs, after `edit` has changed it. The
+/// virtual IP is the loopback address.
+fn configure_jobs(
+    node: &MasterSandbox,
+    jobs: &[(&str, JobTask)],
+    edit: impl FnOnce(&mut JobsConfig),
+) {
     let job = |(name, task): &(&str, JobTask)| Job {
         name: (*name).to_owned(),
         schedule: Schedule::WEEKLY,
@@ -46,7 +51,9 @@ fn configure_jobs(node: &MasterSandbox, jobs: &[(&str, JobTask)], edit: impl FnO
         export_password: None,
     };
     edit(&mut config);
-    ["etc", "run/lock", "alerts", "proc/self"].into_iter().for_each(|directory| fs::create_dir_all(node.path(directory)).unwrap());
+    ["etc", "run/lock", "alerts", "proc/self"]
+        .into_iter()
+        .for_each(|directory| fs::create_dir_all(node.path(directory)).unwrap());
     node.write("etc/mfs-jobs.json", &serde_json::to_string(&config).unwrap());
     node.write("etc/mfs-ha.conf", &node.read("conf"));
     node.write("proc/self/cgroup", JOB_CGROUP);
@@ -63,7 +70,13 @@ fn as_operator(node: &MasterSandbox, run: impl FnOnce()) {
 fn while_paused(node: &MasterSandbox, run: impl FnOnce()) {
     let revision = saved_state(node).pause.revision;
     let set_pause = |revision: i64, since: &str, status| {
-        assert_jobs_command(node, node.command("env"), &format!(r#"set-pause {{"revision":{revision},"since":{since}}}"#), status, "");
+        assert_jobs_command(
+            node,
+            node.command("env"),
+            &format!(r#"set-pause {{"revision":{revision},"since":{since}}}"#),
+            status,
+            "",
+        );
     };
 
     set_pause(revision + 1, "1", 0);
@@ -73,13 +86,28 @@ fn while_paused(node: &MasterSandbox, run: impl FnOnce()) {
     set_pause(revision + 2, "null", 0);
 }
 
-/// Runs `mfs-jobs ARGS` through `env`, which is a command for env(1). Asserts its exit status and a part of its messages.
+/// Runs `mfs-jobs ARGS` through `env`, which is a command for env(1). Asserts its exit status and a
+/// part of its messages.
 #[track_caller]
-fn assert_jobs_command(node: &MasterSandbox, mut env: Command, args: &str, status: i32, message: &str) {
-    env.arg(format!("PATH={}:/usr/bin:/bin", node.path("bin").display())).arg(program_path()).arg("jobs").args(args.split(' '));
-    let output = env.env("MFS_JOBS_ROOT", node.dir.path()).env("S", node.dir.path()).output().unwrap();
+fn assert_jobs_command(
+    node: &MasterSandbox,
+    mut env: Command,
+    args: &str,
+    status: i32,
+    message: &str,
+) {
+    env.arg(format!("PATH={}:/usr/bin:/bin", node.path("bin").display()))
+        .arg(program_path())
+        .arg("jobs")
+        .args(args.split(' '));
+    let output =
+        env.env("MFS_JOBS_ROOT", node.dir.path()).env("S", node.dir.path()).output().unwrap();
     let text = lossy_text(&output.stderr);
-    assert!(output.status.code() == Some(status) && text.contains(message), "{args}: {}: {text}", output.status);
+    assert!(
+        output.status.code() == Some(status) && text.contains(message),
+        "{args}: {}: {text}",
+        output.status
+    );
 }
 
 /// Reads the copy of the state that survives a reboot.

@@ -1,5 +1,5 @@
-//! Tests `mfs-ha before-master`, which checks and repairs the metadata before each start of mfsmaster. The shared helpers are in
-//! [`metadata`].
+//! Tests `mfs-ha before-master`, which checks and repairs the metadata before each start of
+//! mfsmaster. The shared helpers are in [`metadata`].
 
 mod cost;
 mod damage;

@@ -1,4 +1,5 @@
-//! Tests the steps of a promotion and a demotion, run by an operator's command and by the HA agent. This file holds their shared helpers.
+//! Tests the steps of a promotion and a demotion, run by an operator's command and by the HA agent.
+//! This file holds their shared helpers.
 
 mod client_hold;
 mod connections;
@@ -36,8 +37,8 @@ fn has_address(node: &MasterSandbox, address: &str) -> bool {
     node.read("addresses").contains(&format!(" {address}/"))
 }
 
-/// Returns, in this order, whether the node is Primary, has something mounted at the mount point, has the virtual IP, and has a listening
-/// mfsmaster.
+/// Returns, in this order, whether the node is Primary, has something mounted at the mount point,
+/// has the virtual IP, and has a listening mfsmaster.
 fn held_resources(node: &MasterSandbox) -> [bool; 4] {
     [
         node.read("proc/drbd").contains("ro:Primary/"),
@@ -63,18 +64,26 @@ fn remove_sandbox_file(node: &MasterSandbox, name: &str) {
 /// Makes the fake `program` run the shell commands `script` before its usual behaviour.
 fn prepend_to_fake(node: &MasterSandbox, program: &str, script: &str) {
     let name = format!("bin/{program}");
-    node.write(&name, &node.read(&name).replacen(">>\"$S/calls\"\n", &format!(">>\"$S/calls\"\n{script}\n"), 1));
+    node.write(
+        &name,
+        &node.read(&name).replacen(">>\"$S/calls\"\n", &format!(">>\"$S/calls\"\n{script}\n"), 1),
+    );
 }
 
-/// Sets the state of a serving master whose mfsmaster was started by hand, so that its systemd unit is inactive.
+/// Sets the state of a serving master whose mfsmaster was started by hand, so that its systemd unit
+/// is inactive.
 fn set_serving_outside_unit(node: &MasterSandbox) {
     node.set_serving();
     node.write("unit", "inactive\n");
     fs::remove_dir_all(node.path(MFSMASTER_PROC_DIR)).unwrap();
 }
 
-/// Returns the steps in the node's timeline without their times, and with the mount point shortened to `/data`.
+/// Returns the steps in the node's timeline without their times, and with the mount point shortened
+/// to `/data`.
 fn timeline_steps(node: &MasterSandbox) -> Vec<String> {
     let point = node.path("data").display().to_string();
-    node.read("run/timeline").lines().map(|line| line.split_once(' ').unwrap().1.replace(&point, "/data")).collect()
+    node.read("run/timeline")
+        .lines()
+        .map(|line| line.split_once(' ').unwrap().1.replace(&point, "/data"))
+        .collect()
 }

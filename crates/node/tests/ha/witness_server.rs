@@ -15,8 +15,8 @@ fn compute_seal(secret: &str, text: &str) -> String {
     sha256_hex(format!("{secret}|{text}|{secret}\n").as_bytes())
 }
 
-/// Sends `VERB RESOURCE NODE TOKEN` to the first witness, sealed with `secret`. Verifies the seal of the response and returns the rest, or
-/// an empty string if there is no response.
+/// Sends `VERB RESOURCE NODE TOKEN` to the first witness, sealed with `secret`. Verifies the seal
+/// of the response and returns the rest, or an empty string if there is no response.
 fn send_sealed_request(witness: &WitnessSandbox, secret: &str, request: &str) -> String {
     let sealed_text = std::cell::RefCell::new(String::new());
     let response = witness.exchange_raw(|nonce| {
@@ -24,11 +24,15 @@ fn send_sealed_request(witness: &WitnessSandbox, secret: &str, request: &str) ->
         format!("{request} {}\n", compute_seal(secret, &sealed_text.borrow()))
     });
     let Some((body, response_seal)) = response.trim_end().rsplit_once(' ') else { return response };
-    assert_eq!(response_seal, compute_seal(secret, &format!("{}|{}", sealed_text.borrow(), body.replace(' ', "|"))));
+    assert_eq!(
+        response_seal,
+        compute_seal(secret, &format!("{}|{}", sealed_text.borrow(), body.replace(' ', "|")))
+    );
     body.to_owned()
 }
 
-/// Sends each request in turn and asserts its response. An empty string means that there must be none.
+/// Sends each request in turn and asserts its response. An empty string means that there must be
+/// none.
 fn assert_responses(witness: &WitnessSandbox, exchanges: &[(&str, &str)]) {
     for (request, response) in exchanges {
         assert_eq!(send_sealed_request(witness, SECRET, request), *response, "{request}");
@@ -43,8 +47,13 @@ fn add_witness_settings(witness: &WitnessSandbox, settings: &str) {
 
 #[test]
 fn witness_responds_like_the_first_release() {
-    for witness in [WitnessSandbox::new(1), WitnessSandbox::with_script(include_str!("../../../../tests/fixtures/released/mfs-witness"), 1)]
-    {
+    for witness in [
+        WitnessSandbox::new(1),
+        WitnessSandbox::with_script(
+            include_str!("../../../../tests/fixtures/released/mfs-witness"),
+            1,
+        ),
+    ] {
         assert_responses(
             &witness,
             &[
@@ -60,12 +69,16 @@ fn witness_responds_like_the_first_release() {
                 ("claim other node1 f", ""),
             ],
         );
-        assert_eq!(std::fs::read_to_string(witness.path("w1/mfs")).unwrap().lines().next(), Some("node2 d"));
+        assert_eq!(
+            std::fs::read_to_string(witness.path("w1/mfs")).unwrap().lines().next(),
+            Some("node2 d")
+        );
         assert_responses(&witness, &[("release mfs node2 d", "yes - -")]);
     }
 }
 
-/// After a boot, the uptime in the tokens starts from zero again, so only claims of the same boot are compared.
+/// After a boot, the uptime in the tokens starts from zero again, so only claims of the same boot
+/// are compared.
 #[test]
 fn a_late_claim_does_not_take_the_place_of_a_newer_one() {
     assert_responses(
@@ -86,7 +99,11 @@ fn forget_deletes_only_the_vote_of_a_former_master() {
     let witness = WitnessSandbox::new(1);
     assert_responses(
         &witness,
-        &[("forget mfs node1 a", "no - -"), ("claim mfs node2 b", "yes node2 b"), ("forget mfs node1 a", "no node2 b")],
+        &[
+            ("forget mfs node1 a", "no - -"),
+            ("claim mfs node2 b", "yes node2 b"),
+            ("forget mfs node1 a", "no node2 b"),
+        ],
     );
     add_witness_settings(&witness, "NODES='node1 node3'\n");
     assert_responses(&witness, &[("forget mfs node1 a", "yes - -")]);
@@ -98,7 +115,14 @@ fn empty_record_grants_no_vote_until_it_is_seized() {
     std::fs::create_dir_all(witness.path("w1")).unwrap();
     for record in ["", "\0\0\0\0"] {
         std::fs::write(witness.path("w1/mfs"), record).unwrap();
-        assert_responses(&witness, &[("get mfs node1 a", ""), ("claim mfs node1 a", ""), ("seize mfs node1 a", "yes node1 a")]);
+        assert_responses(
+            &witness,
+            &[
+                ("get mfs node1 a", ""),
+                ("claim mfs node1 a", ""),
+                ("seize mfs node1 a", "yes node1 a"),
+            ],
+        );
     }
 }
 
@@ -122,39 +146,67 @@ fn witness_with_an_unwritable_disk_does_not_respond() {
 #[test]
 fn concurrent_claims_are_granted_to_only_one_master() {
     let witness = WitnessSandbox::new(1);
-    let claim = |node: usize| send_sealed_request(&witness, SECRET, &format!("claim mfs node{} t", node % 2 + 1));
-    let responses =
-        std::thread::scope(|scope| [0, 1, 2, 3, 4, 5].map(|node| scope.spawn(move || claim(node))).map(|thread| thread.join().unwrap()));
+    let claim = |node: usize| {
+        send_sealed_request(&witness, SECRET, &format!("claim mfs node{} t", node % 2 + 1))
+    };
+    let responses = std::thread::scope(|scope| {
+        [0, 1, 2, 3, 4, 5]
+            .map(|node| scope.spawn(move || claim(node)))
+            .map(|thread| thread.join().unwrap())
+    });
     let holder = witness.vote_holder(1);
-    assert_eq!(responses.iter().filter(|responses| **responses == format!("yes {holder} t")).count(), 3, "{responses:?}");
-    assert_eq!(responses.iter().filter(|responses| **responses == format!("no {holder} t")).count(), 3, "{responses:?}");
+    assert_eq!(
+        responses.iter().filter(|responses| **responses == format!("yes {holder} t")).count(),
+        3,
+        "{responses:?}"
+    );
+    assert_eq!(
+        responses.iter().filter(|responses| **responses == format!("no {holder} t")).count(),
+        3,
+        "{responses:?}"
+    );
 }
 
 #[test]
 fn witness_accepts_earlier_secrets_and_ignores_wrong_or_malformed_requests() {
     let witness = WitnessSandbox::new(1);
     add_witness_settings(&witness, "SECRET=new EARLIER_SECRETS='older old'\n");
-    assert_eq!(["new", "old", "stolen"].map(|secret| send_sealed_request(&witness, secret, "get mfs node1 t")), ["yes - -", "yes - -", ""]);
+    assert_eq!(
+        ["new", "old", "stolen"].map(|secret| send_sealed_request(
+            &witness,
+            secret,
+            "get mfs node1 t"
+        )),
+        ["yes - -", "yes - -", ""]
+    );
     assert_eq!(send_sealed_request(&witness, "new", "claim mfs node1 ../t"), "");
-    for nonsense in ["claim mfs node1 t deadbeef\n", "\n", "claim mfs ../../etc t x\n", &"x".repeat(10_000)] {
+    for nonsense in
+        ["claim mfs node1 t deadbeef\n", "\n", "claim mfs ../../etc t x\n", &"x".repeat(10_000)]
+    {
         assert_eq!(witness.exchange_raw(|_| nonsense.to_owned()), "");
     }
     assert_eq!(witness.vote_holder(1), "-");
 }
 
-/// This happens if a master connects by the default route of another network. Ports and firewalls then look correct.
+/// This happens if a master connects by the default route of another network. Ports and firewalls
+/// then look correct.
 #[test]
 fn connection_from_an_unexpected_address_is_refused_and_logged() {
     let witness = WitnessSandbox::new(1);
     add_witness_settings(&witness, "MASTERS='10.1.0.1 10.1.0.2'\n");
     let stderr_for = |from: &str| {
         let mut command = Command::new(program_path());
-        command.arg("witness").env("MFS_WITNESS_CONF", witness.path("conf1")).env("REMOTE_ADDR", from).stdin(Stdio::null());
+        command
+            .arg("witness")
+            .env("MFS_WITNESS_CONF", witness.path("conf1"))
+            .env("REMOTE_ADDR", from)
+            .stdin(Stdio::null());
         lossy_text(&command.output().unwrap().stderr)
     };
-    assert!(
-        stderr_for("10.9.0.1").contains("refused 10.9.0.1: a master must connect from its address in the inventory (10.1.0.1 10.1.0.2)")
-    );
+    assert!(stderr_for("10.9.0.1").contains(
+        "refused 10.9.0.1: a master must connect from its address in the inventory (10.1.0.1 \
+         10.1.0.2)"
+    ));
     assert_eq!([stderr_for("10.1.0.2"), stderr_for("::ffff:10.1.0.1")], ["", ""]);
 }
 
@@ -172,9 +224,15 @@ fn an_extended_request_gets_the_revision_and_the_report_from_before() {
         ],
     );
     let read = |name| std::fs::read_to_string(witness.path(name)).unwrap();
-    assert_eq!([read("w1/mfs"), read("w1/mfs.node1.checkpoint")], ["- -\n2 votes\n", "2 5 7 90 80\n"]);
+    assert_eq!(
+        [read("w1/mfs"), read("w1/mfs.node1.checkpoint")],
+        ["- -\n2 votes\n", "2 5 7 90 80\n"]
+    );
     std::fs::write(witness.path("w1/mfs.node1.checkpoint"), "").unwrap();
-    assert_responses(&witness, &[("claim mfs node1 b 0 - -", ""), ("seize mfs node1 b 0 - -", "yes node1 b 3 0.0.0.0.0")]);
+    assert_responses(
+        &witness,
+        &[("claim mfs node1 b 0 - -", ""), ("seize mfs node1 b 0 - -", "yes node1 b 3 0.0.0.0.0")],
+    );
 }
 
 #[test]

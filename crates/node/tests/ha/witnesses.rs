@@ -11,8 +11,8 @@ use std::time::Duration;
 use crate::ha::sandbox::MasterSandbox;
 use crate::node_binary::program_path;
 
-/// Witnesses that listen on 127.0.0.1, 127.0.0.2 and so on, all on one port, and are numbered from 1. Each connection starts one process,
-/// as under systemd.
+/// Witnesses that listen on 127.0.0.1, 127.0.0.2 and so on, all on one port, and are numbered
+/// from 1. Each connection starts one process, as under systemd.
 pub struct WitnessSandbox {
     dir: tempfile::TempDir,
     port: u16,
@@ -22,15 +22,16 @@ pub struct WitnessSandbox {
 
 /// Listens on one port of `count` loopback addresses, and returns that port with the listeners.
 ///
-/// The port is below the ephemeral range. An ephemeral port that is free on one address may be the source of a connection on another,
-/// where a witness or a master has to listen.
+/// The port is below the ephemeral range. An ephemeral port that is free on one address may be the
+/// source of a connection on another, where a witness or a master has to listen.
 fn listen_on_common_port(count: usize) -> (u16, Vec<TcpListener>) {
     const PORTS: std::ops::Range<u32> = 10_000..20_000;
     static ATTEMPTS: AtomicU32 = AtomicU32::new(0);
     let try_next_port = |_| {
         let number = std::process::id() * 500 + ATTEMPTS.fetch_add(1, Ordering::SeqCst);
         let port = u16::try_from(PORTS.start + number % (PORTS.end - PORTS.start)).unwrap();
-        let listeners: Result<Vec<_>, _> = (1..=count).map(|n| TcpListener::bind((format!("127.0.0.{n}"), port))).collect();
+        let listeners: Result<Vec<_>, _> =
+            (1..=count).map(|n| TcpListener::bind((format!("127.0.0.{n}"), port))).collect();
         Some((port, listeners.ok()?))
     };
     PORTS.into_iter().find_map(try_next_port).expect("a free port")
@@ -42,7 +43,8 @@ impl WitnessSandbox {
         Self::with_script(&format!("exec {} witness", program_path().display()), count)
     }
 
-    /// Starts `count` witnesses that run the shell script `source`, such as the witness of an earlier release.
+    /// Starts `count` witnesses that run the shell script `source`, such as the witness of an
+    /// earlier release.
     pub fn with_script(source: &str, count: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("mfs-witness"), source).unwrap();
@@ -57,7 +59,8 @@ impl WitnessSandbox {
             let conf = dir.path().join(format!("conf{n}"));
             let text = format!(
                 "SECRET='s3cret $x' MASTERS=127.0.0.1 NODES='node1 node2' RESOURCE=mfs VAR={}\n\
-                 HDD_CFG={1}/mfshdd{n}.cfg CHUNKSERVER_CFG={1}/mfschunkserver{n}.cfg UPTIME={1}/uptime{n}\n",
+                 HDD_CFG={1}/mfshdd{n}.cfg CHUNKSERVER_CFG={1}/mfschunkserver{n}.cfg \
+                 UPTIME={1}/uptime{n}\n",
                 var.display(),
                 dir.path().display()
             );
@@ -77,8 +80,15 @@ impl WitnessSandbox {
                     if responses_lost.load(Ordering::SeqCst) {
                         command.args(["-c", "sh \"$0\" | sed -n -u 1p"]);
                     }
-                    command.arg(&script).env("MFS_WITNESS_CONF", &conf).env("REMOTE_ADDR", "127.0.0.1");
-                    let child = command.stdin(Stdio::from(input)).stdout(Stdio::from(output)).stderr(Stdio::null()).spawn();
+                    command
+                        .arg(&script)
+                        .env("MFS_WITNESS_CONF", &conf)
+                        .env("REMOTE_ADDR", "127.0.0.1");
+                    let child = command
+                        .stdin(Stdio::from(input))
+                        .stdout(Stdio::from(output))
+                        .stderr(Stdio::null())
+                        .spawn();
                     drop(command);
                     std::thread::spawn(move || child.map(|mut c| c.wait()));
                 }
@@ -89,11 +99,13 @@ impl WitnessSandbox {
 
     /// Creates a connected standby called `name` that uses all of these witnesses.
     pub fn create_master(&self, name: &str) -> MasterSandbox {
-        let all: Vec<String> = (1..=self.unreachable.len()).map(|n| format!("127.0.0.{n}")).collect();
+        let all: Vec<String> =
+            (1..=self.unreachable.len()).map(|n| format!("127.0.0.{n}")).collect();
         MasterSandbox::new(name, &all.join(" "), self.port)
     }
 
-    /// Returns the absolute path of a file in the witnesses' directory. Witness N has its settings in `confN` and its vote in `wN/mfs`.
+    /// Returns the absolute path of a file in the witnesses' directory. Witness N has its settings
+    /// in `confN` and its vote in `wN/mfs`.
     pub fn path(&self, relative_path: &str) -> std::path::PathBuf {
         self.dir.path().join(relative_path)
     }
@@ -105,17 +117,20 @@ impl WitnessSandbox {
 
     /// Sets whether all witnesses close every connection without responding.
     pub fn set_all_unreachable(&self, is_unreachable: bool) {
-        (1..=self.unreachable.len()).for_each(|witness| self.set_unreachable(witness, is_unreachable));
+        (1..=self.unreachable.len())
+            .for_each(|witness| self.set_unreachable(witness, is_unreachable));
     }
 
-    /// Sets whether responses are lost on the network. The witnesses still receive and record each request.
+    /// Sets whether responses are lost on the network. The witnesses still receive and record each
+    /// request.
     pub fn set_responses_lost(&self, lost: bool) {
         self.responses_lost.store(lost, Ordering::SeqCst);
     }
 
     /// Returns the master that holds the vote of `witness`, or `-` if none does.
     pub fn vote_holder(&self, witness: usize) -> String {
-        let record = std::fs::read_to_string(self.dir.path().join(format!("w{witness}/mfs"))).unwrap_or_default();
+        let record = std::fs::read_to_string(self.dir.path().join(format!("w{witness}/mfs")))
+            .unwrap_or_default();
         record.split_whitespace().next().unwrap_or("-").to_owned()
     }
 
@@ -124,19 +139,23 @@ impl WitnessSandbox {
         (1..=self.unreachable.len()).map(|n| self.vote_holder(n)).collect()
     }
 
-    /// Returns whether `node` holds the votes of a majority. A command that exits at the first majority may not have reached the other
-    /// witnesses.
+    /// Returns whether `node` holds the votes of a majority. A command that exits at the first
+    /// majority may not have reached the other witnesses.
     pub fn has_majority_for(&self, node: &str) -> bool {
-        2 * self.vote_holders().iter().filter(|holder| *holder == node).count() > self.unreachable.len()
+        2 * self.vote_holders().iter().filter(|holder| *holder == node).count()
+            > self.unreachable.len()
     }
 
-    /// Waits until `holder` holds every vote, where `-` means that all are released. A node already acts at the first majority.
+    /// Waits until `holder` holds every vote, where `-` means that all are released. A node already
+    /// acts at the first majority.
     pub fn wait_until_all_vote_for(&self, node: &MasterSandbox, holder: &str) {
-        node.wait_until(&format!("every witness names {holder}"), |_| self.vote_holders().iter().all(|h| h == holder));
+        node.wait_until(&format!("every witness names {holder}"), |_| {
+            self.vote_holders().iter().all(|h| h == holder)
+        });
     }
 
-    /// Connects to the first witness, sends what `build_request` makes of its nonce, and returns everything received until the connection
-    /// closes.
+    /// Connects to the first witness, sends what `build_request` makes of its nonce, and returns
+    /// everything received until the connection closes.
     pub fn exchange_raw(&self, build_request: impl Fn(&str) -> String) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();

@@ -1,15 +1,17 @@
-//! Tests `metadata keep` and `metadata build` on damaged directories: everything intact is used, nothing else is, and the result has the
-//! expected version.
+//! Tests `metadata keep` and `metadata build` on damaged directories: everything intact is used,
+//! nothing else is, and the result has the expected version.
 
 use std::fs;
 
 use crate::restore::sandbox::{
-    FILE_SYSTEM_ID, RestoreSandbox, current_identity, kill_at_every_step, metadata_version, value_of_key, with_each_mfsmaster,
+    FILE_SYSTEM_ID, RestoreSandbox, current_identity, kill_at_every_step, metadata_version,
+    value_of_key, with_each_mfsmaster,
 };
 
 const BACK_METADATA: &[&str] = &["metadata.mfs.back"];
 
-/// Fills the data directory with the fixture of a crashed master, which has metadata at version 125 and changes up to 202.
+/// Fills the data directory with the fixture of a crashed master, which has metadata at version 125
+/// and changes up to 202.
 fn load_crashed_directory(node: &RestoreSandbox) {
     node.copy_fixture("metadata-dirs/m1.crash2", "data");
 }
@@ -20,7 +22,11 @@ fn crashed_directory_is_rebuilt_up_to_the_last_change() {
         load_crashed_directory(node);
         let report = node.keep_and_build(203, BACK_METADATA).unwrap();
         assert_eq!(
-            (value_of_key(&report, "version"), value_of_key(&report, "id"), value_of_key(&report, "changes")),
+            (
+                value_of_key(&report, "version"),
+                value_of_key(&report, "id"),
+                value_of_key(&report, "changes")
+            ),
             ("203".into(), FILE_SYSTEM_ID.into(), "78".into())
         );
         assert_eq!(metadata_version(&node.path("work/result/metadata.mfs")), 203);
@@ -28,7 +34,10 @@ fn crashed_directory_is_rebuilt_up_to_the_last_change() {
         let log = fs::metadata(node.path("work/restore.log")).unwrap().modified().unwrap();
         assert_eq!(node.keep_and_build(203, BACK_METADATA).unwrap(), report);
         assert_eq!(fs::metadata(node.path("work/restore.log")).unwrap().modified().unwrap(), log);
-        assert!(node.path("data/metadata.mfs.back").exists() && !node.path("data/metadata.mfs").exists());
+        assert!(
+            node.path("data/metadata.mfs.back").exists()
+                && !node.path("data/metadata.mfs").exists()
+        );
     });
 }
 
@@ -45,7 +54,10 @@ fn version_that_makes_mfsmaster_divide_by_zero_is_restored() {
             (n >= 125).then(|| l.replacen(&n.to_string(), &(n + 2372).to_string(), 1))
         });
         let report = node.keep_and_build(2575, BACK_METADATA).unwrap();
-        assert_eq!((value_of_key(&report, "version"), value_of_key(&report, "changes")), ("2575".into(), "78".into()));
+        assert_eq!(
+            (value_of_key(&report, "version"), value_of_key(&report, "changes")),
+            ("2575".into(), "78".into())
+        );
         assert_eq!(metadata_version(&node.path("work/result/metadata.mfs")), 2575);
     });
 }
@@ -69,16 +81,26 @@ fn changes_that_mfsmaster_cannot_replay_are_corrected() {
     for changes in histories {
         with_each_mfsmaster(|node| {
             load_crashed_directory(node);
-            let lines: String = (203..).zip(changes).map(|(n, change)| format!("{n}: 1795342933|{change}\n")).collect();
+            let lines: String = (203..)
+                .zip(changes)
+                .map(|(n, change)| format!("{n}: 1795342933|{change}\n"))
+                .collect();
             node.edit_file("data/changelog.0.mfs", |b| [&b[..], lines.as_bytes()].concat());
             let final_version = 203 + changes.len() as u64;
-            assert_eq!(value_of_key(&node.keep_and_build(final_version, BACK_METADATA).unwrap(), "version"), final_version.to_string());
+            assert_eq!(
+                value_of_key(
+                    &node.keep_and_build(final_version, BACK_METADATA).unwrap(),
+                    "version"
+                ),
+                final_version.to_string()
+            );
             assert!(!node.path("work/scratch.corrected").exists());
         });
     }
 }
 
-/// A wrapper of mfsmaster that refuses any change of file or chunk 99, with the message of the real one.
+/// A wrapper of mfsmaster that refuses any change of file or chunk 99, with the message of the real
+/// one.
 const REFUSING_MFSMASTER: &str = r#"#!/bin/sh
 [ "$1" != -v ] || exec "$0.real" -v
 line=$(grep -m 1 -E '\|[A-Z]+\(99[,)]' "$(sed -n 's/^DATA_PATH = //p' "$3")/changelog.0.mfs") || exec "$0.real" "$@"
@@ -92,14 +114,23 @@ fn refused_change_is_left_out_only_if_it_affects_no_file_content() {
     fs::rename(node.path("bin/mfsmaster"), node.path("bin/mfsmaster.real")).unwrap();
     node.fake_program("mfsmaster", REFUSING_MFSMASTER);
     load_crashed_directory(&node);
-    let more = "203: 1795342933|UNLOCK(99)\n204: 1795342933|CHUNKDEL(99,1)\n205: 1795342933|CHUNKDEL(98,1)\n";
+    let more = "203: 1795342933|UNLOCK(99)\n\
+                204: 1795342933|CHUNKDEL(99,1)\n\
+                205: 1795342933|CHUNKDEL(98,1)\n";
     node.edit_file("data/changelog.0.mfs", |b| [&b[..], more.as_bytes()].concat());
     assert_eq!(value_of_key(&node.keep_and_build(206, BACK_METADATA).unwrap(), "version"), "206");
     let left_out: String = more.split_inclusive('\n').take(2).collect();
     assert_eq!(fs::read_to_string(node.path("work/left-out")).unwrap(), left_out);
-    node.edit_file("data/changelog.0.mfs", |b| [&b[..], b"206: 1795342933|TRUNC(99,0):7\n"].concat());
+    node.edit_file("data/changelog.0.mfs", |b| {
+        [&b[..], b"206: 1795342933|TRUNC(99,0):7\n"].concat()
+    });
     let error = node.keep_and_build(207, BACK_METADATA).unwrap_err();
-    assert!(error.contains("cannot read change 206, TRUNC(99,0):7: `mfsctl restore-meta --before-change 206`"), "{error}");
+    assert!(
+        error.contains(
+            "cannot read change 206, TRUNC(99,0):7: `mfsctl restore-meta --before-change 206`"
+        ),
+        "{error}"
+    );
     // That command passes the version in this form.
     let mut args = node.build_args(206, "volume", "-", BACK_METADATA);
     args[4] = "=206".to_owned();
@@ -118,7 +149,10 @@ fn a_bad_block_in_an_old_changelog_stops_no_restore() {
     // A second run finds the same copy and makes no other.
     assert_eq!(node.run_with_read_error("data/changelog.7.mfs", 1, &keep).unwrap(), saved);
     assert!(!node.path("work/volume-1").exists());
-    assert_eq!(value_of_key(&node.run_build(203, "volume", "-", BACK_METADATA).unwrap(), "version"), "203");
+    assert_eq!(
+        value_of_key(&node.run_build(203, "volume", "-", BACK_METADATA).unwrap(), "version"),
+        "203"
+    );
 }
 
 #[test]
@@ -140,8 +174,15 @@ fn torn_and_nul_tails_cost_only_what_is_torn() {
                 assert_eq!(value_of_key(&whole.unwrap(), "version"), "203");
             } else {
                 let error = whole.unwrap_err();
-                assert!(error.contains("reach version 202, not 203") && error.contains("nothing was changed"), "{error}");
-                assert_eq!(value_of_key(&node.keep_and_build(202, BACK_METADATA).unwrap(), "version"), "202");
+                assert!(
+                    error.contains("reach version 202, not 203")
+                        && error.contains("nothing was changed"),
+                    "{error}"
+                );
+                assert_eq!(
+                    value_of_key(&node.keep_and_build(202, BACK_METADATA).unwrap(), "version"),
+                    "202"
+                );
             }
         });
     }
@@ -151,12 +192,18 @@ fn torn_and_nul_tails_cost_only_what_is_torn() {
 fn a_gap_is_named_and_never_skipped() {
     with_each_mfsmaster(|node| {
         load_crashed_directory(node);
-        node.edit_changelog_lines("data/changelog.0.mfs", |n, l| (!(150..=160).contains(&n)).then(|| l.to_owned()));
+        node.edit_changelog_lines("data/changelog.0.mfs", |n, l| {
+            (!(150..=160).contains(&n)).then(|| l.to_owned())
+        });
         let error = node.keep_and_build(203, BACK_METADATA).unwrap_err();
         assert!(error.contains("changes 150 to 160 are missing"), "{error}");
         let report = node.keep_and_build(150, BACK_METADATA).unwrap();
         assert_eq!(
-            (value_of_key(&report, "version"), value_of_key(&report, "gap"), value_of_key(&report, "beyond")),
+            (
+                value_of_key(&report, "version"),
+                value_of_key(&report, "gap"),
+                value_of_key(&report, "beyond")
+            ),
             ("150".into(), "150 160".into(), "202".into())
         );
     });
@@ -186,9 +233,17 @@ fn metadata_that_cannot_be_read_is_refused_with_the_reason() {
         assert!(!node.path("work/result").exists());
     }
     let node = RestoreSandbox::new();
-    assert!(node.keep_and_build(203, BACK_METADATA).unwrap_err().contains("has neither metadata nor changelogs"));
+    assert!(
+        node.keep_and_build(203, BACK_METADATA)
+            .unwrap_err()
+            .contains("has neither metadata nor changelogs")
+    );
     fs::write(node.path("data/metadata.mfs.empty"), b"MFSM NEW").unwrap();
-    assert!(node.keep_and_build(1, &["metadata.mfs.empty"]).unwrap_err().contains("is an empty file system"));
+    assert!(
+        node.keep_and_build(1, &["metadata.mfs.empty"])
+            .unwrap_err()
+            .contains("is an empty file system")
+    );
 }
 
 #[test]
@@ -208,7 +263,11 @@ fn another_base_is_tried_when_the_first_is_damaged_inside() {
         assert!(alone.contains("nothing was changed") && alone.contains("restore.log"), "{alone}");
         let report = node.keep_and_build(203, &both).unwrap();
         assert_eq!(
-            (value_of_key(&report, "version"), value_of_key(&report, "metadata"), value_of_key(&report, "changes")),
+            (
+                value_of_key(&report, "version"),
+                value_of_key(&report, "metadata"),
+                value_of_key(&report, "changes")
+            ),
             ("203".into(), both[1].into(), "202".into())
         );
     });
@@ -224,7 +283,10 @@ fn metalogger_files_owned_by_root_are_restored() {
             fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
         }
         let report = node.keep_and_build(203, &["metadata_ml.mfs.back"]).unwrap();
-        assert_eq!((value_of_key(&report, "version"), value_of_key(&report, "id")), ("203".into(), FILE_SYSTEM_ID.into()));
+        assert_eq!(
+            (value_of_key(&report, "version"), value_of_key(&report, "id")),
+            ("203".into(), FILE_SYSTEM_ID.into())
+        );
     });
 }
 
@@ -233,14 +295,24 @@ fn restore_fails_if_mfsmaster_reports_no_version() {
     let node = RestoreSandbox::new();
     load_crashed_directory(&node);
     node.fake_program("mfsmaster", "#!/bin/sh\nexit 127\n");
-    assert!(node.keep_and_build(203, BACK_METADATA).unwrap_err().contains("does not report its version here"));
+    assert!(
+        node.keep_and_build(203, BACK_METADATA)
+            .unwrap_err()
+            .contains("does not report its version here")
+    );
 }
 
 #[test]
 fn result_with_an_unexpected_version_is_discarded() {
     let node = RestoreSandbox::new();
     load_crashed_directory(&node);
-    node.fake_program("mfsmaster", "#!/bin/sh\n[ \"$1\" != -v ] || { echo 'version: 3.0.117'; exit 0; }\ndir=$(sed -n 's/^DATA_PATH = //p' \"$3\"); mv \"$dir/metadata.mfs.back\" \"$dir/metadata.mfs\"\n");
+    node.fake_program(
+        "mfsmaster",
+        "#!/bin/sh\n\
+         [ \"$1\" != -v ] || { echo 'version: 3.0.117'; exit 0; }\n\
+         dir=$(sed -n 's/^DATA_PATH = //p' \"$3\"); mv \"$dir/metadata.mfs.back\" \
+         \"$dir/metadata.mfs\"\n",
+    );
     let error = node.keep_and_build(203, BACK_METADATA).unwrap_err();
     assert!(error.contains("has version 125, not 203"), "{error}");
     assert!(!node.path("work/result").exists());
@@ -255,17 +327,21 @@ fn full_disk_is_detected_before_writing() {
     fs::remove_file(node.path("work/filler")).unwrap();
     node.run_keep("data", "volume").unwrap();
     fs::write(node.path("work/filler"), vec![1; 1_000_000]).unwrap();
-    assert!(node.run_build(203, "volume", "-", BACK_METADATA).unwrap_err().contains("MiB are needed"));
+    assert!(
+        node.run_build(203, "volume", "-", BACK_METADATA).unwrap_err().contains("MiB are needed")
+    );
 }
 
-/// Masters and metaloggers keep several metadata files and fifty hours of changes, but the build uses only one file and the last hour.
+/// Masters and metaloggers keep several metadata files and fifty hours of changes, but the build
+/// uses only one file and the last hour.
 #[test]
 fn files_that_the_build_does_not_use_need_no_scratch_space() {
     // The two files and their copies leave 6 MiB.
     let (node, _disk) = RestoreSandbox::on_tmpfs("22m");
     load_crashed_directory(&node);
     fs::write(node.path("data/metadata.mfs.back.3"), vec![1; 4 << 20]).unwrap();
-    fs::write(node.path("data/changelog.9.mfs"), "9: 1795342932|ACCESS(1)\n".repeat(175_000)).unwrap();
+    fs::write(node.path("data/changelog.9.mfs"), "9: 1795342932|ACCESS(1)\n".repeat(175_000))
+        .unwrap();
     assert_eq!(value_of_key(&node.keep_and_build(203, BACK_METADATA).unwrap(), "version"), "203");
 }
 
@@ -286,10 +362,15 @@ fn keep_and_build_can_be_repeated_after_a_kill_at_any_step() {
         assert_eq!(metadata_version(&node.path("work/result/metadata.mfs")), 203, "{step}");
     };
     let keep = |node: &RestoreSandbox| {
-        ["keep", &node.path_string("work"), &node.path_string("data"), "volume", "still"].map(str::to_owned).to_vec()
+        ["keep", &node.path_string("work"), &node.path_string("data"), "volume", "still"]
+            .map(str::to_owned)
+            .to_vec()
     };
     assert!(kill_at_every_step(new, keep, again) > 3);
-    assert!(kill_at_every_step(kept, |node| node.build_args(203, "volume", "-", BACK_METADATA), again) > 3);
+    assert!(
+        kill_at_every_step(kept, |node| node.build_args(203, "volume", "-", BACK_METADATA), again)
+            > 3
+    );
 }
 
 /// mfsmaster would load the emergency metadata instead of the file that it is given.
@@ -300,9 +381,19 @@ fn emergency_metadata_is_hidden_from_mfsmaster_and_stays() {
     let file = node.path_string("emergency/metadata.mfs.emergency");
     fs::write(&file, "the last changes").unwrap();
     fs::rename(node.path("bin/mfsmaster"), node.path("bin/mfsmaster.real")).unwrap();
-    node.fake_program("mfsmaster", &format!("#!/bin/sh\n[ \"$1\" = -v ] || [ ! -s {file} ] || exit 7\nexec \"$0.real\" \"$@\"\n"));
+    node.fake_program(
+        "mfsmaster",
+        &format!(
+            "#!/bin/sh\n\
+             [ \"$1\" = -v ] || [ ! -s {file} ] || exit 7\n\
+             exec \"$0.real\" \"$@\"\n"
+        ),
+    );
     match node.keep_and_build(203, BACK_METADATA) {
-        Err(error) => assert!(current_identity("-u") != "0" && error.contains("move it away first"), "{error}"),
+        Err(error) => assert!(
+            current_identity("-u") != "0" && error.contains("move it away first"),
+            "{error}"
+        ),
         Ok(report) => assert_eq!(value_of_key(&report, "version"), "203"),
     }
     assert_eq!(fs::read_to_string(file).unwrap(), "the last changes");
@@ -313,7 +404,8 @@ fn rebuild_runs_at_the_lowest_priority_and_mfsmaster_inherits_the_lock() {
     let node = RestoreSandbox::new();
     load_crashed_directory(&node);
     fs::rename(node.path("bin/mfsmaster"), node.path("bin/mfsmaster.real")).unwrap();
-    let script = "[ \"$1\" = -v ] || { echo \"$(nice) $(cat /proc/self/oom_score_adj) $(ulimit -c)\"; ls -l /proc/$$/fd/; }";
+    let script = "[ \"$1\" = -v ] || { echo \"$(nice) $(cat /proc/self/oom_score_adj) $(ulimit \
+                  -c)\"; ls -l /proc/$$/fd/; }";
     node.fake_program("mfsmaster", &format!("#!/bin/sh\n{script}\nexec \"$0.real\" \"$@\"\n"));
     node.keep_and_build(203, BACK_METADATA).unwrap();
     let log = fs::read_to_string(node.path("work/restore.log")).unwrap();
@@ -327,8 +419,13 @@ fn rebuild_runs_at_the_lowest_priority_and_mfsmaster_inherits_the_lock() {
 fn keep_accepts_a_single_file_and_the_view_of_a_volume() {
     let node = RestoreSandbox::new();
     load_crashed_directory(&node);
-    let keep = |from: &str, name: &str| node.run_metadata(&["keep", &node.path_string("work"), from, name, "live"]).unwrap();
-    assert_eq!(keep(&node.path_string("data/metadata.mfs.back"), "one").matches("file=").count(), 1);
+    let keep = |from: &str, name: &str| {
+        node.run_metadata(&["keep", &node.path_string("work"), from, name, "live"]).unwrap()
+    };
+    assert_eq!(
+        keep(&node.path_string("data/metadata.mfs.back"), "one").matches("file=").count(),
+        1
+    );
     assert_eq!(metadata_version(&node.path("work/one/metadata.mfs.back")), 125);
     assert_eq!(keep("@VIEW", "volume").matches("file=").count(), 3);
 }
@@ -340,21 +437,35 @@ fn copy_with_different_content_is_kept_next_to_the_new_one() {
     node.run_keep("data", "volume").unwrap();
     node.edit_file("data/changelog.0.mfs", |b| [&b[..], b"203: 1795342933|CREATE(1,x)\n"].concat());
     node.run_keep("data", "volume").unwrap();
-    let sizes = ["volume-1", "volume"].map(|d| fs::metadata(node.path("work").join(d).join("changelog.0.mfs")).unwrap().len());
+    let sizes = ["volume-1", "volume"]
+        .map(|d| fs::metadata(node.path("work").join(d).join("changelog.0.mfs")).unwrap().len());
     assert!(sizes[0] < sizes[1]);
     // A damaged copy is neither used nor copied.
     node.edit_file("work/volume/metadata.mfs.back", |mut b| {
         b[100] ^= 1;
         b
     });
-    assert!(node.run_build(203, "volume", "-", BACK_METADATA).unwrap_err().contains("its checksums differ"));
-    assert!(node.run_keep("work/volume", "metalogger-1").unwrap_err().contains("its checksums differ"));
+    assert!(
+        node.run_build(203, "volume", "-", BACK_METADATA)
+            .unwrap_err()
+            .contains("its checksums differ")
+    );
+    assert!(
+        node.run_keep("work/volume", "metalogger-1").unwrap_err().contains("its checksums differ")
+    );
     assert!(node.run_keep("work/volume-1", "metalogger-1").is_ok());
     node.run_keep("data", "volume").unwrap();
-    assert_eq!(value_of_key(&node.run_build(203, "volume", "-", BACK_METADATA).unwrap_or_else(|e| panic!("{e}")), "changes"), "79");
+    assert_eq!(
+        value_of_key(
+            &node.run_build(203, "volume", "-", BACK_METADATA).unwrap_or_else(|e| panic!("{e}")),
+            "changes"
+        ),
+        "79"
+    );
 }
 
-/// A wrapper that makes the sandbox's mfsmaster behave like MooseFS 3.0.97, which has no `restore` command.
+/// A wrapper that makes the sandbox's mfsmaster behave like MooseFS 3.0.97, which has no `restore`
+/// command.
 const OLD_MFSMASTER: &str = r#"#!/bin/sh
 case $1 in
 -v) echo 'version: 3.0.97-1 ; build: 1110'; exit 0 ;;
@@ -375,15 +486,25 @@ fn mfsmaster_without_a_working_restore_command_rebuilds_through_a_failing_start(
         fs::rename(node.path("bin/mfsmaster"), node.path("bin/mfsmaster.real")).unwrap();
         node.fake_program("mfsmaster", old);
         load_crashed_directory(&node);
-        assert_eq!(value_of_key(&node.keep_and_build(203, BACK_METADATA).unwrap(), "version"), "203");
+        assert_eq!(
+            value_of_key(&node.keep_and_build(203, BACK_METADATA).unwrap(), "version"),
+            "203"
+        );
     }
 }
 
 #[test]
 fn killed_old_mfsmaster_is_distinguished_from_one_that_rejects_the_metadata() {
-    for (end, expected) in [("kill -9 $$", "because of too little memory"), ("exit 134", "damaged inside"), ("exit 1", "(exit 1)")] {
+    for (end, expected) in [
+        ("kill -9 $$", "because of too little memory"),
+        ("exit 134", "damaged inside"),
+        ("exit 1", "(exit 1)"),
+    ] {
         let node = RestoreSandbox::new();
-        node.fake_program("mfsmaster", &OLD_MFSMASTER.replace("\"$0.real\" -n -c \"$5\" restore || exit", end));
+        node.fake_program(
+            "mfsmaster",
+            &OLD_MFSMASTER.replace("\"$0.real\" -n -c \"$5\" restore || exit", end),
+        );
         load_crashed_directory(&node);
         let error = node.keep_and_build(203, BACK_METADATA).unwrap_err();
         assert!(error.contains(expected), "{end}: {error}");

@@ -7,12 +7,19 @@ use crate::restore::sandbox::RestoreSandbox;
 
 /// Runs `metadata begin` for a restore, and asserts that it succeeds silently.
 fn begin_restore(node: &RestoreSandbox, run_id: &str) {
-    assert_eq!(node.run_metadata(&["begin", &node.path_string("home"), run_id, "target=node1"]).unwrap(), "");
+    assert_eq!(
+        node.run_metadata(&["begin", &node.path_string("home"), run_id, "target=node1"]).unwrap(),
+        ""
+    );
 }
 
-/// Runs `metadata finish` with the outcome `ended` or `undone`, and asserts that it succeeds silently.
+/// Runs `metadata finish` with the outcome `ended` or `undone`, and asserts that it succeeds
+/// silently.
 fn finish_restore(node: &RestoreSandbox, run_id: &str, outcome: &str) {
-    assert_eq!(node.run_metadata(&["finish", &node.path_string("home"), run_id, outcome]).unwrap(), "");
+    assert_eq!(
+        node.run_metadata(&["finish", &node.path_string("home"), run_id, outcome]).unwrap(),
+        ""
+    );
 }
 
 /// Returns the content of a file in the directory of all restores, or `None` if it cannot be read.
@@ -32,12 +39,21 @@ fn restore_is_in_progress_until_finished_and_recorded_as_missed_if_it_ends_elsew
         fs::create_dir(node.path("home/first").join(dir)).unwrap();
     }
     finish_restore(&node, "first", "ended");
-    assert!(read_record(&node, "under-way").is_none() && read_record(&node, "first/ended").unwrap().ends_with(" ended\n"));
-    assert_eq!(["scratch", "volume.new", "volume"].map(|dir| node.path("home/first").join(dir).exists()), [false, false, true]);
+    assert!(
+        read_record(&node, "under-way").is_none()
+            && read_record(&node, "first/ended").unwrap().ends_with(" ended\n")
+    );
+    assert_eq!(
+        ["scratch", "volume.new", "volume"].map(|dir| node.path("home/first").join(dir).exists()),
+        [false, false, true]
+    );
     // The restore is run again, so the changes received since will be abandoned too.
     fs::write(node.path("home/first/afresh"), "x").unwrap();
     begin_restore(&node, "first");
-    assert_eq!(["first/afresh", "first/ended", "missed"].map(|name| read_record(&node, name)), [None, None, None]);
+    assert_eq!(
+        ["first/afresh", "first/ended", "missed"].map(|name| read_record(&node, name)),
+        [None, None, None]
+    );
     // The restore ends without this node, and so does the next one.
     begin_restore(&node, "second");
     begin_restore(&node, "third");
@@ -61,7 +77,8 @@ fn interrupted_restore_can_resume_after_a_later_one_is_undone() {
         finish_restore(&node, "second", outcome);
         finish_restore(&node, "second", outcome);
         assert_eq!(
-            read_record(&node, "under-way").zip(fs::metadata(&marker).and_then(|about| about.modified()).ok()),
+            read_record(&node, "under-way")
+                .zip(fs::metadata(&marker).and_then(|about| about.modified()).ok()),
             expected,
             "{outcome}"
         );
@@ -72,7 +89,12 @@ fn interrupted_restore_can_resume_after_a_later_one_is_undone() {
 fn invalid_arguments_change_nothing() {
     let node = RestoreSandbox::new();
     let work = node.path_string("new");
-    for args in [&[][..], &["keep", &work], &["keep", &work, "/x", "volume", "somehow"], &["restore", &work]] {
+    for args in [
+        &[][..],
+        &["keep", &work],
+        &["keep", &work, "/x", "volume", "somehow"],
+        &["restore", &work],
+    ] {
         assert!(node.run_metadata(args).is_err() && !node.path("new").exists(), "{args:?}");
     }
 }

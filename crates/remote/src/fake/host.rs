@@ -57,15 +57,28 @@ pub struct FakeHost {
 }
 
 impl FakeHost {
-    /// Replies with `reply` to every command that `matches`. The rule that was added last is tried first, so that a test can override a
-    /// general script with a special case.
-    pub fn on(&self, matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static, reply: FakeReply) -> &Self {
+    /// Replies with `reply` to every command that `matches`. The rule that was added last is tried
+    /// first, so that a test can override a general script with a special case.
+    pub fn on(
+        &self,
+        matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static,
+        reply: FakeReply,
+    ) -> &Self {
         self.on_times(usize::MAX, matches, reply)
     }
 
     /// Like [`FakeHost::on`], for the next `times` matching commands only.
-    pub fn on_times(&self, times: usize, matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static, reply: FakeReply) -> &Self {
-        lock_ignoring_poison(&self.state).rules.push(ReplyRule { matches: Arc::new(matches), reply, remaining_uses: times });
+    pub fn on_times(
+        &self,
+        times: usize,
+        matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static,
+        reply: FakeReply,
+    ) -> &Self {
+        lock_ignoring_poison(&self.state).rules.push(ReplyRule {
+            matches: Arc::new(matches),
+            reply,
+            remaining_uses: times,
+        });
         self
     }
 
@@ -81,13 +94,15 @@ impl FakeHost {
         self
     }
 
-    /// Takes the node down: new connections fail with `error`, and open ones are lost. `None` brings the node back up.
+    /// Takes the node down: new connections fail with `error`, and open ones are lost. `None`
+    /// brings the node back up.
     pub fn set_down(&self, error: Option<RemoteError>) -> &Self {
         lock_ignoring_poison(&self.state).down = error;
         self
     }
 
-    /// Makes the next TCP connection through this node time out, which leaves its transport unusable.
+    /// Makes the next TCP connection through this node time out, which leaves its transport
+    /// unusable.
     pub fn time_out_next_tunnel(&self) -> &Self {
         lock_ignoring_poison(&self.state).next_tunnel_times_out = true;
         self
@@ -99,15 +114,20 @@ impl FakeHost {
         self
     }
 
-    /// Sets the first line that a held command prints (initially `locked`), or the error with which it fails to start.
+    /// Sets the first line that a held command prints (initially `locked`), or the error with which
+    /// it fails to start.
     pub fn set_hold_result(&self, result: Result<String, RemoteError>) -> &Self {
         lock_ignoring_poison(&self.state).hold_result = Some(result);
         self
     }
 
-    /// Serves a TCP port. Each read returns what `respond` computes from the bytes written since the previous read, and an empty response
-    /// reads as the end of the stream.
-    pub fn serve_tcp(&self, port: u16, respond: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static) -> &Self {
+    /// Serves a TCP port. Each read returns what `respond` computes from the bytes written since
+    /// the previous read, and an empty response reads as the end of the stream.
+    pub fn serve_tcp(
+        &self,
+        port: u16,
+        respond: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static,
+    ) -> &Self {
         lock_ignoring_poison(&self.state).services.insert(port, Arc::new(respond));
         self
     }
@@ -124,7 +144,9 @@ impl FakeHost {
 
     /// Returns the requests run on this node, in order, including their input and timeout.
     pub fn requests(&self) -> Vec<CommandRequest> {
-        let run = |call: &RecordedCall| if let RecordedCall::Run(request) = call { Some(request.clone()) } else { None };
+        let run = |call: &RecordedCall| {
+            if let RecordedCall::Run(request) = call { Some(request.clone()) } else { None }
+        };
         lock_ignoring_poison(&self.state).history.iter().filter_map(run).collect()
     }
 
@@ -135,7 +157,11 @@ impl FakeHost {
 
     /// Returns how many connections to this node were attempted.
     pub fn connection_count(&self) -> usize {
-        lock_ignoring_poison(&self.state).history.iter().filter(|c| matches!(c, RecordedCall::Connect)).count()
+        lock_ignoring_poison(&self.state)
+            .history
+            .iter()
+            .filter(|c| matches!(c, RecordedCall::Connect))
+            .count()
     }
 
     /// Appends an operation to the node's history.
@@ -143,11 +169,15 @@ impl FakeHost {
         lock_ignoring_poison(&self.state).history.push(call);
     }
 
-    /// Returns the reply of the newest rule that matches `request` and consumes one of its uses. Falls back to the default reply.
+    /// Returns the reply of the newest rule that matches `request` and consumes one of its uses.
+    /// Falls back to the default reply.
     pub(super) fn next_reply(&self, request: &CommandRequest) -> FakeReply {
         let mut state = lock_ignoring_poison(&self.state);
-        let matching_rule = state.rules.iter_mut().rfind(|rule| rule.remaining_uses > 0 && (rule.matches)(request));
-        let Some(rule) = matching_rule else { return state.default_reply.clone().unwrap_or_else(|| FakeReply::ok("")) };
+        let matching_rule =
+            state.rules.iter_mut().rfind(|rule| rule.remaining_uses > 0 && (rule.matches)(request));
+        let Some(rule) = matching_rule else {
+            return state.default_reply.clone().unwrap_or_else(|| FakeReply::ok(""));
+        };
         rule.remaining_uses -= 1;
         rule.reply.clone()
     }

@@ -31,31 +31,51 @@ impl FakeReply {
 
     /// Creates a reply that prints `stdout` and exits with code 0.
     pub fn ok(stdout: impl Into<Vec<u8>>) -> Self {
-        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Code(0), stdout.into(), Vec::new())))
+        Self::new(FakeReplyKind::Output(fake_output(
+            CommandExit::Code(0),
+            stdout.into(),
+            Vec::new(),
+        )))
     }
 
     /// Creates a reply that prints `stderr` and exits with `code`.
     pub fn exit(code: i32, stderr: impl Into<Vec<u8>>) -> Self {
-        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Code(code), Vec::new(), stderr.into())))
+        Self::new(FakeReplyKind::Output(fake_output(
+            CommandExit::Code(code),
+            Vec::new(),
+            stderr.into(),
+        )))
     }
 
     /// Creates a reply in which the command is killed by a signal, named without `SIG`.
     pub fn signal(name: &str) -> Self {
-        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Signal(name.to_owned()), Vec::new(), Vec::new())))
+        Self::new(FakeReplyKind::Output(fake_output(
+            CommandExit::Signal(name.to_owned()),
+            Vec::new(),
+            Vec::new(),
+        )))
     }
 
-    /// Creates a reply that is computed from the request, for nodes that have state. No lock is held while `compute_output` runs.
-    pub fn from_fn(compute_output: impl Fn(&CommandRequest) -> CommandOutput + Send + Sync + 'static) -> Self {
+    /// Creates a reply that is computed from the request, for nodes that have state. No lock is
+    /// held while `compute_output` runs.
+    pub fn from_fn(
+        compute_output: impl Fn(&CommandRequest) -> CommandOutput + Send + Sync + 'static,
+    ) -> Self {
         Self::new(FakeReplyKind::Dynamic(Arc::new(compute_output)))
     }
 
-    /// Creates a reply that prints each of `pieces` after its pause and then stays silent. The command ends only when the consumer stops
-    /// the stream or the request times out.
-    pub fn endless_stream<B: Into<Vec<u8>>>(pieces: impl IntoIterator<Item = (Duration, B)>) -> Self {
-        Self::new(FakeReplyKind::EndlessStream(pieces.into_iter().map(|(pause, piece)| (pause, piece.into())).collect()))
+    /// Creates a reply that prints each of `pieces` after its pause and then stays silent. The
+    /// command ends only when the consumer stops the stream or the request times out.
+    pub fn endless_stream<B: Into<Vec<u8>>>(
+        pieces: impl IntoIterator<Item = (Duration, B)>,
+    ) -> Self {
+        Self::new(FakeReplyKind::EndlessStream(
+            pieces.into_iter().map(|(pause, piece)| (pause, piece.into())).collect(),
+        ))
     }
 
-    /// Creates a reply in which the connection is lost during the command and stays lost. A new connection works again.
+    /// Creates a reply in which the connection is lost during the command and stays lost. A new
+    /// connection works again.
     pub fn lose_connection() -> Self {
         Self::new(FakeReplyKind::LoseConnection)
     }

@@ -10,8 +10,9 @@ use super::host::FakeTcpService;
 use super::reply::{FakeReply, FakeReplyKind};
 use super::{FakeHost, RecordedCall, fake_output};
 use crate::{
-    CommandExit, CommandOutput, CommandRequest, ConnectionTarget, Connector, OutputSink, RemoteError, STREAM_POLL_INTERVAL, StreamOutcome,
-    Transport, TunnelStream, lock_ignoring_poison,
+    CommandExit, CommandOutput, CommandRequest, ConnectionTarget, Connector, OutputSink,
+    RemoteError, STREAM_POLL_INTERVAL, StreamOutcome, Transport, TunnelStream,
+    lock_ignoring_poison,
 };
 
 const TUNNEL_TIMED_OUT: &str = "no answer while opening a tunnel";
@@ -60,7 +61,9 @@ impl FakeTransport {
             self.lost_reason.get_or_insert_with(|| "the node is down".to_owned());
         }
         match &self.lost_reason {
-            Some(reason) => Err(RemoteError::Lost { node: self.host.name.clone(), reason: reason.clone() }),
+            Some(reason) => {
+                Err(RemoteError::Lost { node: self.host.name.clone(), reason: reason.clone() })
+            }
             None => Ok(()),
         }
     }
@@ -68,13 +71,20 @@ impl FakeTransport {
     /// Fails with [`RemoteError::Lost`] unless a held command is running.
     fn check_held_command(&self) -> Result<(), RemoteError> {
         if !self.has_held_command || lock_ignoring_poison(&self.host.state).held_command_ended {
-            return Err(RemoteError::Lost { node: self.host.name.clone(), reason: "the background command ended".to_owned() });
+            return Err(RemoteError::Lost {
+                node: self.host.name.clone(),
+                reason: "the background command ended".to_owned(),
+            });
         }
         Ok(())
     }
 
     /// Simulates a command by waiting for the reply's delay and producing its output or error.
-    fn execute_reply(&mut self, request: &CommandRequest, reply: FakeReply) -> Result<CommandOutput, RemoteError> {
+    fn execute_reply(
+        &mut self,
+        request: &CommandRequest,
+        reply: FakeReply,
+    ) -> Result<CommandOutput, RemoteError> {
         let started = Instant::now();
         thread::sleep(reply.delay);
         let mut output = match reply.kind {
@@ -87,7 +97,9 @@ impl FakeTransport {
             }
             FakeReplyKind::LoseConnection => {
                 self.lost_reason = Some("connection reset by peer".to_owned());
-                return self.check_connected().map(|()| fake_output(CommandExit::Code(0), Vec::new(), Vec::new()));
+                return self
+                    .check_connected()
+                    .map(|()| fake_output(CommandExit::Code(0), Vec::new(), Vec::new()));
             }
         };
         output.elapsed = started.elapsed();
@@ -103,14 +115,22 @@ impl Transport for FakeTransport {
         self.execute_reply(request, reply)
     }
 
-    fn stream(&mut self, request: &CommandRequest, take: OutputSink) -> Result<StreamOutcome, RemoteError> {
+    fn stream(
+        &mut self,
+        request: &CommandRequest,
+        take: OutputSink,
+    ) -> Result<StreamOutcome, RemoteError> {
         self.host.record(RecordedCall::Stream(request.clone()));
         self.check_connected()?;
         let reply = self.host.next_reply(request);
         let FakeReplyKind::EndlessStream(pieces) = reply.kind else {
             let mut output = self.execute_reply(request, reply)?;
             let stdout = std::mem::take(&mut output.stdout);
-            return Ok(if take(&stdout).is_break() { StreamOutcome::Stopped } else { StreamOutcome::Ended(output) });
+            return Ok(if take(&stdout).is_break() {
+                StreamOutcome::Stopped
+            } else {
+                StreamOutcome::Ended(output)
+            });
         };
         let until = Instant::now() + request.timeout;
         let mut pieces = VecDeque::from(pieces);
@@ -151,7 +171,8 @@ impl Transport for FakeTransport {
         self.check_connected()?;
         self.check_held_command()?;
         // Either of these lines ends the command that holds the operator lock.
-        lock_ignoring_poison(&self.host.state).held_command_ended |= matches!(line, "end" | "unchanged");
+        lock_ignoring_poison(&self.host.state).held_command_ended |=
+            matches!(line, "end" | "unchanged");
         Ok(())
     }
 
@@ -165,19 +186,31 @@ impl Transport for FakeTransport {
         self.lost_reason.as_deref() == Some(TUNNEL_TIMED_OUT)
     }
 
-    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, _deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+    fn open_tcp<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        _deadline: Duration,
+    ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         self.host.record(RecordedCall::Tcp(host.to_owned(), port));
         self.check_connected()?;
         if lock_ignoring_poison(&self.host.state).forbids_forwarding {
-            return Err(RemoteError::ForwardingForbidden { node: self.host.name.clone(), reason: "bash: not found".to_owned() });
+            return Err(RemoteError::ForwardingForbidden {
+                node: self.host.name.clone(),
+                reason: "bash: not found".to_owned(),
+            });
         }
         if std::mem::take(&mut lock_ignoring_poison(&self.host.state).next_tunnel_times_out) {
             self.lost_reason = Some(TUNNEL_TIMED_OUT.to_owned());
-            return Err(RemoteError::Unreachable { node: self.host.name.clone(), reason: TUNNEL_TIMED_OUT.to_owned() });
+            return Err(RemoteError::Unreachable {
+                node: self.host.name.clone(),
+                reason: TUNNEL_TIMED_OUT.to_owned(),
+            });
         }
         let service = lock_ignoring_poison(&self.host.state).services.get(&port).cloned();
         let address = format!("{host}:{port}");
-        let answer = service.ok_or_else(|| RemoteError::Refused { node: self.host.name.clone(), address })?;
+        let answer = service
+            .ok_or_else(|| RemoteError::Refused { node: self.host.name.clone(), address })?;
         Ok(Box::new(FakeStream { service: answer, request: Vec::new(), response: VecDeque::new() }))
     }
 }

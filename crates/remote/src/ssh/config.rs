@@ -1,8 +1,9 @@
-//! Parses the part of ssh_config(5) that decides where and how to connect. The entry point is [`read_host_config`].
+//! Parses the part of ssh_config(5) that decides where and how to connect. The entry point is
+//! [`read_host_config`].
 //!
-//! `ssh -G` is consulted only where this parser may interpret a file differently from ssh, because a process for each host would be most of
-//! the local cost of a login. Unused keywords are ignored. So are `Match` blocks other than `Match all`, because their conditions may run
-//! commands.
+//! `ssh -G` is consulted only where this parser may interpret a file differently from ssh, because
+//! a process for each host would be most of the local cost of a login. Unused keywords are ignored.
+//! So are `Match` blocks other than `Match all`, because their conditions may run commands.
 
 use std::collections::HashMap;
 use std::fs;
@@ -12,7 +13,8 @@ use std::path::{Path, PathBuf};
 /// The depth at which a chain of `Include` directives is treated as a loop. It is ssh's own limit.
 const MAX_INCLUDE_DEPTH: usize = 16;
 
-/// The keywords that this parser cannot evaluate reliably, because they change the meaning of others or their value is not a list of words.
+/// The keywords that this parser cannot evaluate reliably, because they change the meaning of
+/// others or their value is not a list of words.
 const UNSUPPORTED_KEYWORDS: [&str; 2] = ["canonicalizehostname", "proxycommand"];
 
 /// The ssh_config settings that apply to one host.
@@ -26,9 +28,14 @@ pub(super) struct HostConfig {
     pub may_differ_from_ssh: bool,
 }
 
-/// Reads the settings for the host `alias` from `~/.ssh/config` and then from `ssh_config` in `system_dir`. Missing files are ignored. An
-/// invalid value is an error of the form `file:line: message`.
-pub(super) fn read_host_config(alias: &str, home: &Path, system_dir: &Path) -> Result<HostConfig, String> {
+/// Reads the settings for the host `alias` from `~/.ssh/config` and then from `ssh_config` in
+/// `system_dir`. Missing files are ignored. An invalid value is an error of the form
+/// `file:line: message`.
+pub(super) fn read_host_config(
+    alias: &str,
+    home: &Path,
+    system_dir: &Path,
+) -> Result<HostConfig, String> {
     let mut reader = SshConfigParser { alias, home, config: HostConfig::default() };
     reader.parse_file(&home.join(".ssh/config"), &home.join(".ssh"), 0)?;
     let system_file = system_dir.join("ssh_config");
@@ -39,8 +46,8 @@ pub(super) fn read_host_config(alias: &str, home: &Path, system_dir: &Path) -> R
 }
 
 impl HostConfig {
-    /// Records the values of a keyword. Its first occurrence wins, except that identity and certificate files accumulate. Fails for an
-    /// invalid port.
+    /// Records the values of a keyword. Its first occurrence wins, except that identity and
+    /// certificate files accumulate. Fails for an invalid port.
     pub fn set(&mut self, keyword: &str, values: &[String]) -> Result<(), String> {
         let port = values.first().filter(|_| keyword == "port");
         if let Some(invalid) = port.filter(|port| !port.parse().is_ok_and(|port: u16| port > 0)) {
@@ -67,7 +74,8 @@ impl HostConfig {
 
     /// Returns whether the first value of a keyword is one of `candidates`, ignoring case.
     pub fn is_one_of(&self, keyword: &str, candidates: &[&str]) -> bool {
-        self.get_first(keyword).is_some_and(|value| candidates.iter().any(|word| value.eq_ignore_ascii_case(word)))
+        self.get_first(keyword)
+            .is_some_and(|value| candidates.iter().any(|word| value.eq_ignore_ascii_case(word)))
     }
 }
 
@@ -79,30 +87,42 @@ struct SshConfigParser<'a> {
 }
 
 impl SshConfigParser<'_> {
-    /// Parses one file and those that it includes, and records the settings that apply to the host. Relative includes are resolved against
-    /// `include_dir`.
+    /// Parses one file and those that it includes, and records the settings that apply to the host.
+    /// Relative includes are resolved against `include_dir`.
     fn parse_file(&mut self, path: &Path, include_dir: &Path, depth: usize) -> Result<(), String> {
         let text = match fs::read(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             // A directory among the included files is skipped, as in ssh.
-            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory | ErrorKind::NotADirectory) => return Ok(()),
+            Err(e)
+                if matches!(
+                    e.kind(),
+                    ErrorKind::NotFound | ErrorKind::IsADirectory | ErrorKind::NotADirectory
+                ) =>
+            {
+                return Ok(());
+            }
             Err(e) => return Err(format!("cannot read {}: {e}", path.display())),
         };
         let mut active = true;
         for (index, line) in text.lines().enumerate() {
             let location = format!("{}:{}", path.display(), index + 1);
-            let words = split_config_line(line).map_err(|message| format!("{location}: {message}"))?;
+            let words =
+                split_config_line(line).map_err(|message| format!("{location}: {message}"))?;
             let Some((keyword, values)) = words.split_first() else { continue };
             let keyword = keyword.to_ascii_lowercase();
             // Newer versions of ssh also treat single quotes and backslashes as quoting.
-            self.config.may_differ_from_ssh |= UNSUPPORTED_KEYWORDS.contains(&keyword.as_str()) || line.contains(['\'', '\\']);
+            self.config.may_differ_from_ssh |=
+                UNSUPPORTED_KEYWORDS.contains(&keyword.as_str()) || line.contains(['\'', '\\']);
             if values.is_empty() {
                 return Err(format!("{location}: {keyword} needs a value"));
             }
             match keyword.as_str() {
-                "host" => active = matches_host_patterns(self.alias, values.iter().map(String::as_str)),
+                "host" => {
+                    active = matches_host_patterns(self.alias, values.iter().map(String::as_str))
+                }
                 "match" => {
-                    let all = values.len() == 1 && values.first().is_some_and(|v| v.eq_ignore_ascii_case("all"));
+                    let all = values.len() == 1
+                        && values.first().is_some_and(|v| v.eq_ignore_ascii_case("all"));
                     if !all {
                         self.config.skipped.push(location);
                         self.config.may_differ_from_ssh = true;
@@ -110,17 +130,26 @@ impl SshConfigParser<'_> {
                     active = all;
                 }
                 "include" if active => {
-                    // Character classes, tokens, variables and other users' home directories are not expanded here.
-                    let is_unsupported = |v: &String| v.contains(['[', '%', '$']) || (v.starts_with('~') && !v.starts_with("~/"));
+                    // Character classes, tokens, variables and other users' home directories are
+                    // not expanded here.
+                    let is_unsupported = |v: &String| {
+                        v.contains(['[', '%', '$']) || (v.starts_with('~') && !v.starts_with("~/"))
+                    };
                     self.config.may_differ_from_ssh |= values.iter().any(is_unsupported);
                     if depth >= MAX_INCLUDE_DEPTH {
                         return Err(format!("{location}: Include forms a loop"));
                     }
-                    for included in values.iter().flat_map(|v| expand_glob(&include_dir.join(expand_tilde(v, self.home)))) {
+                    for included in values
+                        .iter()
+                        .flat_map(|v| expand_glob(&include_dir.join(expand_tilde(v, self.home))))
+                    {
                         self.parse_file(&included, include_dir, depth + 1)?;
                     }
                 }
-                _ if active => self.config.set(&keyword, values).map_err(|message| format!("{location}: {message}"))?,
+                _ if active => self
+                    .config
+                    .set(&keyword, values)
+                    .map_err(|message| format!("{location}: {message}"))?,
                 _ => {}
             }
         }
@@ -128,8 +157,8 @@ impl SshConfigParser<'_> {
     }
 }
 
-/// Splits a line into its keyword and values. Whitespace or one `=` follows the keyword, double quotes enclose a value, and `#` starts a
-/// comment. Fails on an unclosed quote.
+/// Splits a line into its keyword and values. Whitespace or one `=` follows the keyword, double
+/// quotes enclose a value, and `#` starts a comment. Fails on an unclosed quote.
 fn split_config_line(line: &str) -> Result<Vec<String>, String> {
     let line = line.trim();
     if line.is_empty() || line.starts_with('#') {
@@ -157,11 +186,16 @@ fn split_config_line(line: &str) -> Result<Vec<String>, String> {
     if quoted { Err("a quote is not closed".to_owned()) } else { Ok(words) }
 }
 
-/// Returns whether a host name matches a pattern list (ssh_config(5), PATTERNS): at least one pattern matches, and none that is negated
-/// with `!`.
-pub(super) fn matches_host_patterns<'a>(name: &str, patterns: impl Iterator<Item = &'a str>) -> bool {
-    let (negated, positive): (Vec<&str>, Vec<&str>) = patterns.partition(|pattern| pattern.starts_with('!'));
-    positive.iter().any(|pattern| matches_wildcard(pattern, name)) && !negated.iter().any(|pattern| matches_wildcard(&pattern[1..], name))
+/// Returns whether a host name matches a pattern list (ssh_config(5), PATTERNS): at least one
+/// pattern matches, and none that is negated with `!`.
+pub(super) fn matches_host_patterns<'a>(
+    name: &str,
+    patterns: impl Iterator<Item = &'a str>,
+) -> bool {
+    let (negated, positive): (Vec<&str>, Vec<&str>) =
+        patterns.partition(|pattern| pattern.starts_with('!'));
+    positive.iter().any(|pattern| matches_wildcard(pattern, name))
+        && !negated.iter().any(|pattern| matches_wildcard(&pattern[1..], name))
 }
 
 /// Returns whether a pattern with the wildcards `*` and `?` matches the whole text.
@@ -215,13 +249,15 @@ pub(super) struct SshConfigTokens<'a> {
 }
 
 impl SshConfigTokens<'_> {
-    /// Substitutes `%h %n %p %r %u %d %k %%` and the environment variables `${NAME}` in `text`. Other tokens are left unchanged.
+    /// Substitutes `%h %n %p %r %u %d %k %%` and the environment variables `${NAME}` in `text`.
+    /// Other tokens are left unchanged.
     pub fn expand(&self, text: &str) -> String {
         let mut out = String::new();
         let mut chars = text.chars();
         while let Some(c) = chars.next() {
             if c == '$'
-                && let Some((name, rest)) = chars.as_str().strip_prefix('{').and_then(|rest| rest.split_once('}'))
+                && let Some((name, rest)) =
+                    chars.as_str().strip_prefix('{').and_then(|rest| rest.split_once('}'))
                 && let Ok(value) = std::env::var(name)
             {
                 out.push_str(&value);
@@ -261,25 +297,47 @@ mod tests {
 
     #[test]
     fn the_first_value_wins_and_identities_add_up() {
-        let text =
-            "Host node1\n  User admin\n  IdentityFile ~/.ssh/a\nHost *\n  User root\n  Port=2222\n  IdentityFile \"~/.ssh/b c\" # mine\n";
-        let found = read_config_from_files(&[(".ssh/config", text), ("ssh_config", "Port 1\nProxyJump gate\n")], "node1").unwrap();
-        assert_eq!(["user", "port", "proxyjump"].map(|keyword| found.get_first(keyword).unwrap()), ["admin", "2222", "gate"]);
+        let text = "Host node1\n  User admin\n  IdentityFile ~/.ssh/a\n\
+                    Host *\n  User root\n  Port=2222\n  IdentityFile \"~/.ssh/b c\" # mine\n";
+        let found = read_config_from_files(
+            &[(".ssh/config", text), ("ssh_config", "Port 1\nProxyJump gate\n")],
+            "node1",
+        )
+        .unwrap();
+        assert_eq!(
+            ["user", "port", "proxyjump"].map(|keyword| found.get_first(keyword).unwrap()),
+            ["admin", "2222", "gate"]
+        );
         assert_eq!(found.get_all("identityfile"), ["~/.ssh/a", "~/.ssh/b c"]);
     }
 
     #[test]
     fn negated_patterns_and_match_blocks_exclude() {
-        let text = "Host node* !node2\nUser a\nMatch exec true\nUser b\nPort 9\nMatch all\nUnknownThing yes\nUser c\n";
-        assert_eq!(read_config_from_files(&[(".ssh/config", text)], "node1").unwrap().get_all("user"), ["a"]);
+        let text = "Host node* !node2\nUser a\nMatch exec true\nUser b\nPort 9\nMatch all\n\
+                    UnknownThing yes\nUser c\n";
+        assert_eq!(
+            read_config_from_files(&[(".ssh/config", text)], "node1").unwrap().get_all("user"),
+            ["a"]
+        );
         let second = read_config_from_files(&[(".ssh/config", text)], "node2").unwrap();
-        assert_eq!((second.get_all("user").concat().as_str(), second.get_first("port")), ("c", None));
+        assert_eq!(
+            (second.get_all("user").concat().as_str(), second.get_first("port")),
+            ("c", None)
+        );
     }
 
     #[test]
     fn includes_follow_wildcards_and_stay_inside_their_block() {
-        let main = "Host other\nInclude config.d/*.conf\nHost *\nInclude config.d config.d/2.conf missing\nInclude */1.conf\n";
-        let files = [(".ssh/config", main), (".ssh/config.d/1.conf", "User one\n"), (".ssh/config.d/2.conf", "Host n*\nUser two\n")];
+        let main = "Host other\n\
+                    Include config.d/*.conf\n\
+                    Host *\n\
+                    Include config.d config.d/2.conf missing\n\
+                    Include */1.conf\n";
+        let files = [
+            (".ssh/config", main),
+            (".ssh/config.d/1.conf", "User one\n"),
+            (".ssh/config.d/2.conf", "Host n*\nUser two\n"),
+        ];
         assert_eq!(read_config_from_files(&files, "node1").unwrap().get_all("user"), ["two"]);
         assert_eq!(read_config_from_files(&files, "other").unwrap().get_all("user"), ["one"]);
     }
@@ -305,7 +363,10 @@ mod tests {
             key_name: "k",
         };
         assert_eq!(tokens.expand("%d/%r@%h:%p-%n-%u%%%Z%k%"), "/h/root@10.0.0.1:22-n-me%%Zk%");
-        assert_eq!(tokens.expand("${PATH}${NO_SUCH_NAME}$x"), format!("{}${{NO_SUCH_NAME}}$x", std::env::var("PATH").unwrap()));
+        assert_eq!(
+            tokens.expand("${PATH}${NO_SUCH_NAME}$x"),
+            format!("{}${{NO_SUCH_NAME}}$x", std::env::var("PATH").unwrap())
+        );
     }
 
     proptest::proptest! {

@@ -1,5 +1,5 @@
-//! Prompts the operator for passwords and passphrases, one prompt at a time, and caches them for the whole process. The entry point is
-//! [`SecretCache::find_secret`].
+//! Prompts the operator for passwords and passphrases, one prompt at a time, and caches them for
+//! the whole process. The entry point is [`SecretCache::find_secret`].
 
 use std::collections::HashMap;
 use std::io::{ErrorKind, IsTerminal};
@@ -10,12 +10,14 @@ use crate::{RemoteError, lock_ignoring_poison};
 
 /// How often the operator is prompted for one secret of one node.
 const MAX_PROMPTS_PER_NODE: usize = 3;
-/// How many secrets that are valid on other nodes are tried on one node. At some sites, a few wrong ones lock the account.
+/// How many secrets that are valid on other nodes are tried on one node. At some sites, a few wrong
+/// ones lock the account.
 const MAX_BORROWED_SECRETS: usize = 2;
 
 /// A way to prompt the operator for secrets.
 pub trait SecretPrompt: Send + Sync {
-    /// Shows `question` and reads an answer without echo. Returns `None` if no answer can be obtained.
+    /// Shows `question` and reads an answer without echo. Returns `None` if no answer can be
+    /// obtained.
     fn read_secret(&self, question: &str) -> Option<String>;
 
     /// Returns whether an operator can be prompted.
@@ -24,11 +26,12 @@ pub trait SecretPrompt: Send + Sync {
     }
 }
 
-/// Whether a prompt was interrupted with Ctrl-C. A second Ctrl-C ends the process immediately, and during another prompt it would leave the
-/// terminal without echo.
+/// Whether a prompt was interrupted with Ctrl-C. A second Ctrl-C ends the process immediately, and
+/// during another prompt it would leave the terminal without echo.
 static PROMPT_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// Prompts on the terminal, if standard input and standard error are terminals. After Ctrl-C it never prompts again.
+/// Prompts on the terminal, if standard input and standard error are terminals. After Ctrl-C it
+/// never prompts again.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TerminalPrompt;
 
@@ -45,7 +48,9 @@ impl SecretPrompt for TerminalPrompt {
     }
 
     fn is_available(&self) -> bool {
-        !PROMPT_INTERRUPTED.load(Ordering::Relaxed) && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+        !PROMPT_INTERRUPTED.load(Ordering::Relaxed)
+            && std::io::stdin().is_terminal()
+            && std::io::stderr().is_terminal()
     }
 }
 
@@ -103,8 +108,9 @@ struct NodeSecretHistory {
 }
 
 impl SecretHistory {
-    /// Returns the value to try on `node` without prompting: the one that the node accepted before, or else the newest one from other nodes
-    /// that it has not rejected. After [`MAX_BORROWED_SECRETS`] rejections, no more values are borrowed.
+    /// Returns the value to try on `node` without prompting: the one that the node accepted before,
+    /// or else the newest one from other nodes that it has not rejected. After
+    /// [`MAX_BORROWED_SECRETS`] rejections, no more values are borrowed.
     fn cached_secret_for(&self, node: &str) -> Option<String> {
         let Some(node_history) = self.nodes.get(node) else { return self.accepted.last().cloned() };
         let elsewhere = || {
@@ -130,11 +136,12 @@ impl SecretCache {
         Self { prompt, slots: Mutex::default(), terminal: Mutex::default() }
     }
 
-    /// Finds a valid secret by calling `attempt` with cached values and then with the operator's answers. `attempt` returns `None` for a
-    /// wrong value.
+    /// Finds a valid secret by calling `attempt` with cached values and then with the operator's
+    /// answers. `attempt` returns `None` for a wrong value.
     ///
-    /// `secret_name` is also the text of the prompt. Threads that need the same secret wait until the first has found a valid value. If
-    /// that value is wrong on a node, the next prompt names the node. `node` is empty for a secret that does not depend on a node.
+    /// `secret_name` is also the text of the prompt. Threads that need the same secret wait until
+    /// the first has found a valid value. If that value is wrong on a node, the next prompt names
+    /// the node. `node` is empty for a secret that does not depend on a node.
     pub fn find_secret<T>(
         &self,
         secret_name: &str,
@@ -150,7 +157,10 @@ impl SecretCache {
             }
             search.mark_rejected();
         }
-        let failed = lock_ignoring_poison(&slot.history).nodes.get(node).is_some_and(|node_history| !node_history.rejected.is_empty());
+        let failed = lock_ignoring_poison(&slot.history)
+            .nodes
+            .get(node)
+            .is_some_and(|node_history| !node_history.rejected.is_empty());
         Ok(if failed { SecretOutcome::Rejected } else { SecretOutcome::Unavailable })
     }
 
@@ -159,8 +169,8 @@ impl SecretCache {
         Arc::clone(lock_ignoring_poison(&self.slots).entry(secret_name.to_owned()).or_default())
     }
 
-    /// Starts the stepwise form of [`SecretCache::find_secret`], for callers that learn only later whether the secret is needed. A
-    /// `configured` value is the only one that is tried.
+    /// Starts the stepwise form of [`SecretCache::find_secret`], for callers that learn only later
+    /// whether the secret is needed. A `configured` value is the only one that is tried.
     pub fn start_search<'a>(
         &'a self,
         slot: &'a SecretSlot,
@@ -168,16 +178,27 @@ impl SecretCache {
         node: &'a str,
         configured: Option<String>,
     ) -> SecretSearch<'a> {
-        SecretSearch { cache: self, slot, secret_name, node, configured, prompt_guard: None, candidate: None, is_carried_over: false }
+        SecretSearch {
+            cache: self,
+            slot,
+            secret_name,
+            node,
+            configured,
+            prompt_guard: None,
+            candidate: None,
+            is_carried_over: false,
+        }
     }
 
-    /// Prompts the operator and does not cache the answer. Returns `None` without an answer, or if it contains a NUL or a newline.
+    /// Prompts the operator and does not cache the answer. Returns `None` without an answer, or if
+    /// it contains a NUL or a newline.
     pub fn prompt_uncached(&self, question: &str) -> Option<String> {
         let _one_at_a_time = lock_ignoring_poison(&self.terminal);
         self.prompt.read_secret(question).filter(|answer| !answer.contains(['\0', '\n']))
     }
 
-    /// Returns whether a value of this secret has been accepted before, so that it can be tried without a prompt.
+    /// Returns whether a value of this secret has been accepted before, so that it can be tried
+    /// without a prompt.
     pub fn has_accepted_secret(&self, secret_name: &str) -> bool {
         let slot = lock_ignoring_poison(&self.slots).get(secret_name).cloned();
         slot.is_some_and(|slot| !lock_ignoring_poison(&slot.history).accepted.is_empty())
@@ -198,8 +219,9 @@ pub(super) struct SecretSearch<'a> {
 }
 
 impl SecretSearch<'_> {
-    /// Returns the value to try now, and prompts the operator if none is cached. The value stays the same until it is marked as accepted or
-    /// rejected. Returns `None` if there is nothing left to try.
+    /// Returns the value to try now, and prompts the operator if none is cached. The value stays
+    /// the same until it is marked as accepted or rejected. Returns `None` if there is nothing left
+    /// to try.
     pub fn current_secret(&mut self) -> Option<String> {
         if self.configured.is_some() {
             return self.configured.clone();
@@ -221,8 +243,8 @@ impl SecretSearch<'_> {
         self.candidate.clone()
     }
 
-    /// Prompts the operator, unless an earlier prompt went unanswered or this node's prompts are used up. Every prompt but the very first
-    /// names the node.
+    /// Prompts the operator, unless an earlier prompt went unanswered or this node's prompts are
+    /// used up. Every prompt but the very first names the node.
     fn prompt_operator(&self) -> Option<String> {
         let mut history = lock_ignoring_poison(&self.slot.history);
         if history.prompt_unanswered {
@@ -234,9 +256,17 @@ impl SecretSearch<'_> {
             return None;
         }
         node_history.prompt_count += 1;
-        let again = if node_history.prompt_count > 1 && !node_history.rejected.is_empty() { "wrong, try again: " } else { "" };
+        let again = if node_history.prompt_count > 1 && !node_history.rejected.is_empty() {
+            "wrong, try again: "
+        } else {
+            ""
+        };
         drop(history);
-        let place = if first || self.node.is_empty() { String::new() } else { format!(" on {}", self.node) };
+        let place = if first || self.node.is_empty() {
+            String::new()
+        } else {
+            format!(" on {}", self.node)
+        };
         let answer = self.cache.prompt_uncached(&format!("{again}{}{place}", self.secret_name));
         lock_ignoring_poison(&self.slot.history).prompt_unanswered = answer.is_none();
         answer
@@ -245,34 +275,51 @@ impl SecretSearch<'_> {
     /// Returns whether there is a value to try, or the operator can be prompted for one.
     pub fn has_candidates(&self) -> bool {
         let history = lock_ignoring_poison(&self.slot.history);
-        self.configured.is_some() || self.candidate.is_some() || history.cached_secret_for(self.node).is_some() || self.can_prompt(&history)
+        self.configured.is_some()
+            || self.candidate.is_some()
+            || history.cached_secret_for(self.node).is_some()
+            || self.can_prompt(&history)
     }
 
-    /// Returns whether the operator will not be prompted for another value if the current one is rejected.
+    /// Returns whether the operator will not be prompted for another value if the current one is
+    /// rejected.
     pub fn is_last_candidate(&self) -> bool {
         self.configured.is_some() || !self.can_prompt(&lock_ignoring_poison(&self.slot.history))
     }
 
-    /// Returns whether the operator is available, has not declined a prompt, and has prompts left for this node.
+    /// Returns whether the operator is available, has not declined a prompt, and has prompts left
+    /// for this node.
     fn can_prompt(&self, history: &SecretHistory) -> bool {
-        let asked_enough = history.nodes.get(self.node).is_some_and(|node_history| node_history.prompt_count >= MAX_PROMPTS_PER_NODE);
+        let asked_enough = history
+            .nodes
+            .get(self.node)
+            .is_some_and(|node_history| node_history.prompt_count >= MAX_PROMPTS_PER_NODE);
         !history.prompt_unanswered && !asked_enough && self.cache.prompt.is_available()
     }
 
-    /// Returns whether the current value was not entered for this connection, and this node has not accepted a value before.
+    /// Returns whether the current value was not entered for this connection, and this node has not
+    /// accepted a value before.
     pub fn is_borrowed(&self) -> bool {
-        let has_own_secret =
-            || lock_ignoring_poison(&self.slot.history).nodes.get(self.node).is_some_and(|node_history| node_history.accepted.is_some());
-        self.candidate.is_some() && (self.prompt_guard.is_none() || self.is_carried_over) && !has_own_secret()
+        let has_own_secret = || {
+            lock_ignoring_poison(&self.slot.history)
+                .nodes
+                .get(self.node)
+                .is_some_and(|node_history| node_history.accepted.is_some())
+        };
+        self.candidate.is_some()
+            && (self.prompt_guard.is_none() || self.is_carried_over)
+            && !has_own_secret()
     }
 
-    /// Marks the current value as rejected and obtains the next one, by prompting if necessary. Returns whether there is one.
+    /// Marks the current value as rejected and obtains the next one, by prompting if necessary.
+    /// Returns whether there is one.
     pub fn reject_and_advance(&mut self) -> bool {
         self.mark_rejected();
         self.configured.is_none() && self.current_secret().is_some()
     }
 
-    /// Saves the value that the operator entered for the next connection, because this one ended before the server checked it.
+    /// Saves the value that the operator entered for the next connection, because this one ended
+    /// before the server checked it.
     pub fn save_for_next_connection(&mut self) {
         if self.prompt_guard.is_some() {
             lock_ignoring_poison(&self.slot.history).untried = self.candidate.take();
@@ -316,7 +363,12 @@ mod tests {
         let (cache, prompt) = scripted_secret_cache(&["wrong", "right"]);
         std::thread::scope(|scope| {
             for _ in 0..16 {
-                scope.spawn(|| assert!(matches!(cache.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Accepted(())))));
+                scope.spawn(|| {
+                    assert!(matches!(
+                        cache.find_secret("key", "", accept_only_right),
+                        Ok(SecretOutcome::Accepted(()))
+                    ))
+                });
             }
         });
         assert_eq!(lock_ignoring_poison(&prompt.1).len(), 2);
@@ -326,12 +378,24 @@ mod tests {
     #[test]
     fn prompts_are_limited() {
         let (wrong, prompt) = scripted_secret_cache(&["a", "b", "c", "right"]);
-        assert!(matches!(wrong.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Rejected)));
-        assert!(matches!(wrong.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Rejected)));
+        assert!(matches!(
+            wrong.find_secret("key", "", accept_only_right),
+            Ok(SecretOutcome::Rejected)
+        ));
+        assert!(matches!(
+            wrong.find_secret("key", "", accept_only_right),
+            Ok(SecretOutcome::Rejected)
+        ));
         assert_eq!(lock_ignoring_poison(&prompt.1).len(), 3);
         let (nobody, prompt) = scripted_secret_cache(&[]);
-        assert!(matches!(nobody.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Unavailable)));
-        assert!(matches!(nobody.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Unavailable)));
+        assert!(matches!(
+            nobody.find_secret("key", "", accept_only_right),
+            Ok(SecretOutcome::Unavailable)
+        ));
+        assert!(matches!(
+            nobody.find_secret("key", "", accept_only_right),
+            Ok(SecretOutcome::Unavailable)
+        ));
         assert_eq!(lock_ignoring_poison(&prompt.1).len(), 1);
     }
 
@@ -342,10 +406,17 @@ mod tests {
         for (node, late) in [("n1", false), ("n2", true)] {
             let mut search = cache.start_search(&slot, "password", node, None);
             assert_eq!(search.current_secret().as_deref(), Some("right"));
-            assert_eq!(search.is_borrowed(), late, "where the server hangs up on it, somebody is asked again");
+            assert_eq!(
+                search.is_borrowed(),
+                late,
+                "where the server hangs up on it, somebody is asked again"
+            );
             search.save_for_next_connection();
         }
-        assert!(matches!(cache.find_secret("password", "n1", accept_only_right), Ok(SecretOutcome::Accepted(()))));
+        assert!(matches!(
+            cache.find_secret("password", "n1", accept_only_right),
+            Ok(SecretOutcome::Accepted(()))
+        ));
         assert_eq!(lock_ignoring_poison(&prompt.1).len(), 1);
     }
 
@@ -361,12 +432,20 @@ mod tests {
             assert!(matches!(outcome, Ok(SecretOutcome::Accepted(()))), "{node}: {tries:?}");
             tries
         };
-        assert_eq!((login("n1", "one"), login("n2", "one")), (vec!["one".to_owned()], vec!["one".to_owned()]));
+        assert_eq!(
+            (login("n1", "one"), login("n2", "one")),
+            (vec!["one".to_owned()], vec!["one".to_owned()])
+        );
         assert_eq!(login("n3", "two"), ["one", "typo", "two"]);
-        // A node that shares the second password causes no prompt, and each node keeps its own password.
-        assert_eq!((login("n4", "two"), login("n1", "one")), (vec!["two".to_owned()], vec!["one".to_owned()]));
+        // A node that shares the second password causes no prompt, and each node keeps its own
+        // password.
+        assert_eq!(
+            (login("n4", "two"), login("n1", "one")),
+            (vec!["two".to_owned()], vec!["one".to_owned()])
+        );
         assert_eq!(login("n5", "three"), ["two", "one", "three"]);
-        let questions = ["password", "password on n3", "wrong, try again: password on n3", "password on n5"];
+        let questions =
+            ["password", "password on n3", "wrong, try again: password on n3", "password on n5"];
         assert_eq!(*lock_ignoring_poison(&prompt.1), questions);
     }
 }

@@ -1,4 +1,5 @@
-//! Runs a `ProxyCommand`, a program whose standard input and output are the connection. The entry point is [`ProxyProcess::start`].
+//! Runs a `ProxyCommand`, a program whose standard input and output are the connection. The entry
+//! point is [`ProxyProcess::start`].
 
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
@@ -21,19 +22,31 @@ const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct ProxyProcess(mpsc::Receiver<String>);
 
 impl ProxyProcess {
-    /// Starts `command_line` in the user's shell, and returns the process and the local end of the connection. The program ends when that
-    /// socket closes.
-    pub fn start(settings: &ResolvedSshSettings, command_line: &str) -> Result<(Self, OwnedFd), RemoteError> {
-        let failed = |e: io::Error| settings_error(settings, format!("ProxyCommand {command_line}: {e}"));
+    /// Starts `command_line` in the user's shell, and returns the process and the local end of the
+    /// connection. The program ends when that socket closes.
+    pub fn start(
+        settings: &ResolvedSshSettings,
+        command_line: &str,
+    ) -> Result<(Self, OwnedFd), RemoteError> {
+        let failed =
+            |e: io::Error| settings_error(settings, format!("ProxyCommand {command_line}: {e}"));
         let (near, far) = UnixStream::pair().map_err(failed)?;
-        let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into());
-        // In its own process group, the program does not receive Ctrl-C, so mfsctl can finish what it has started. In its own session too,
-        // a program that prompts on the terminal fails with a message instead of being stopped silently.
-        let mut command = Command::new(which::which("setsid").as_deref().unwrap_or(Path::new("env")));
+        let shell = std::env::var_os("SHELL")
+            .filter(|shell| !shell.is_empty())
+            .unwrap_or_else(|| "/bin/sh".into());
+        // In its own process group, the program does not receive Ctrl-C, so mfsctl can finish what
+        // it has started. In its own session too, a program that prompts on the terminal fails with
+        // a message instead of being stopped silently.
+        let mut command =
+            Command::new(which::which("setsid").as_deref().unwrap_or(Path::new("env")));
         command.arg(shell).arg("-c").arg(format!("exec {command_line}")).process_group(0);
-        command.stdin(OwnedFd::from(far.try_clone().map_err(failed)?)).stdout(OwnedFd::from(far)).stderr(Stdio::piped());
+        command
+            .stdin(OwnedFd::from(far.try_clone().map_err(failed)?))
+            .stdout(OwnedFd::from(far))
+            .stderr(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
-        // The command holds the far end of the socket pair, and the connection ends only when all copies of it are closed.
+        // The command holds the far end of the socket pair, and the connection ends only when all
+        // copies of it are closed.
         drop(command);
         let (send, receive) = mpsc::channel();
         let watch = move || {
@@ -49,7 +62,8 @@ impl ProxyProcess {
         Ok((Self(receive), near.into()))
     }
 
-    /// Returns the last line of the program's standard error. Returns `None` if it printed nothing or does not end within [`EXIT_TIMEOUT`].
+    /// Returns the last line of the program's standard error. Returns `None` if it printed nothing
+    /// or does not end within [`EXIT_TIMEOUT`].
     pub fn last_error_line(&self) -> Option<String> {
         let stderr = self.0.recv_timeout(EXIT_TIMEOUT).ok()?;
         stderr.lines().last().map(str::to_owned)

@@ -1,4 +1,5 @@
-//! Attaches this process's terminal to a shell on a node. The entry point is [`run_interactive_session`].
+//! Attaches this process's terminal to a shell on a node. The entry point is
+//! [`run_interactive_session`].
 
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
@@ -12,11 +13,13 @@ use super::error_code::{is_would_block, ssh_error_message};
 use super::link::SshLink;
 use crate::{CommandExit, RemoteError};
 
-/// The longest time until a change of the window size is noticed and the connection's periodic work is done.
+/// The longest time until a change of the window size is noticed and the connection's periodic work
+/// is done.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BUFFER_SIZE: usize = 16 * 1024;
 
-/// Keeps the terminal in raw mode, in which every key is passed on, and restores its settings on drop.
+/// Keeps the terminal in raw mode, in which every key is passed on, and restores its settings on
+/// drop.
 struct RawModeGuard(Termios);
 
 impl RawModeGuard {
@@ -38,14 +41,21 @@ impl Drop for RawModeGuard {
 
 /// Returns the columns and rows of this terminal, or 80 by 24 if they are unknown.
 fn terminal_size() -> (u32, u32) {
-    tcgetwinsize(io::stdin()).map_or((80, 24), |size| (u32::from(size.ws_col.max(1)), u32::from(size.ws_row.max(1))))
+    tcgetwinsize(io::stdin())
+        .map_or((80, 24), |size| (u32::from(size.ws_col.max(1)), u32::from(size.ws_row.max(1))))
 }
 
-/// Runs the login shell, or `command`, with this process's input and outputs until it ends. A pseudo-terminal is requested if the input is
-/// a terminal.
-pub(super) fn run_interactive_session(link: &mut SshLink, command: Option<&str>) -> Result<CommandExit, RemoteError> {
+/// Runs the login shell, or `command`, with this process's input and outputs until it ends. A
+/// pseudo-terminal is requested if the input is a terminal.
+pub(super) fn run_interactive_session(
+    link: &mut SshLink,
+    command: Option<&str>,
+) -> Result<CommandExit, RemoteError> {
     let node = link.node.clone();
-    let terminal_error = |error: io::Error| RemoteError::Settings { node, reason: format!("this terminal: {error}") };
+    let terminal_error = |error: io::Error| RemoteError::Settings {
+        node,
+        reason: format!("this terminal: {error}"),
+    };
     let interactive = isatty(io::stdin());
     let mut channel = link.open_channel()?;
     let mut reported_size = terminal_size();
@@ -59,7 +69,8 @@ pub(super) fn run_interactive_session(link: &mut SshLink, command: Option<&str>)
         None => channel.shell(),
         Some(line) => channel.exec(line),
     })?;
-    let raw = if interactive { Some(RawModeGuard::enable().map_err(terminal_error)?) } else { None };
+    let raw =
+        if interactive { Some(RawModeGuard::enable().map_err(terminal_error)?) } else { None };
     let mut input = InputForwarder { pending: Vec::new(), is_stdin_open: true, eof_sent: false };
     loop {
         let moved = forward_output(link, &mut channel)? | input.send_pending(link, &mut channel)?;
@@ -79,15 +90,22 @@ pub(super) fn run_interactive_session(link: &mut SshLink, command: Option<&str>)
     link.close_and_read_exit(&mut channel)
 }
 
-/// Copies available output of the channel to this process's standard output and standard error. Returns whether there was any.
+/// Copies available output of the channel to this process's standard output and standard error.
+/// Returns whether there was any.
 fn forward_output(link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
     let mut buffer = [0; BUFFER_SIZE];
     let mut moved = false;
     for stream in [0, 1] {
-        if let Some(n) = link.check_io_result(channel.stream(stream).read(&mut buffer))?.filter(|n| *n > 0) {
+        if let Some(n) =
+            link.check_io_result(channel.stream(stream).read(&mut buffer))?.filter(|n| *n > 0)
+        {
             let bytes = buffer.get(..n).unwrap_or_default();
             // If the local output is closed, the session still waits for the shell to end.
-            let _ = if stream == 0 { write_and_flush(io::stdout(), bytes) } else { write_and_flush(io::stderr(), bytes) };
+            let _ = if stream == 0 {
+                write_and_flush(io::stdout(), bytes)
+            } else {
+                write_and_flush(io::stderr(), bytes)
+            };
             moved = true;
         }
     }
@@ -107,8 +125,13 @@ struct InputForwarder {
 }
 
 impl InputForwarder {
-    /// Writes pending input to the channel, or sends EOF once standard input has ended. Returns whether any bytes were written.
-    fn send_pending(&mut self, link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
+    /// Writes pending input to the channel, or sends EOF once standard input has ended. Returns
+    /// whether any bytes were written.
+    fn send_pending(
+        &mut self,
+        link: &mut SshLink,
+        channel: &mut Channel,
+    ) -> Result<bool, RemoteError> {
         if !self.pending.is_empty() {
             let sent = link.check_io_result(channel.write(&self.pending))?.unwrap_or_default();
             self.pending.drain(..sent);
@@ -124,7 +147,8 @@ impl InputForwarder {
         Ok(false)
     }
 
-    /// Waits for at most `timeout` until the node or standard input has data, reads any new input, and does the link's periodic work.
+    /// Waits for at most `timeout` until the node or standard input has data, reads any new input,
+    /// and does the link's periodic work.
     fn wait_and_read(&mut self, link: &mut SshLink, timeout: Duration) -> Result<(), RemoteError> {
         let socket = link.socket();
         let stdin = io::stdin();

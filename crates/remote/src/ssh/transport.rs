@@ -1,4 +1,5 @@
-//! Runs commands, the held command and TCP tunnels over one SSH session. The entry point is [`SshTransport`].
+//! Runs commands, the held command and TCP tunnels over one SSH session. The entry point is
+//! [`SshTransport`].
 
 use std::io::{self, Cursor, Read, Write};
 use std::time::{Duration, Instant};
@@ -11,16 +12,18 @@ use super::link::{CHANNEL_TIMEOUT, LinkFailure, SshLink};
 use super::login_shell::{OutputMarkers, OutputReader};
 use super::sudo::RootAccess;
 use crate::{
-    CommandExit, CommandOutput, CommandRequest, OutputSink, PartialStdout, RemoteError, STREAM_POLL_INTERVAL, STREAM_STOP_TIMEOUT,
-    StreamOutcome, SudoFailure, Transport, TunnelStream, shell,
+    CommandExit, CommandOutput, CommandRequest, OutputSink, PartialStdout, RemoteError,
+    STREAM_POLL_INTERVAL, STREAM_STOP_TIMEOUT, StreamOutcome, SudoFailure, Transport, TunnelStream,
+    shell,
 };
 
 /// How long after the timeout on the node the local timeout ends a command.
 const LOCAL_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
 /// How long the login shell, including sudo, may take to start a command.
 ///
-/// A host with a dead disk or without free memory starts none, and would otherwise be waited for until the command's own timeout. A command
-/// that has not started dies when its output is closed, even if the host recovers later.
+/// A host with a dead disk or without free memory starts none, and would otherwise be waited for
+/// until the command's own timeout. A command that has not started dies when its output is closed,
+/// even if the host recovers later.
 const COMMAND_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read or written at once.
 const BUFFER_SIZE: usize = 32 * 1024;
@@ -28,10 +31,11 @@ const BUFFER_SIZE: usize = 32 * 1024;
 const STREAM_STDERR_TAIL_LENGTH: usize = 16 * 1024;
 /// The exit codes of `timeout -k` after it had to stop a command (timeout(1)).
 const TIMEOUT_EXIT_CODES: [i32; 2] = [124, 137];
-/// A bash script, run under `timeout`, that connects to a TCP port, prints `open` or the error, and relays bytes until either side ends.
+/// A bash script, run under `timeout`, that connects to a TCP port, prints `open` or the error, and
+/// relays bytes until either side ends.
 ///
-/// `timeout` limits only the connecting, because its TERM is ignored afterwards. The script has its own process group, so the end of the
-/// input ends all its processes.
+/// `timeout` limits only the connecting, because its TERM is ignored afterwards. The script has its
+/// own process group, so the end of the input ends all its processes.
 const TCP_RELAY_SCRIPT: &str = r#"exec 2>&1 3<>"/dev/tcp/$0/$1" || exit
 trap '' TERM
 echo open
@@ -49,7 +53,8 @@ pub(super) struct SshTransport {
     output_limit: usize,
     /// The command that was started in the background, until its result is collected.
     background_command: Option<(CommandRequest, RunningCommand)>,
-    /// Whether opening a tunnel has timed out. libssh2 cannot cancel that, so the session cannot open another channel.
+    /// Whether opening a tunnel has timed out. libssh2 cannot cancel that, so the session cannot
+    /// open another channel.
     has_half_open_tunnel: bool,
 }
 
@@ -58,7 +63,8 @@ struct RunningCommand {
     channel: Channel,
     io: CommandIo,
     started_at: Instant,
-    /// When the timeout on the node ends the command. It counts from the start on the server, so a slow server does not shorten it.
+    /// When the timeout on the node ends the command. It counts from the start on the server, so a
+    /// slow server does not shorten it.
     deadline: Instant,
 }
 
@@ -88,21 +94,35 @@ impl SshTransport {
         self.user = user.to_owned();
     }
 
-    /// Starts `request` as root in a new channel, under the node's `timeout`. With `keep_stdin_open`, its input stays open after the last
-    /// byte.
-    fn start_command(&mut self, request: &CommandRequest, keep_stdin_open: bool) -> Result<RunningCommand, RemoteError> {
+    /// Starts `request` as root in a new channel, under the node's `timeout`. With
+    /// `keep_stdin_open`, its input stays open after the last byte.
+    fn start_command(
+        &mut self,
+        request: &CommandRequest,
+        keep_stdin_open: bool,
+    ) -> Result<RunningCommand, RemoteError> {
         check_argv(&self.link.node, &request.argv)?;
         let at = Instant::now();
         self.link.keep_alive()?;
-        let (line, input) =
-            self.root_access.wrap_command(&self.markers, &request.argv, Some(whole_seconds(request.timeout)), &request.stdin);
+        let (line, input) = self.root_access.wrap_command(
+            &self.markers,
+            &request.argv,
+            Some(whole_seconds(request.timeout)),
+            &request.stdin,
+        );
         let channel = self.link.start_command(&line)?;
         let deadline = Instant::now() + Duration::from_secs(whole_seconds(request.timeout));
-        Ok(RunningCommand { channel, io: CommandIo::new(&self.markers, input, keep_stdin_open), started_at: at, deadline })
+        Ok(RunningCommand {
+            channel,
+            io: CommandIo::new(&self.markers, input, keep_stdin_open),
+            started_at: at,
+            deadline,
+        })
     }
 
-    /// Exchanges input and output with a started command until it ends. With a `sink`, standard output is streamed to it, and the result is
-    /// `None` if the sink stopped the command. Without one, all output is collected.
+    /// Exchanges input and output with a started command until it ends. With a `sink`, standard
+    /// output is streamed to it, and the result is `None` if the sink stopped the command. Without
+    /// one, all output is collected.
     fn run_to_completion(
         &mut self,
         request: &CommandRequest,
@@ -127,7 +147,11 @@ impl SshTransport {
                 }
             } else if state.stdout.len() > limit || state.stderr.len() > limit {
                 let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
-                return Err(RemoteError::TooMuchOutput { node: self.link.node.clone(), command: abbreviate_command(&request.argv), limit });
+                return Err(RemoteError::TooMuchOutput {
+                    node: self.link.node.clone(),
+                    command: abbreviate_command(&request.argv),
+                    limit,
+                });
             }
             if channel.eof() {
                 break;
@@ -138,7 +162,8 @@ impl SshTransport {
             }
             let stopped = stop_deadline.is_some_and(|deadline| now >= deadline);
             if stopped || now >= local_deadline.min(start_deadline) {
-                // If the channel does not even close, the link is marked as lost. The result of this command is the same.
+                // If the channel does not even close, the link is marked as lost. The result of
+                // this command is the same.
                 let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
                 return match now >= start_deadline {
                     _ if stopped => Ok(None),
@@ -147,7 +172,11 @@ impl SshTransport {
                 };
             }
             if !progress {
-                self.link.wait(if sink.is_some() { now + STREAM_POLL_INTERVAL } else { local_deadline })?;
+                self.link.wait(if sink.is_some() {
+                    now + STREAM_POLL_INTERVAL
+                } else {
+                    local_deadline
+                })?;
             }
         }
         if stop_deadline.is_some() {
@@ -155,13 +184,26 @@ impl SshTransport {
             return Ok(None);
         }
         let exit = self.read_exit_status(&mut channel, &mut state)?;
-        self.detect_remote_timeout(request, CommandOutput { exit, stdout: state.stdout, stderr: state.stderr, elapsed: at.elapsed() })
-            .map(Some)
+        self.detect_remote_timeout(
+            request,
+            CommandOutput {
+                exit,
+                stdout: state.stdout,
+                stderr: state.stderr,
+                elapsed: at.elapsed(),
+            },
+        )
+        .map(Some)
     }
 
-    /// Closes the channel and returns how its command ended, from the end marker or else from the server's report. Fails if the command
-    /// never ran, or if the channel was closed before its end.
-    fn read_exit_status(&mut self, channel: &mut Channel, state: &mut CommandIo) -> Result<CommandExit, RemoteError> {
+    /// Closes the channel and returns how its command ended, from the end marker or else from the
+    /// server's report. Fails if the command never ran, or if the channel was closed before its
+    /// end.
+    fn read_exit_status(
+        &mut self,
+        channel: &mut Channel,
+        state: &mut CommandIo,
+    ) -> Result<CommandExit, RemoteError> {
         let reported_exit = self.link.close_and_read_exit(channel)?;
         if !state.stdout_reader.saw_marker && !state.stderr_reader.saw_marker {
             return Err(self.shell_failure_error(state, &reported_exit));
@@ -171,31 +213,40 @@ impl SshTransport {
             // The wrapping shell was killed together with the command.
             (None, reported_exit) if reported_exit != CommandExit::Code(0) => Ok(reported_exit),
             (None, _) => {
-                let reason = "sshd closed the channel before the command finished (ChannelTimeout in its sshd_config?)".to_owned();
+                let reason = "sshd closed the channel before the command finished (ChannelTimeout \
+                              in its sshd_config?)"
+                    .to_owned();
                 Err(RemoteError::Lost { node: self.link.node.clone(), reason })
             }
         }
     }
 
-    /// Builds the error for a channel that ended before the begin marker, from the last lines that the login shell or sudo printed instead.
+    /// Builds the error for a channel that ended before the begin marker, from the last lines that
+    /// the login shell or sudo printed instead.
     fn shell_failure_error(&self, state: &CommandIo, reported_exit: &CommandExit) -> RemoteError {
-        let text = |reader: &OutputReader| String::from_utf8_lossy(&reader.greeting).trim().to_owned();
-        let output = [text(&state.stderr_reader), text(&state.stdout_reader)].into_iter().find(|output| !output.is_empty());
+        let text =
+            |reader: &OutputReader| String::from_utf8_lossy(&reader.greeting).trim().to_owned();
+        let output = [text(&state.stderr_reader), text(&state.stdout_reader)]
+            .into_iter()
+            .find(|output| !output.is_empty());
         let output = output.unwrap_or_else(|| format!("the shell ended with {reported_exit:?}"));
         let lines: Vec<&str> = output.lines().collect();
         let output = lines[lines.len().saturating_sub(3)..].join("; ");
         let node = self.link.node.clone();
         match self.root_access {
             RootAccess::RootLogin => RemoteError::Shell { node, output },
-            // The shell works, because it has run the sudo probe. The result of that probe may have been valid only temporarily.
-            RootAccess::PasswordlessSudo | RootAccess::SudoWithPassword(_) => {
-                RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(output) }
-            }
+            // The shell works, because it has run the sudo probe. The result of that probe may have
+            // been valid only temporarily.
+            RootAccess::PasswordlessSudo | RootAccess::SudoWithPassword(_) => RemoteError::Sudo {
+                node,
+                user: self.user.clone(),
+                reason: SudoFailure::Denied(output),
+            },
         }
     }
 
-    /// Starts a long-running command and waits for its first line. `wrapped` holds its command line and input. Returns the channel, that
-    /// line, and the I/O state with any further output.
+    /// Starts a long-running command and waits for its first line. `wrapped` holds its command line
+    /// and input. Returns the channel, that line, and the I/O state with any further output.
     fn start_and_read_first_line(
         &mut self,
         request: &CommandRequest,
@@ -210,8 +261,13 @@ impl SshTransport {
         loop {
             let progress = command_io.transfer_once(&mut self.link, &mut channel)?;
             let newline = command_io.stdout.iter().position(|b| *b == b'\n');
-            if let (Some(end), true) = (newline, command_io.sent == command_io.input.len() && command_io.stderr_reader.saw_marker) {
-                let line = String::from_utf8_lossy(command_io.stdout.get(..end).unwrap_or_default()).into_owned();
+            if let (Some(end), true) = (
+                newline,
+                command_io.sent == command_io.input.len() && command_io.stderr_reader.saw_marker,
+            ) {
+                let line =
+                    String::from_utf8_lossy(command_io.stdout.get(..end).unwrap_or_default())
+                        .into_owned();
                 command_io.stdout.drain(..=end);
                 return Ok((channel, line, command_io));
             }
@@ -221,7 +277,8 @@ impl SshTransport {
                     return Err(self.shell_failure_error(&command_io, &exit));
                 }
                 let stderr = String::from_utf8_lossy(&command_io.stderr).trim().to_owned();
-                let reason = format!("the background command ended immediately ({exit:?}): {stderr}");
+                let reason =
+                    format!("the background command ended immediately ({exit:?}): {stderr}");
                 return Err(RemoteError::Lost { node: self.link.node.clone(), reason });
             }
             if Instant::now() >= deadline {
@@ -234,18 +291,27 @@ impl SshTransport {
         }
     }
 
-    /// Opens a TCP connection from the node with a bash relay that runs as the login user, for servers that forbid port forwarding.
-    fn open_tcp_via_bash<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+    /// Opens a TCP connection from the node with a bash relay that runs as the login user, for
+    /// servers that forbid port forwarding.
+    fn open_tcp_via_bash<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+    ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         let node = self.link.node.clone();
         let address = format!("{host}:{port}");
         let started = Instant::now();
         let limit = whole_seconds(timeout).to_string();
         let port = port.to_string();
-        let request = CommandRequest::new(["timeout", &limit, "bash", "-c", TCP_RELAY_SCRIPT, host, &port])
-            .with_timeout(timeout + LOCAL_TIMEOUT_GRACE);
+        let request =
+            CommandRequest::new(["timeout", &limit, "bash", "-c", TCP_RELAY_SCRIPT, host, &port])
+                .with_timeout(timeout + LOCAL_TIMEOUT_GRACE);
         let wrapped = RootAccess::RootLogin.wrap_command(&self.markers, &request.argv, None, &[]);
         let (channel, line, rest) = match self.start_and_read_first_line(&request, wrapped) {
-            Err(RemoteError::Lost { .. }) if self.link.check_not_lost().is_ok() && started.elapsed() >= timeout => {
+            Err(RemoteError::Lost { .. })
+                if self.link.check_not_lost().is_ok() && started.elapsed() >= timeout =>
+            {
                 return Err(connect_timeout_error(&node, &address, timeout));
             }
             Err(RemoteError::Lost { reason, .. }) if self.link.check_not_lost().is_ok() => {
@@ -253,24 +319,41 @@ impl SshTransport {
             }
             outcome => outcome?,
         };
-        let stream = TcpChannel { link: &mut self.link, channel, timeout, buffered: Cursor::new(rest.stdout) };
+        let stream = TcpChannel {
+            link: &mut self.link,
+            channel,
+            timeout,
+            buffered: Cursor::new(rest.stdout),
+        };
         match line.rsplit(": ").next().unwrap_or_default() {
             "open" => Ok(Box::new(stream)),
             "Connection refused" => Err(RemoteError::Refused { node, address }),
-            detail => Err(RemoteError::Unreachable { node, reason: format!("{address}: {detail}") }),
+            detail => {
+                Err(RemoteError::Unreachable { node, reason: format!("{address}: {detail}") })
+            }
         }
     }
 
-    /// Builds the [`RemoteError::Timeout`] for a command that ran too long, with the standard output that was received so far.
+    /// Builds the [`RemoteError::Timeout`] for a command that ran too long, with the standard
+    /// output that was received so far.
     fn timeout_error(&self, request: &CommandRequest, partial_stdout: Vec<u8>) -> RemoteError {
         let node = self.link.node.clone();
         let command = abbreviate_command(&request.argv);
-        RemoteError::Timeout { node, command, timeout: request.timeout, partial_stdout: PartialStdout(partial_stdout) }
+        RemoteError::Timeout {
+            node,
+            command,
+            timeout: request.timeout,
+            partial_stdout: PartialStdout(partial_stdout),
+        }
     }
 
-    /// Builds the [`RemoteError::Timeout`] for a command that the node did not start within [`COMMAND_START_TIMEOUT`].
+    /// Builds the [`RemoteError::Timeout`] for a command that the node did not start within
+    /// [`COMMAND_START_TIMEOUT`].
     fn start_timeout_error(&self, request: &CommandRequest) -> RemoteError {
-        let command = format!("{} (not even started: the node's disk, memory or logins hang)", abbreviate_command(&request.argv));
+        let command = format!(
+            "{} (not even started: the node's disk, memory or logins hang)",
+            abbreviate_command(&request.argv)
+        );
         RemoteError::Timeout {
             node: self.link.node.clone(),
             command,
@@ -279,8 +362,13 @@ impl SshTransport {
         }
     }
 
-    /// Returns a timeout error if the node's `timeout` ended the command, and otherwise the unchanged output.
-    fn detect_remote_timeout(&self, request: &CommandRequest, output: CommandOutput) -> Result<CommandOutput, RemoteError> {
+    /// Returns a timeout error if the node's `timeout` ended the command, and otherwise the
+    /// unchanged output.
+    fn detect_remote_timeout(
+        &self,
+        request: &CommandRequest,
+        output: CommandOutput,
+    ) -> Result<CommandOutput, RemoteError> {
         let stopped = match &output.exit {
             CommandExit::Code(status) => TIMEOUT_EXIT_CODES.contains(status),
             CommandExit::Signal(name) => name == "KILL" || name == "TERM",
@@ -293,18 +381,26 @@ impl SshTransport {
     }
 }
 
-/// Rounds a timeout up to whole seconds, and to at least one, because `timeout` accepts no fractions on some nodes.
+/// Rounds a timeout up to whole seconds, and to at least one, because `timeout` accepts no
+/// fractions on some nodes.
 fn whole_seconds(timeout: Duration) -> u64 {
     timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0 || timeout.is_zero())
 }
 
-/// Rejects a command that a shell or libssh2 could not transmit: one that is empty, has no valid program name, or contains a NUL byte.
+/// Rejects a command that a shell or libssh2 could not transmit: one that is empty, has no valid
+/// program name, or contains a NUL byte.
 fn check_argv(node: &str, argv: &[String]) -> Result<(), RemoteError> {
-    let settings = |reason: &str| Err(RemoteError::Settings { node: node.to_owned(), reason: reason.to_owned() });
+    let settings = |reason: &str| {
+        Err(RemoteError::Settings { node: node.to_owned(), reason: reason.to_owned() })
+    };
     match argv.first() {
         None => settings("an empty command"),
         // Such a name could be mistaken for an option or a variable assignment.
-        Some(program) if program.is_empty() || program.starts_with('-') || program.contains('=') => settings("a command without a program"),
+        Some(program)
+            if program.is_empty() || program.starts_with('-') || program.contains('=') =>
+        {
+            settings("a command without a program")
+        }
         _ if argv.iter().any(|word| word.contains('\0')) => settings("a command with a NUL byte"),
         _ => Ok(()),
     }
@@ -332,17 +428,25 @@ impl Transport for SshTransport {
             Some((_, started)) => started,
             None => self.start_command(request, false)?,
         };
-        self.run_to_completion(request, started, None)?.ok_or_else(|| self.timeout_error(request, Vec::new()))
+        self.run_to_completion(request, started, None)?
+            .ok_or_else(|| self.timeout_error(request, Vec::new()))
     }
 
-    fn stream(&mut self, request: &CommandRequest, sink: OutputSink) -> Result<StreamOutcome, RemoteError> {
+    fn stream(
+        &mut self,
+        request: &CommandRequest,
+        sink: OutputSink,
+    ) -> Result<StreamOutcome, RemoteError> {
         // Closing its input is what ends the command.
         let started = self.start_command(request, true)?;
-        Ok(self.run_to_completion(request, started, Some(sink))?.map_or(StreamOutcome::Stopped, StreamOutcome::Ended))
+        Ok(self
+            .run_to_completion(request, started, Some(sink))?
+            .map_or(StreamOutcome::Stopped, StreamOutcome::Ended))
     }
 
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
-        let wrapped = self.root_access.wrap_command(&self.markers, &request.argv, None, &request.stdin);
+        let wrapped =
+            self.root_access.wrap_command(&self.markers, &request.argv, None, &request.stdin);
         let (channel, line, rest) = self.start_and_read_first_line(request, wrapped)?;
         self.link.set_held_command(channel, &[rest.stdout, rest.stderr].concat());
         Ok(line)
@@ -366,14 +470,26 @@ impl Transport for SshTransport {
         self.has_half_open_tunnel
     }
 
-    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+    fn open_tcp<'a>(
+        &'a mut self,
+        host: &str,
+        port: u16,
+        timeout: Duration,
+    ) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         self.link.keep_alive()?;
         let deadline = Instant::now() + timeout;
         let node = self.link.node.clone();
         let address = format!("{host}:{port}");
-        let opened = self.link.retry_until(deadline, |session: &Session| session.channel_direct_tcpip(host, port, None));
+        let opened = self.link.retry_until(deadline, |session: &Session| {
+            session.channel_direct_tcpip(host, port, None)
+        });
         match opened {
-            Ok(channel) => Ok(Box::new(TcpChannel { link: &mut self.link, channel, timeout, buffered: Cursor::default() })),
+            Ok(channel) => Ok(Box::new(TcpChannel {
+                link: &mut self.link,
+                channel,
+                timeout,
+                buffered: Cursor::default(),
+            })),
             Err(LinkFailure::Lost(error)) => Err(error),
             Err(LinkFailure::TimedOut) => {
                 // A half-open channel would be handed to the next caller that opens one.
@@ -382,9 +498,16 @@ impl Transport for SshTransport {
                 Err(connect_timeout_error(&node, &address, timeout))
             }
             // This means `AllowTcpForwarding no`. sshd 7.4 also reports it when there is no route.
-            Err(LinkFailure::Ssh(e)) if ssh_error_message(&e).contains("prohibited") => self.open_tcp_via_bash(host, port, timeout),
-            Err(LinkFailure::Ssh(e)) if is_channel_refused(&e) => Err(RemoteError::Refused { node, address }),
-            Err(LinkFailure::Ssh(e)) => Err(RemoteError::Unreachable { node, reason: format!("{address}: {}", ssh_error_message(&e)) }),
+            Err(LinkFailure::Ssh(e)) if ssh_error_message(&e).contains("prohibited") => {
+                self.open_tcp_via_bash(host, port, timeout)
+            }
+            Err(LinkFailure::Ssh(e)) if is_channel_refused(&e) => {
+                Err(RemoteError::Refused { node, address })
+            }
+            Err(LinkFailure::Ssh(e)) => Err(RemoteError::Unreachable {
+                node,
+                reason: format!("{address}: {}", ssh_error_message(&e)),
+            }),
         }
     }
 }
@@ -401,11 +524,20 @@ struct CommandIo {
 }
 
 impl CommandIo {
-    /// Creates the state for a command with this input. With `keep_stdin_open`, no EOF is sent after the last byte.
+    /// Creates the state for a command with this input. With `keep_stdin_open`, no EOF is sent
+    /// after the last byte.
     fn new(markers: &OutputMarkers, input: Vec<u8>, keep_stdin_open: bool) -> Self {
         let out = OutputReader::new(markers);
         let err = OutputReader::new(markers);
-        Self { input, sent: 0, eof_sent: keep_stdin_open, stdout_reader: out, stderr_reader: err, stdout: Vec::new(), stderr: Vec::new() }
+        Self {
+            input,
+            sent: 0,
+            eof_sent: keep_stdin_open,
+            stdout_reader: out,
+            stderr_reader: err,
+            stdout: Vec::new(),
+            stderr: Vec::new(),
+        }
     }
 
     /// Returns whether all input has been sent, including the EOF if one is due.
@@ -413,8 +545,13 @@ impl CommandIo {
         self.sent == self.input.len() && self.eof_sent
     }
 
-    /// Writes pending input and reads available output without blocking. Returns whether there was any progress.
-    fn transfer_once(&mut self, link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
+    /// Writes pending input and reads available output without blocking. Returns whether there was
+    /// any progress.
+    fn transfer_once(
+        &mut self,
+        link: &mut SshLink,
+        channel: &mut Channel,
+    ) -> Result<bool, RemoteError> {
         let mut progress = false;
         if let Some(rest) = self.input.get(self.sent..).filter(|rest| !rest.is_empty()) {
             let piece = rest.get(..BUFFER_SIZE).unwrap_or(rest);
@@ -437,7 +574,10 @@ impl CommandIo {
             }
         }
         let mut buffer = [0; BUFFER_SIZE];
-        for (stream, reader, into) in [(0, &mut self.stdout_reader, &mut self.stdout), (1, &mut self.stderr_reader, &mut self.stderr)] {
+        for (stream, reader, into) in [
+            (0, &mut self.stdout_reader, &mut self.stdout),
+            (1, &mut self.stderr_reader, &mut self.stderr),
+        ] {
             if let Some(n) = link.check_io_result(channel.stream(stream).read(&mut buffer))? {
                 reader.feed(buffer.get(..n).unwrap_or_default(), into);
                 progress |= n > 0;
@@ -458,8 +598,12 @@ struct TcpChannel<'a> {
 }
 
 impl TcpChannel<'_> {
-    /// Repeats a nonblocking read or write on the channel until it transfers data, reaches the end, fails or times out.
-    fn retry_until_ready(&mut self, mut operation: impl FnMut(&mut Channel) -> io::Result<usize>) -> io::Result<usize> {
+    /// Repeats a nonblocking read or write on the channel until it transfers data, reaches the end,
+    /// fails or times out.
+    fn retry_until_ready(
+        &mut self,
+        mut operation: impl FnMut(&mut Channel) -> io::Result<usize>,
+    ) -> io::Result<usize> {
         let deadline = Instant::now() + self.timeout;
         loop {
             match operation(&mut self.channel) {
@@ -478,14 +622,22 @@ impl TcpChannel<'_> {
 impl Read for TcpChannel<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let early = self.buffered.read(buffer)?;
-        if early > 0 || buffer.is_empty() { Ok(early) } else { self.retry_until_ready(|channel| channel.read(buffer)) }
+        if early > 0 || buffer.is_empty() {
+            Ok(early)
+        } else {
+            self.retry_until_ready(|channel| channel.read(buffer))
+        }
     }
 }
 
 impl Write for TcpChannel<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let piece = bytes.get(..BUFFER_SIZE).unwrap_or(bytes);
-        if piece.is_empty() { Ok(0) } else { self.retry_until_ready(|channel| channel.write(piece)) }
+        if piece.is_empty() {
+            Ok(0)
+        } else {
+            self.retry_until_ready(|channel| channel.write(piece))
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {

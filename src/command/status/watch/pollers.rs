@@ -1,8 +1,8 @@
-//! The polling threads of the dashboard: one per node, each with a persistent connection and its own pace. The entry point is
-//! [`PollerPool::start`].
+//! The polling threads of the dashboard: one per node, each with a persistent connection and its
+//! own pace. The entry point is [`PollerPool::start`].
 //!
-//! A dead node delays only its own thread. The threads are never joined, so that a thread that waits for a dead node does not keep the
-//! operator waiting.
+//! A dead node delays only its own thread. The threads are never joined, so that a thread that
+//! waits for a dead node does not keep the operator waiting.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
@@ -34,7 +34,8 @@ struct PollerControl {
     shutting_down: bool,
     /// Incremented to make every thread poll immediately.
     refresh_count: u64,
-    /// When mfsmaster last responded to a query from a master node. Until then, the time of the first check of this field.
+    /// When mfsmaster last responded to a query from a master node. Until then, the time of the
+    /// first check of this field.
     master_responded_at: Option<Instant>,
     /// The node that queries the virtual IP while no master node can, and when it last did so.
     fallback_poller: Option<(String, Instant)>,
@@ -52,7 +53,12 @@ impl PollerPool {
     /// Creates the shared state for at most `jobs` concurrent polls, without starting any thread.
     fn new(jobs: usize, interval_seconds: u16) -> Self {
         let interval = Duration::from_secs(u64::from(interval_seconds));
-        Self { control: Mutex::default(), changed: Condvar::new(), semaphore: Semaphore::new(jobs.max(1)), interval }
+        Self {
+            control: Mutex::default(),
+            changed: Condvar::new(),
+            semaphore: Semaphore::new(jobs.max(1)),
+            interval,
+        }
     }
 
     /// Locks the control state, even if a panicking thread has poisoned the mutex.
@@ -60,7 +66,8 @@ impl PollerPool {
         self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts one polling thread per node, which sends its observations to `sender`. At most `jobs` threads poll at the same time.
+    /// Starts one polling thread per node, which sends its observations to `sender`. At most `jobs`
+    /// threads poll at the same time.
     pub fn start(
         cluster: &Arc<Cluster>,
         connector: Arc<dyn Connector>,
@@ -75,8 +82,18 @@ impl PollerPool {
             let pool = Arc::clone(&pool);
             let thread_sender = sender.clone();
             let name = cluster.nodes[index].name.clone();
-            let work = move || poll_node_until_shutdown(&cluster, &cluster.nodes[index], connector.as_ref(), &pool, &thread_sender);
-            if let Err(error) = thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work) {
+            let work = move || {
+                poll_node_until_shutdown(
+                    &cluster,
+                    &cluster.nodes[index],
+                    connector.as_ref(),
+                    &pool,
+                    &thread_sender,
+                )
+            };
+            if let Err(error) =
+                thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work)
+            {
                 let view = Err(format!("no thread to ask it: {error}"));
                 let _ = sender.send(DashboardMessage::PollFinished(Box::new(NodePollResult {
                     node: name,
@@ -108,8 +125,8 @@ impl PollerPool {
     }
 }
 
-/// Polls `node` repeatedly and sends each observation to `sender`, until the pool shuts down or the receiver is dropped. A panic during a
-/// poll is reported as a failed observation.
+/// Polls `node` repeatedly and sends each observation to `sender`, until the pool shuts down or the
+/// receiver is dropped. A panic during a poll is reported as a failed observation.
 fn poll_node_until_shutdown(
     cluster: &Cluster,
     node: &Node,
@@ -123,14 +140,18 @@ fn poll_node_until_shutdown(
         let started_at = Instant::now();
         let result = pool.semaphore.with_permit(|| {
             let _ = sender.send(DashboardMessage::PollStarted(node.name.clone(), unix_time_now()));
-            catch_unwind(AssertUnwindSafe(|| poll_node_once(cluster, node, connector, &mut slot, pool)))
+            catch_unwind(AssertUnwindSafe(|| {
+                poll_node_once(cluster, node, connector, &mut slot, pool)
+            }))
         });
-        let (view, master_reply) = result.unwrap_or_else(|_| (Err("internal error: asking it panicked".to_owned()), None));
+        let (view, master_reply) =
+            result.unwrap_or_else(|_| (Err("internal error: asking it panicked".to_owned()), None));
         let failed = view.is_err();
         if failed {
             slot.close();
         }
-        let observation = NodePollResult { node: node.name.clone(), at: unix_time_now(), view, master_reply };
+        let observation =
+            NodePollResult { node: node.name.clone(), at: unix_time_now(), view, master_reply };
         if sender.send(DashboardMessage::PollFinished(Box::new(observation))).is_err() {
             return;
         }
@@ -141,9 +162,14 @@ fn poll_node_until_shutdown(
     }
 }
 
-/// Keeps the connection alive until the time `until` has come and polling is not paused, or until a refresh is requested. Returns `false`
-/// if the pool is shutting down.
-fn wait_for_next_poll(pool: &PollerPool, slot: &mut ConnectionSlot, until: Instant, refresh_count: u64) -> bool {
+/// Keeps the connection alive until the time `until` has come and polling is not paused, or until a
+/// refresh is requested. Returns `false` if the pool is shutting down.
+fn wait_for_next_poll(
+    pool: &PollerPool,
+    slot: &mut ConnectionSlot,
+    until: Instant,
+    refresh_count: u64,
+) -> bool {
     let mut control = pool.lock_control();
     loop {
         if control.shutting_down {
@@ -153,8 +179,10 @@ fn wait_for_next_poll(pool: &PollerPool, slot: &mut ConnectionSlot, until: Insta
         if control.refresh_count != refresh_count || (remaining.is_zero() && !control.paused) {
             return true;
         }
-        let pause = if control.paused { KEEP_ALIVE_INTERVAL } else { remaining.min(KEEP_ALIVE_INTERVAL) };
-        control = pool.changed.wait_timeout(control, pause).unwrap_or_else(PoisonError::into_inner).0;
+        let pause =
+            if control.paused { KEEP_ALIVE_INTERVAL } else { remaining.min(KEEP_ALIVE_INTERVAL) };
+        control =
+            pool.changed.wait_timeout(control, pause).unwrap_or_else(PoisonError::into_inner).0;
         drop(control);
         // A dead connection is detected by the next poll.
         let _ = slot.transport().map(|transport| transport.keep_alive());
@@ -162,8 +190,8 @@ fn wait_for_next_poll(pool: &PollerPool, slot: &mut ConnectionSlot, until: Insta
     }
 }
 
-/// Connects to `node` if necessary and observes it. Returns the observation, and mfsmaster's reply if this node queried it as a master node
-/// or as the fallback poller.
+/// Connects to `node` if necessary and observes it. Returns the observation, and mfsmaster's reply
+/// if this node queried it as a master node or as the fallback poller.
 fn poll_node_once(
     cluster: &Cluster,
     node: &Node,
@@ -175,7 +203,8 @@ fn poll_node_once(
         Ok(transport) => transport,
         Err(error) => return (Err(strip_node_prefix(node, &error.to_string())), None),
     };
-    let (view, mut master_reply, facts) = observe_node(cluster, node, transport, &survey::survey_for_live_view);
+    let (view, mut master_reply, facts) =
+        observe_node(cluster, node, transport, &survey::survey_for_live_view);
     if facts.is_err() {
         return (Err(view.unreachable_reason.unwrap_or_default()), None);
     }
@@ -189,8 +218,8 @@ fn poll_node_once(
     (Ok(view), master_reply)
 }
 
-/// Makes `node` the one that queries the virtual IP, if no master node had a recent response and no other node has that task. Returns
-/// whether `node` has the task.
+/// Makes `node` the one that queries the virtual IP, if no master node had a recent response and no
+/// other node has that task. Returns whether `node` has the task.
 fn try_become_fallback_poller(pool: &PollerPool, node: &Node) -> bool {
     let max_age = pool.interval * 2 + Duration::from_secs(3);
     let mut control = pool.lock_control();
@@ -218,7 +247,8 @@ mod tests {
 
     use super::*;
 
-    /// A connector that maps every node to this machine, except that node4 hangs, node5 refuses the connection, and node6 panics.
+    /// A connector that maps every node to this machine, except that node4 hangs, node5 refuses the
+    /// connection, and node6 panics.
     struct LocalTestConnector;
 
     impl Connector for LocalTestConnector {
@@ -227,7 +257,10 @@ mod tests {
                 "node4" => loop {
                     thread::sleep(Duration::from_secs(60));
                 },
-                "node5" => Err(RemoteError::Refused { node: "node5".into(), address: "172.16.0.45:22".into() }),
+                "node5" => Err(RemoteError::Refused {
+                    node: "node5".into(),
+                    address: "172.16.0.45:22".into(),
+                }),
                 "node6" => std::panic::panic_any("a fault of the program"),
                 name => Ok(Box::new(LocalTransport::new(name))),
             }
@@ -237,12 +270,19 @@ mod tests {
     /// For each node, the number of successful polls and the last failure.
     type PollCounts = BTreeMap<String, (usize, Option<String>)>;
 
-    /// Counts the observations in `messages` until the condition `until` holds or the timeout passes.
-    fn collect_poll_counts(messages: &Receiver<DashboardMessage>, timeout: Duration, until: impl Fn(&PollCounts) -> bool) -> PollCounts {
+    /// Counts the observations in `messages` until the condition `until` holds or the timeout
+    /// passes.
+    fn collect_poll_counts(
+        messages: &Receiver<DashboardMessage>,
+        timeout: Duration,
+        until: impl Fn(&PollCounts) -> bool,
+    ) -> PollCounts {
         let mut counts = PollCounts::new();
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline && !until(&counts) {
-            if let Ok(DashboardMessage::PollFinished(look)) = messages.recv_timeout(Duration::from_millis(100)) {
+            if let Ok(DashboardMessage::PollFinished(look)) =
+                messages.recv_timeout(Duration::from_millis(100))
+            {
                 let node_counts = counts.entry(look.node.clone()).or_default();
                 match look.view {
                     Ok(_) => node_counts.0 += 1,
@@ -259,20 +299,30 @@ mod tests {
         let (sender, messages) = mpsc::channel();
         let pollers = PollerPool::start(&cluster, Arc::new(LocalTestConnector), 32, 1, &sender);
         let healthy_nodes = ["node1", "node2", "node3", "node7", "node8"];
-        let all_polled = |counts: &PollCounts, min_polls| healthy_nodes.iter().all(|n| counts.get(*n).is_some_and(|s| s.0 >= min_polls));
-        let failed = |counts: &PollCounts| counts.contains_key("node5") && counts.contains_key("node6");
-        let counts = collect_poll_counts(&messages, Duration::from_secs(90), |counts| all_polled(counts, 2) && failed(counts));
+        let all_polled = |counts: &PollCounts, min_polls| {
+            healthy_nodes.iter().all(|n| counts.get(*n).is_some_and(|s| s.0 >= min_polls))
+        };
+        let failed =
+            |counts: &PollCounts| counts.contains_key("node5") && counts.contains_key("node6");
+        let counts = collect_poll_counts(&messages, Duration::from_secs(90), |counts| {
+            all_polled(counts, 2) && failed(counts)
+        });
         assert!(all_polled(&counts, 2) && failed(&counts), "{counts:?}");
         assert!(!counts.contains_key("node4"), "{counts:?}");
         assert_eq!(counts["node5"], (0, Some("connection refused by 172.16.0.45:22".to_owned())));
         assert_eq!(counts["node6"], (0, Some("internal error: asking it panicked".to_owned())));
 
-        // No poll starts during a pause, but those in progress still report. A refresh then polls every node.
+        // No poll starts during a pause, but those in progress still report. A refresh then polls
+        // every node.
         pollers.set_paused(true);
-        let quiet = (0..20).any(|_| collect_poll_counts(&messages, Duration::from_secs(3), |counts| all_polled(counts, 1)).is_empty());
+        let quiet = (0..20).any(|_| {
+            collect_poll_counts(&messages, Duration::from_secs(3), |counts| all_polled(counts, 1))
+                .is_empty()
+        });
         assert!(quiet, "somebody is asked in a pause");
         pollers.refresh();
-        let counts = collect_poll_counts(&messages, Duration::from_secs(60), |counts| all_polled(counts, 1));
+        let counts =
+            collect_poll_counts(&messages, Duration::from_secs(60), |counts| all_polled(counts, 1));
         assert!(all_polled(&counts, 1), "{counts:?}");
         pollers.shut_down();
     }
@@ -293,6 +343,9 @@ mod tests {
         pool.lock_control().fallback_poller = Some(("node3".to_owned(), long_ago));
         assert!(try_become_fallback_poller(&pool, node("node4")));
         pool.lock_control().master_responded_at = Some(Instant::now());
-        assert!(!try_become_fallback_poller(&pool, node("node4")) && pool.lock_control().fallback_poller.is_none());
+        assert!(
+            !try_become_fallback_poller(&pool, node("node4"))
+                && pool.lock_control().fallback_poller.is_none()
+        );
     }
 }

@@ -12,7 +12,10 @@ pub fn is_yaml_inventory(tree: &YamlNode) -> bool {
     let is_group = |node: &YamlNode| node.get("hosts").or(node.get("children")).is_some();
     // An mfsctl inventory has a `vip`, and may have anything below its `x-` keys.
     tree.get("vip").is_none_or(is_group)
-        && entries_of(tree).unwrap_or_default().iter().any(|(key, node)| !key.value.starts_with("x-") && is_group(node))
+        && entries_of(tree)
+            .unwrap_or_default()
+            .iter()
+            .any(|(key, node)| !key.value.starts_with("x-") && is_group(node))
 }
 
 /// Reads an inventory. Errors are recorded in the result.
@@ -29,14 +32,20 @@ pub fn parse_variables_file(text: &str) -> Result<AnsibleVariables, ImportError>
     }
     let mut diagnostics = DiagnosticCollector::new(vec![String::new()]);
     let tree = tree::parse_yaml(text, 0, &mut diagnostics);
-    // In a file that could be parsed, a duplicate key or an unknown tag matters only in the line of a login variable.
-    let is_login_line = |line: usize| text.lines().nth(line.saturating_sub(1)).is_some_and(|line| line.contains(VARIABLE_PREFIX));
-    match diagnostics.finish().into_iter().find(|found| tree.is_none() || is_login_line(found.line)) {
+    // In a file that could be parsed, a duplicate key or an unknown tag matters only in the line of
+    // a login variable.
+    let is_login_line = |line: usize| {
+        text.lines().nth(line.saturating_sub(1)).is_some_and(|line| line.contains(VARIABLE_PREFIX))
+    };
+    match diagnostics.finish().into_iter().find(|found| tree.is_none() || is_login_line(found.line))
+    {
         Some(found) => Err(ImportError {
             exceeds_limit: tree.is_none() && !found.is_syntax_error,
             ..ImportError::new(found.line, found.message, "correct the YAML")
         }),
-        None => tree.map_or(Ok(AnsibleVariables::new()), |tree| entries_of(&tree).map(variables_of)),
+        None => {
+            tree.map_or(Ok(AnsibleVariables::new()), |tree| entries_of(&tree).map(variables_of))
+        }
     }
 }
 
@@ -51,7 +60,11 @@ fn read_groups(inventory: &mut AnsibleInventory, groups: &YamlNode, parent: Opti
                     inventory.add_group(&name.value, None, variables, key.at.line);
                 }
                 "hosts" => read_hosts(inventory, part, &name.value),
-                _ => inventory.report(ImportError::new(key.at.line, "a group cannot have this key", "use hosts, children and vars")),
+                _ => inventory.report(ImportError::new(
+                    key.at.line,
+                    "a group cannot have this key",
+                    "use hosts, children and vars",
+                )),
             }
         }
     }
@@ -76,12 +89,17 @@ fn entries_of(tree: &YamlNode) -> Result<&[(YamlKey, YamlNode)], ImportError> {
     }
 }
 
-fn entries_or_report<'a>(inventory: &mut AnsibleInventory, tree: &'a YamlNode) -> &'a [(YamlKey, YamlNode)] {
+fn entries_or_report<'a>(
+    inventory: &mut AnsibleInventory,
+    tree: &'a YamlNode,
+) -> &'a [(YamlKey, YamlNode)] {
     entries_of(tree).map_err(|error| inventory.report(error)).unwrap_or_default()
 }
 
 fn variables_of(entries: &[(YamlKey, YamlNode)]) -> AnsibleVariables {
-    let text_of = |value: &YamlNode| value.untagged_text().filter(|_| !value.is_null()).unwrap_or_default().to_owned();
+    let text_of = |value: &YamlNode| {
+        value.untagged_text().filter(|_| !value.is_null()).unwrap_or_default().to_owned()
+    };
     entries
         .iter()
         .filter(|(name, _)| name.value.starts_with(VARIABLE_PREFIX))

@@ -1,5 +1,5 @@
-//! Has mfsmaster test its configuration on both masters with `mfs-ha trial`, because the next start may be on either. The entry point is
-//! [`plan_config_trial`].
+//! Has mfsmaster test its configuration on both masters with `mfs-ha trial`, because the next start
+//! may be on either. The entry point is [`plan_config_trial`].
 
 use std::time::Duration;
 
@@ -15,11 +15,19 @@ const TRIAL_SCRIPT: &str = r#""$1" trial >&2 || [ $? -eq 3 ]"#;
 /// Tests group commit. mfsmaster also runs without it, so no result is an error.
 const GROUP_COMMIT_TRIAL_SCRIPT: &str = r#""$1" trial group-commit >&2 || true"#;
 
-/// Returns the action that tests group commit, if this run turns it on or installs another library. A new cluster thus has it from its
-/// first start. After an interrupted run, the HA agent runs the test by itself.
+/// Returns the action that tests group commit, if this run turns it on or installs another library.
+/// A new cluster thus has it from its first start. After an interrupted run, the HA agent runs the
+/// test by itself.
 pub fn test_group_commit(view: &StepView) -> Option<HostAction> {
-    let was_enabled = view.facts.files.content(ha_layout::HA_CONF).and_then(|text| assigned_value(text, "GROUP_COMMIT=")) == Some("auto");
-    if view.cluster.ha.group_commit == GroupCommitMode::No || (was_enabled && node_program::is_installed(view)) {
+    let was_enabled = view
+        .facts
+        .files
+        .content(ha_layout::HA_CONF)
+        .and_then(|text| assigned_value(text, "GROUP_COMMIT="))
+        == Some("auto");
+    if view.cluster.ha.group_commit == GroupCommitMode::No
+        || (was_enabled && node_program::is_installed(view))
+    {
         return None;
     }
 
@@ -31,13 +39,21 @@ pub fn test_group_commit(view: &StepView) -> Option<HostAction> {
     Some(HostAction::run(title, command).with_timeout(Duration::from_secs(300)))
 }
 
-/// Plans the step `configuration-tried`, which has mfsmaster test its configuration unless that is unchanged and passed the last trial.
+/// Plans the step `configuration-tried`, which has mfsmaster test its configuration unless that is
+/// unchanged and passed the last trial.
 pub fn plan_config_trial(view: &StepView) -> Result<StepOutcome, StepRefusal> {
-    let changes = [master::plan_master_config(view)?, plan_exports(view)?].iter().any(|outcome| matches!(outcome, StepOutcome::Actions(_)));
-    if !changes && view.facts.ha_agent.trial.as_ref().is_some_and(|tried| tried.rejections.is_empty()) {
+    let changes = [master::plan_master_config(view)?, plan_exports(view)?]
+        .iter()
+        .any(|outcome| matches!(outcome, StepOutcome::Actions(_)));
+    if !changes
+        && view.facts.ha_agent.trial.as_ref().is_some_and(|tried| tried.rejections.is_empty())
+    {
         return Ok(StepOutcome::Unchanged("mfsmaster accepts its configuration".to_owned()));
     }
-    let trial = HostAction::run("test mfsmaster's configuration", ["sh", "-c", TRIAL_SCRIPT, "mfsctl", ha_layout::HA_SCRIPT]);
+    let trial = HostAction::run(
+        "test mfsmaster's configuration",
+        ["sh", "-c", TRIAL_SCRIPT, "mfsctl", ha_layout::HA_SCRIPT],
+    );
     Ok(StepOutcome::Actions(vec![trial.with_timeout(Duration::from_secs(300))]))
 }
 
@@ -51,28 +67,37 @@ mod tests {
     fn group_commit_is_tested_once_and_a_running_master_is_told_when_it_begins() {
         let mut world = StepFixture::new();
         world.set_unit("node1", ha_layout::MASTER_UNIT, "active", "disabled");
-        let apply = |world: &mut StepFixture| render_outcome(&world.plan_and_apply("node1", super::super::plan_ha_files));
+        let apply = |world: &mut StepFixture| {
+            render_outcome(&world.plan_and_apply("node1", super::super::plan_ha_files))
+        };
 
         world.cluster.ha.group_commit = GroupCommitMode::No;
         assert!(!apply(&mut world).contains("test group commit"));
 
         world.cluster.ha.group_commit = GroupCommitMode::Auto;
-        assert!(apply(&mut world).contains("test group commit, which begins with the next switchover or restart"));
+        assert!(
+            apply(&mut world)
+                .contains("test group commit, which begins with the next switchover or restart")
+        );
         assert!(!apply(&mut world).contains("test group commit"));
     }
 
     #[test]
     fn trial_runs_after_a_change_and_while_the_configuration_is_rejected() {
         let mut world = StepFixture::new();
-        let tries = |world: &StepFixture| render_outcome(&world.plan("node2", plan_config_trial)).contains("mfs-ha");
+        let tries = |world: &StepFixture| {
+            render_outcome(&world.plan("node2", plan_config_trial)).contains("mfs-ha")
+        };
         assert!(tries(&world), "nobody has tried it");
         world.facts_mut("node2").ha_agent.trial = Some(MasterTrialResult::default());
         assert!(tries(&world), "its files are not written yet");
         world.plan_and_apply("node2", master::plan_master_config);
         world.plan_and_apply("node2", plan_exports);
         assert!(!tries(&world));
-        world.facts_mut("node2").ha_agent.trial =
-            Some(MasterTrialResult { skipped_reason: None, rejections: vec!["mfsmaster would not start".to_owned()] });
+        world.facts_mut("node2").ha_agent.trial = Some(MasterTrialResult {
+            skipped_reason: None,
+            rejections: vec!["mfsmaster would not start".to_owned()],
+        });
         assert!(tries(&world));
     }
 }

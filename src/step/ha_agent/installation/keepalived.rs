@@ -1,5 +1,6 @@
-//! Writes keepalived's configuration. keepalived only elects the active master, based on the health that the HA agent writes to a file; it
-//! moves no resources itself. The entry point is [`plan_keepalived_config`].
+//! Writes keepalived's configuration. keepalived only elects the active master, based on the health
+//! that the HA agent writes to a file; it moves no resources itself. The entry point is
+//! [`plan_keepalived_config`].
 
 use std::net::Ipv4Addr;
 
@@ -24,41 +25,59 @@ pub fn election_address(cluster: &Cluster) -> String {
     format!("127.77.0.{}", cluster.keepalived.router_id)
 }
 
-/// Returns whether two masters with these keepalived configurations would ignore each other's adverts, so that each would elect itself.
+/// Returns whether two masters with these keepalived configurations would ignore each other's
+/// adverts, so that each would elect itself.
 pub fn are_keepalived_configs_incompatible(first: &str, second: &str) -> bool {
     let vrrp_settings = |text: &str| -> Vec<String> {
         let mut keys = vec!["virtual_router_id ", "version ", "auth_pass ", "unicast_peer "];
         // VRRP 2 drops adverts with a different interval.
         keys.extend(text.contains(" version 2\n").then_some("advert_int "));
-        let normalized_lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
+        let normalized_lines =
+            text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         normalized_lines.filter(|line| keys.iter().any(|key| line.starts_with(key))).collect()
     };
     vrrp_settings(first) != vrrp_settings(second)
 }
 
-/// Plans the step `keepalived-config`, which writes keepalived's configuration and has keepalived check it, if that version can.
+/// Plans the step `keepalived-config`, which writes keepalived's configuration and has keepalived
+/// check it, if that version can.
 pub fn plan_keepalived_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
     foreign_keepalived_refusal(view).map_or(Ok(()), Err)?;
     let Some(write) = file::ensure_file(view, render_keepalived_config(view)?)? else {
         return Ok(StepOutcome::Unchanged("up to date".to_owned()));
     };
-    let prepare = HostAction::run("create the HA agent's directories", [ha_layout::HA_SCRIPT, "prepare"]);
-    let check = HostAction::run("check keepalived's configuration", ["keepalived", "--config-test", "-f", ha_layout::KEEPALIVED_CONF]);
+    let prepare =
+        HostAction::run("create the HA agent's directories", [ha_layout::HA_SCRIPT, "prepare"]);
+    let check = HostAction::run(
+        "check keepalived's configuration",
+        ["keepalived", "--config-test", "-f", ha_layout::KEEPALIVED_CONF],
+    );
     let supports_config_test = ["sh", "-c", "keepalived --help 2>&1 | grep -q config-test"];
-    let check = check.only_if("this version of keepalived supports the check", supports_config_test);
+    let check =
+        check.only_if("this version of keepalived supports the check", supports_config_test);
     Ok(StepOutcome::Actions(
-        file::move_packaged_file_aside(view, ha_layout::KEEPALIVED_CONF).into_iter().chain([write, prepare, check]).collect(),
+        file::move_packaged_file_aside(view, ha_layout::KEEPALIVED_CONF)
+            .into_iter()
+            .chain([write, prepare, check])
+            .collect(),
     ))
 }
 
-/// Returns a refusal if keepalived runs with a configuration that mfsctl did not write, for another service or for an unmanaged cluster. It
-/// would release all of its addresses on reading mfsctl's configuration.
+/// Returns a refusal if keepalived runs with a configuration that mfsctl did not write, for another
+/// service or for an unmanaged cluster. It would release all of its addresses on reading mfsctl's
+/// configuration.
 fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
     let unit = view.facts.units.get(ha_layout::KEEPALIVED_UNIT);
-    let runs = unit.is_active() || view.facts.moosefs.process_blocking_unit(ha_layout::KEEPALIVED_UNIT, &unit).is_some();
-    // On a node that mfsctl has provisioned before, such a file is a mistake, which the step corrects.
+    let runs = unit.is_active()
+        || view.facts.moosefs.process_blocking_unit(ha_layout::KEEPALIVED_UNIT, &unit).is_some();
+    // On a node that mfsctl has provisioned before, such a file is a mistake, which the step
+    // corrects.
     let was_provisioned = view.facts.files.content(ha_layout::HA_CONF).is_some();
-    if view.options.adopting || was_provisioned || !runs || !adoption::has_unmanaged_keepalived(view.facts) {
+    if view.options.adopting
+        || was_provisioned
+        || !runs
+        || !adoption::has_unmanaged_keepalived(view.facts)
+    {
         return None;
     }
     let text = view.facts.files.content(ha_layout::KEEPALIVED_CONF)?;
@@ -68,24 +87,32 @@ fn foreign_keepalived_refusal(view: &StepView) -> Option<StepRefusal> {
     if !other_uses.is_empty() {
         return Some(StepRefusal {
             found: format!(
-                "keepalived on {name} is used for something else ({}), which would stop working: mfsctl must replace {}",
+                "keepalived on {name} is used for something else ({}), which would stop working: \
+                 mfsctl must replace {}",
                 other_uses.join(", "),
                 ha_layout::KEEPALIVED_CONF
             ),
             fix: format!(
-                "move that keepalived configuration to another machine, or use another master; if nobody needs it, run \
-                 `systemctl stop keepalived` on {name}, then run this command again"
+                "move that keepalived configuration to another machine, or use another master; if \
+                 nobody needs it, run `systemctl stop keepalived` on {name}, then run this command \
+                 again"
             ),
         });
     }
-    ha_config::parse_vrrp_instances(text).iter().any(|vrrp| vrrp.addresses.contains(&vip)).then(|| StepRefusal {
-        found: format!("keepalived on {name} has {vip} in a configuration that is not mfsctl's: clients would lose the master"),
-        fix: "adopt that cluster with `mfsctl adopt`, which keeps it serving (`mfsctl docs built by hand`)".to_owned(),
-    })
+    ha_config::parse_vrrp_instances(text).iter().any(|vrrp| vrrp.addresses.contains(&vip)).then(
+        || {
+            StepRefusal {
+        found: format!("keepalived on {name} has {vip} in a configuration that is not mfsctl's: \
+                        clients would lose the master"),
+        fix: "adopt that cluster with `mfsctl adopt`, which keeps it serving (`mfsctl docs built \
+              by hand`)".to_owned(),
+    }
+        },
+    )
 }
 
-/// Renders `keepalived.conf` for this master, using only VRRP features that both masters support. Refuses if the interface for the virtual
-/// IP cannot be found or is in another network.
+/// Renders `keepalived.conf` for this master, using only VRRP features that both masters support.
+/// Refuses if the interface for the virtual IP cannot be found or is in another network.
 fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     let cluster = view.cluster;
     let node = view.node;
@@ -96,85 +123,155 @@ fn render_keepalived_config(view: &StepView) -> Result<ManagedFile, StepRefusal>
     let interface = match &cluster.vip.interface {
         Some(name) if network.addresses.iter().any(|a| a.interface == *name) => name.clone(),
         Some(name) => {
-            let found =
-                format!("there is no interface {name} with an IPv4 address on {} (it has {})", node.name, describe_interfaces(view));
-            return Err(refuse(found, "correct vip.interface in the inventory, or remove it: then mfsctl finds it by the node's address"));
+            let found = format!(
+                "there is no interface {name} with an IPv4 address on {} (it has {})",
+                node.name,
+                describe_interfaces(view)
+            );
+            return Err(refuse(
+                found,
+                "correct vip.interface in the inventory, or remove it: then mfsctl finds it by the \
+                 node's address",
+            ));
         }
         None => network.interface_of(node.address).map(str::to_owned).ok_or_else(|| {
-            let found = format!("no interface of {} has its address {} (it has {})", node.name, node.address, describe_interfaces(view));
+            let found = format!(
+                "no interface of {} has its address {} (it has {})",
+                node.name,
+                node.address,
+                describe_interfaces(view)
+            );
             refuse(found, "correct the node's address, or set vip.interface in the inventory")
         })?,
     };
     check_vip_in_interface_network(view, &interface)?;
-    // The SELinux policy of Enterprise Linux (keepalived.te) lets keepalived read none of mfsctl's files, and call only scripts in its own
-    // directory.
-    let confined = matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf));
+    // The SELinux policy of Enterprise Linux (keepalived.te) lets keepalived read none of mfsctl's
+    // files, and call only scripts in its own directory.
+    let confined =
+        matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf));
     let track_file = view.facts.has_capability(&capability::TRACK_FILE) && !confined;
-    let dummy_device = if view.facts.has_capability(&capability::LOOPBACK_ADDRESS) { "lo" } else { interface.as_str() };
-    // Both masters use what the older keepalived supports, because they must also receive each other's adverts while one is upgraded.
-    let supports_short_adverts = |facts: &HostFacts| facts.has_capability(&capability::SHORT_ADVERTS) && !facts.sends_bad_vrrp_checksums();
+    let dummy_device = if view.facts.has_capability(&capability::LOOPBACK_ADDRESS) {
+        "lo"
+    } else {
+        interface.as_str()
+    };
+    // Both masters use what the older keepalived supports, because they must also receive each
+    // other's adverts while one is upgraded.
+    let supports_short_adverts = |facts: &HostFacts| {
+        facts.has_capability(&capability::SHORT_ADVERTS) && !facts.sends_bad_vrrp_checksums()
+    };
     let peer_facts = view.peer_facts();
     // An unreachable peer still has the version of VRRP that both had, and will come back with it.
-    let previous_config = view.facts.files.content(ha_layout::KEEPALIVED_CONF).filter(|_| peer_facts.is_none()).unwrap_or_default();
+    let previous_config = view
+        .facts
+        .files
+        .content(ha_layout::KEEPALIVED_CONF)
+        .filter(|_| peer_facts.is_none())
+        .unwrap_or_default();
     let use_short_adverts = previous_config.contains(" version 3\n")
         || (!previous_config.contains(" version 2\n")
             && supports_short_adverts(view.facts)
             && peer_facts.is_none_or(supports_short_adverts));
-    let advert = if use_short_adverts { keepalived.advert_interval } else { keepalived.advert_interval.ceil() };
+    let advert = if use_short_adverts {
+        keepalived.advert_interval
+    } else {
+        keepalived.advert_interval.ceil()
+    };
     let context = json!({
-        "node": node.name, "track_file": track_file, "script": ha_layout::HA_VRRP, "dummy_device": dummy_device, "instance": cluster.drbd.resource, "interface": interface,
-        "router_id": keepalived.router_id, "priority": node.priority.unwrap_or(100),
-        "version": if use_short_adverts && keepalived.password.is_none() { 3 } else { 2 }, "advert_interval": advert.to_string(),
+        "node": node.name,
+        "track_file": track_file,
+        "script": ha_layout::HA_VRRP,
+        "dummy_device": dummy_device,
+        "instance": cluster.drbd.resource,
+        "interface": interface,
+        "router_id": keepalived.router_id,
+        "priority": node.priority.unwrap_or(100),
+        "version": if use_short_adverts && keepalived.password.is_none() { 3 } else { 2 },
+        "advert_interval": advert.to_string(),
         "password": keepalived.password.as_ref().map(|p| p.expose()),
-        "unicast": keepalived.unicast, "address": node.address, "peer_address": peer.address,
+        "unicast": keepalived.unicast,
+        "address": node.address,
+        "peer_address": peer.address,
         "dummy": election_address(cluster),
     });
-    let mut file = ManagedFile::new(ha_layout::KEEPALIVED_CONF, template::render_template("keepalived.conf", CONFIG_TEMPLATE, context)?)
-        .with_marker(ha_layout::KEEPALIVED_RELOAD_MARKER);
+    let mut file = ManagedFile::new(
+        ha_layout::KEEPALIVED_CONF,
+        template::render_template("keepalived.conf", CONFIG_TEMPLATE, context)?,
+    )
+    .with_marker(ha_layout::KEEPALIVED_RELOAD_MARKER);
     if let Some(password) = &keepalived.password {
         file = file.with_mode(0o600).with_secret(password);
     }
     Ok(file)
 }
 
-/// Refuses a virtual IP outside the networks of `interface`, as can happen with masters in a /25: their neighbours would look for it behind
-/// a router. A cluster that already serves that way is accepted, because its routers have the route. So is one with
-/// `vip.command`, which sets that route.
+/// Refuses a virtual IP outside the networks of `interface`, as can happen with masters in a /25:
+/// their neighbours would look for it behind a router. A cluster that already serves that way is
+/// accepted, because its routers have the route. So is one with `vip.command`, which sets that
+/// route.
 fn check_vip_in_interface_network(view: &StepView, interface: &str) -> Result<(), StepRefusal> {
     let name = &view.node.name;
     let vip = view.cluster.vip.address;
-    if view.options.adopting || view.cluster.vip.command.is_some() || view.master_facts().any(|facts| facts.network.has_address(vip)) {
+    if view.options.adopting
+        || view.cluster.vip.command.is_some()
+        || view.master_facts().any(|facts| facts.network.has_address(vip))
+    {
         return Ok(());
     }
     let configured_vips: Vec<Ipv4Addr> = view.master_facts().filter_map(configured_vip).collect();
-    // A /31 or /32 has no room for the virtual IP. On hosts that take part in routing, it is on the loopback interface.
-    let defines_network =
-        |found: &&InterfaceAddress| found.prefix < 31 && !found.address.is_loopback() && !configured_vips.contains(&found.address);
+    // A /31 or /32 has no room for the virtual IP. On hosts that take part in routing, it is on the
+    // loopback interface.
+    let defines_network = |found: &&InterfaceAddress| {
+        found.prefix < 31
+            && !found.address.is_loopback()
+            && !configured_vips.contains(&found.address)
+    };
     let mut networks: Vec<(&str, Ipv4Net)> = Vec::new();
     for found in view.facts.network.addresses.iter().filter(defines_network) {
-        networks.extend(Ipv4Net::new(found.address, found.prefix).ok().map(|network| (found.interface.as_str(), network.trunc())));
+        networks.extend(
+            Ipv4Net::new(found.address, found.prefix)
+                .ok()
+                .map(|network| (found.interface.as_str(), network.trunc())),
+        );
     }
     let interfaces_for = |address: &Ipv4Addr| -> Vec<&str> {
-        networks.iter().filter(|(_, network)| network.contains(address)).map(|(device, _)| *device).collect()
+        networks
+            .iter()
+            .filter(|(_, network)| network.contains(address))
+            .map(|(device, _)| *device)
+            .collect()
     };
     let is_outside = |address: &Ipv4Addr| !interfaces_for(address).contains(&interface);
     let interface_network = networks.iter().find(|(device, _)| *device == interface);
-    let Some((_, interface_network)) = interface_network.filter(|_| is_outside(&vip) && !configured_vips.iter().any(is_outside)) else {
+    let Some((_, interface_network)) =
+        interface_network.filter(|_| is_outside(&vip) && !configured_vips.iter().any(is_outside))
+    else {
         return Ok(());
     };
-    let alternative =
-        interfaces_for(&vip).first().map_or_else(String::new, |device| format!("; or, if it belongs on {device}, set vip.interface"));
+    let alternative = interfaces_for(&vip).first().map_or_else(String::new, |device| {
+        format!("; or, if it belongs on {device}, set vip.interface")
+    });
     Err(StepRefusal {
-        found: format!("the virtual IP {vip} is not in the network of {interface} on {name}, {interface_network}: it would be unreachable"),
+        found: format!(
+            "the virtual IP {vip} is not in the network of {interface} on {name}, \
+             {interface_network}: it would be unreachable"
+        ),
         fix: format!(
-            "set vip to a free address of {interface_network} in the inventory, or correct the netmask of {interface}{alternative}"
+            "set vip to a free address of {interface_network} in the inventory, or correct the \
+             netmask of {interface}{alternative}"
         ),
     })
 }
 
 /// Lists the node's interfaces with their IPv4 addresses, for messages.
 fn describe_interfaces(view: &StepView) -> String {
-    let mut names: Vec<String> = view.facts.network.addresses.iter().map(|a| format!("{} {}", a.interface, a.address)).collect();
+    let mut names: Vec<String> = view
+        .facts
+        .network
+        .addresses
+        .iter()
+        .map(|a| format!("{} {}", a.interface, a.address))
+        .collect();
     names.dedup();
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }

@@ -9,7 +9,8 @@ use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepRefusal, StepView};
 
-/// Installs standard input as the program `$1`, after checking that its checksum is `$2` and that it runs and reports the version `$3`.
+/// Installs standard input as the program `$1`, after checking that its checksum is `$2` and that
+/// it runs and reports the version `$3`.
 const INSTALL_SCRIPT: &str = concat!(
     include_str!("../../../../playbooks/files/replace.sh"),
     r#"
@@ -22,12 +23,19 @@ said=$("$draft" version 2>&1) && [ "$said" = "$3" ] || { echo "the node program 
 replace 0755 root:root"#
 );
 
-/// Returns the node program that this mfsctl embeds for the node's architecture, or refuses if there is none.
+/// Returns the node program that this mfsctl embeds for the node's architecture, or refuses if
+/// there is none.
 pub fn require_embedded_binary(view: &StepView) -> Result<&'static [u8], StepRefusal> {
     let architecture = &view.facts.node_program.architecture;
     embedded_binary(architecture).ok_or_else(|| StepRefusal {
-        found: format!("{} has the CPU architecture {architecture}, for which this mfsctl has no node program", view.node.name),
-        fix: "use a build of mfsctl that includes one: `mfsctl docs install` explains how to build it".to_owned(),
+        found: format!(
+            "{} has the CPU architecture {architecture}, for which this mfsctl has no node program",
+            view.node.name
+        ),
+        fix:
+            "use a build of mfsctl that includes one: `mfsctl docs install` explains how to build \
+             it"
+            .to_owned(),
     })
 }
 
@@ -36,8 +44,8 @@ pub fn is_installed(view: &StepView) -> bool {
     view.facts.node_program.version.as_deref() == Some(VERSION)
 }
 
-/// Returns the action that uploads and installs the node program, or `None` if this version is installed. Refuses an unsupported
-/// architecture.
+/// Returns the action that uploads and installs the node program, or `None` if this version is
+/// installed. Refuses an unsupported architecture.
 pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     if is_installed(view) {
         return Ok(None);
@@ -45,5 +53,9 @@ pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRe
     let program = require_embedded_binary(view)?;
     let install = script_command(INSTALL_SCRIPT, &[HA_PROGRAM, &sha256_hex(program), VERSION]);
     let verb = if view.facts.node_program.version.is_none() { "write" } else { "change" };
-    Ok(Some(HostAction::run(format!("{verb} {HA_PROGRAM}"), install).with_compressed_stdin(program).with_timeout(Duration::from_secs(300))))
+    Ok(Some(
+        HostAction::run(format!("{verb} {HA_PROGRAM}"), install)
+            .with_compressed_stdin(program)
+            .with_timeout(Duration::from_secs(300)),
+    ))
 }

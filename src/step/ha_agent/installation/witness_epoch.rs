@@ -1,4 +1,5 @@
-//! Numbers the sets of witnesses, so that a master with an outdated set can be recognised. The entry point is [`epoch_for_master`].
+//! Numbers the sets of witnesses, so that a master with an outdated set can be recognised. The
+//! entry point is [`epoch_for_master`].
 
 use super::witness_secret::read_setting;
 use crate::fact::HostFacts;
@@ -7,20 +8,31 @@ use crate::step::{StepView, facts_of};
 
 /// Returns the witness epoch in a master's current settings, or 0 if they have none.
 fn configured_epoch(master: &HostFacts) -> u64 {
-    read_setting(master, ha_layout::HA_CONF, "WITNESS_EPOCH").and_then(|epoch| epoch.parse().ok()).unwrap_or_default()
+    read_setting(master, ha_layout::HA_CONF, "WITNESS_EPOCH")
+        .and_then(|epoch| epoch.parse().ok())
+        .unwrap_or_default()
 }
 
-/// Returns the witness epoch to write into this master's settings: the highest one that the masters and witnesses know, plus one if the
-/// inventory's set of witnesses has no number yet. `has_different_witnesses` tells whether a master's settings name another set.
+/// Returns the witness epoch to write into this master's settings: the highest one that the masters
+/// and witnesses know, plus one if the inventory's set of witnesses has no number yet.
+/// `has_different_witnesses` tells whether a master's settings name another set.
 ///
 /// One change gets one number, whether both masters are updated in one run or one after the other.
-pub fn epoch_for_master(view: &StepView, has_different_witnesses: impl Fn(&HostFacts) -> bool) -> u64 {
+pub fn epoch_for_master(
+    view: &StepView,
+    has_different_witnesses: impl Fn(&HostFacts) -> bool,
+) -> u64 {
     let own = configured_epoch(view.facts);
     let witnesses = view.cluster.ha.witnesses.iter().filter_map(|name| facts_of(view.state, name));
-    let known_to_masters = view.master_facts().flat_map(|master| [configured_epoch(master), master.ha_agent.peer_witness_epoch]);
-    let highest = known_to_masters.chain(witnesses.map(|facts| facts.witness.highest_epoch)).fold(own, u64::max);
+    let known_to_masters = view
+        .master_facts()
+        .flat_map(|master| [configured_epoch(master), master.ha_agent.peer_witness_epoch]);
+    let highest = known_to_masters
+        .chain(witnesses.map(|facts| facts.witness.highest_epoch))
+        .fold(own, u64::max);
     let needs_new_number = match view.peer_facts().filter(|peer| configured_epoch(peer) > own) {
-        // The peer's settings are the later ones. They have numbered either the inventory's set, or another one that is replaced now.
+        // The peer's settings are the later ones. They have numbered either the inventory's set, or
+        // another one that is replaced now.
         Some(peer) => has_different_witnesses(peer),
         None => has_different_witnesses(view.facts),
     };
@@ -33,7 +45,8 @@ mod tests {
     use crate::fact::file::FileFact;
     use crate::step::testing::{StepFixture, step_planner};
 
-    const IN_SYNC: &str = include_str!("../../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
+    const IN_SYNC: &str =
+        include_str!("../../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
     const MASTERS: [&str; 2] = ["node1", "node2"];
 
     fn provisioned() -> StepFixture {
@@ -46,9 +59,13 @@ mod tests {
         world
     }
 
-    /// Plans for `masters` from the same facts, as one pass of `provision` does, applies the plans, and returns both masters' epochs.
+    /// Plans for `masters` from the same facts, as one pass of `provision` does, applies the plans,
+    /// and returns both masters' epochs.
     fn provision(world: &mut StepFixture, masters: &[&str]) -> [u64; 2] {
-        let plans: Vec<_> = masters.iter().map(|master| (master, world.plan(master, step_planner("ha-files")))).collect();
+        let plans: Vec<_> = masters
+            .iter()
+            .map(|master| (master, world.plan(master, step_planner("ha-files"))))
+            .collect();
         plans.iter().for_each(|(master, plan)| world.apply_writes(master, plan));
         MASTERS.map(|master| configured_epoch(world.facts_mut(master)))
     }

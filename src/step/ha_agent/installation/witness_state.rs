@@ -1,8 +1,8 @@
-//! Gives a witness its first vote file, where it is certain that the witness has not forgotten a vote. The entry point is
-//! [`initialize_witness_state`].
+//! Gives a witness its first vote file, where it is certain that the witness has not forgotten a
+//! vote. The entry point is [`initialize_witness_state`].
 //!
-//! A witness without that file abstains until a master brings it up to date. That is what a reinstalled witness must do, so it gets no file
-//! from mfsctl.
+//! A witness without that file abstains until a master brings it up to date. That is what a
+//! reinstalled witness must do, so it gets no file from mfsctl.
 
 use super::{WITNESS_WRAPPER_SCRIPT, script_generation, settings};
 use crate::fact::HostFacts;
@@ -16,10 +16,11 @@ use crate::step::{HostAction, StepView, facts_of};
 /// The last generation of the scripts whose witness had no vote file until its first vote.
 const LAST_GENERATION_WITHOUT_VOTE_FILE: u32 = 46;
 
-/// Creates the file `$1` durably with the line `$2`, in a directory that only root can enter. An existing file is kept, even if it appears
-/// meanwhile, because `ln` never replaces one.
+/// Creates the file `$1` durably with the line `$2`, in a directory that only root can enter. An
+/// existing file is kept, even if it appears meanwhile, because `ln` never replaces one.
 ///
-/// `dd` flushes its standard output, which may be a directory. `sync FILE` would wait for every file system before coreutils 8.24.
+/// `dd` flushes its standard output, which may be a directory. `sync FILE` would wait for every
+/// file system before coreutils 8.24.
 const CREATE_VOTE_SCRIPT: &str = r#"umask 077
 directory=${1%/*} draft=$1.mfsctl-new
 flush() { dd if=/dev/null conv=fsync 1<"$1" 2>/dev/null || { echo "$1 cannot be written to the disk" >&2; return 1; }; }
@@ -28,17 +29,21 @@ printf '%s\n' "$2" >"$draft" && flush "$draft" || exit
 ln -T -- "$draft" "$1" || [ -e "$1" ] || exit
 rm -f -- "$draft" && flush "$directory" && flush "${directory%/*}""#;
 
-/// Returns the actions that give this witness a free vote, if it needs one and that is safe. They must run before the node program is
-/// replaced, so that an interrupted upgrade leaves no witness that abstains.
+/// Returns the actions that give this witness a free vote, if it needs one and that is safe. They
+/// must run before the node program is replaced, so that an interrupted upgrade leaves no witness
+/// that abstains.
 pub fn initialize_witness_state(view: &StepView) -> Vec<HostAction> {
     let state = &view.facts.witness;
     let create = || create_vote_action(&ha_layout::witness_vote_file(view.cluster));
     if settings::is_witness_unused(view) {
-        // A vote from the node's earlier time as a witness may name a master that is long dead, and a majority of such votes stops the
-        // active master. Masters that start to use this witness meanwhile also need a majority of the old witnesses.
+        // A vote from the node's earlier time as a witness may name a master that is long dead, and
+        // a majority of such votes stops the active master. Masters that start to use this witness
+        // meanwhile also need a majority of the old witnesses.
         if state.vote == StoredVote::Other || state.has_checkpoints {
-            let delete =
-                HostAction::run("delete the vote left from this node's earlier time as a witness", ["rm", "-rf", ha_layout::WITNESS_DIR]);
+            let delete = HostAction::run(
+                "delete the vote left from this node's earlier time as a witness",
+                ["rm", "-rf", ha_layout::WITNESS_DIR],
+            );
             return vec![delete, create()];
         }
     } else if !is_new_cluster(view) && !is_upgrade_from_optional_vote_file(view.facts) {
@@ -49,20 +54,32 @@ pub fn initialize_witness_state(view: &StepView) -> Vec<HostAction> {
 
 /// Returns the action that creates a free vote at `path`. It is skipped if the file exists.
 fn create_vote_action(path: &str) -> HostAction {
-    HostAction::run("record that no master holds its vote", script_command(CREATE_VOTE_SCRIPT, &[path, FREE_VOTE]))
-        .only_if("the witness has no vote file", ["test", "!", "-e", path])
+    HostAction::run(
+        "record that no master holds its vote",
+        script_command(CREATE_VOTE_SCRIPT, &[path, FREE_VOTE]),
+    )
+    .only_if("the witness has no vote file", ["test", "!", "-e", path])
 }
 
 /// Returns whether both masters were surveyed and neither has the HA agent's settings.
 fn is_new_cluster(view: &StepView) -> bool {
-    let has_no_settings = |facts: &HostFacts| facts.files.get(ha_layout::HA_CONF) == Some(&FileFact::Missing);
-    view.cluster.nodes_with_role(NodeRole::Master).all(|master| facts_of(view.state, &master.name).is_some_and(has_no_settings))
+    let has_no_settings =
+        |facts: &HostFacts| facts.files.get(ha_layout::HA_CONF) == Some(&FileFact::Missing);
+    view.cluster
+        .nodes_with_role(NodeRole::Master)
+        .all(|master| facts_of(view.state, &master.name).is_some_and(has_no_settings))
 }
 
-/// Returns whether this run replaces a witness for which a missing vote file means a free vote. A damaged script proves no generation.
+/// Returns whether this run replaces a witness for which a missing vote file means a free vote. A
+/// damaged script proves no generation.
 fn is_upgrade_from_optional_vote_file(witness: &HostFacts) -> bool {
-    let replaced = witness.files.content(ha_layout::WITNESS_SCRIPT).filter(|script| *script != WITNESS_WRAPPER_SCRIPT);
-    replaced.is_some_and(|script| script.starts_with("#!") && script_generation(script) <= LAST_GENERATION_WITHOUT_VOTE_FILE)
+    let replaced = witness
+        .files
+        .content(ha_layout::WITNESS_SCRIPT)
+        .filter(|script| *script != WITNESS_WRAPPER_SCRIPT);
+    replaced.is_some_and(|script| {
+        script.starts_with("#!") && script_generation(script) <= LAST_GENERATION_WITHOUT_VOTE_FILE
+    })
 }
 
 #[cfg(test)]
@@ -71,14 +88,21 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::step::testing::{StepFixture, action_argv, action_titles, assert_in_order, run_locally, step_planner};
+    use crate::step::testing::{
+        StepFixture, action_argv, action_titles, assert_in_order, run_locally, step_planner,
+    };
 
-    const IN_SYNC: &str = include_str!("../../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
+    const IN_SYNC: &str =
+        include_str!("../../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
 
-    /// Returns a cluster whose masters are in sync and use these witnesses. The inventory still names node3, node4 and node5.
+    /// Returns a cluster whose masters are in sync and use these witnesses. The inventory still
+    /// names node3, node4 and node5.
     fn masters_using(witnesses: &[&str]) -> StepFixture {
         let mut world = StepFixture::new();
-        let named = std::mem::replace(&mut world.cluster.ha.witnesses, witnesses.iter().map(|name| (*name).to_owned()).collect());
+        let named = std::mem::replace(
+            &mut world.cluster.ha.witnesses,
+            witnesses.iter().map(|name| (*name).to_owned()).collect(),
+        );
         for master in ["node1", "node2"] {
             world.plan_and_apply(master, step_planner("ha-files"));
             world.set_proc_drbd(master, IN_SYNC);
@@ -89,7 +113,10 @@ mod tests {
 
     /// Returns the first word of each action that is planned for node3.
     fn planned(world: &StepFixture) -> Vec<String> {
-        initialize_witness_state(&world.view("node3")).iter().map(|action| action.title.split(' ').next().unwrap().to_owned()).collect()
+        initialize_witness_state(&world.view("node3"))
+            .iter()
+            .map(|action| action.title.split(' ').next().unwrap().to_owned())
+            .collect()
     }
 
     #[test]
@@ -109,7 +136,11 @@ mod tests {
         world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert_eq!(planned(&world), ["delete", "record"]);
         world.facts_mut("node3").witness.vote = StoredVote::Missing;
-        assert_eq!(planned(&world), ["record"], "it is new, or the run was interrupted after the deletion");
+        assert_eq!(
+            planned(&world),
+            ["record"],
+            "it is new, or the run was interrupted after the deletion"
+        );
         world.facts_mut("node3").witness.vote = StoredVote::Free;
         assert!(planned(&world).is_empty());
         world.facts_mut("node3").witness.has_checkpoints = true;
@@ -120,7 +151,8 @@ mod tests {
     fn a_used_witness_gets_a_vote_file_only_in_an_upgrade() {
         let mut world = masters_using(&["node3"]);
         assert!(planned(&world).is_empty(), "it was reinstalled");
-        let script = |generation: u32| format!("#!/bin/sh\n# Generation of these scripts: {generation}\n");
+        let script =
+            |generation: u32| format!("#!/bin/sh\n# Generation of these scripts: {generation}\n");
         for later in [script(47), WITNESS_WRAPPER_SCRIPT.to_owned(), String::new()] {
             world.set_file("node3", ha_layout::WITNESS_SCRIPT, &later, 0o755);
             assert!(planned(&world).is_empty(), "{later}");
@@ -128,7 +160,10 @@ mod tests {
         for earlier in [script(46), "#!/bin/bash\n".to_owned()] {
             world.set_file("node3", ha_layout::WITNESS_SCRIPT, &earlier, 0o755);
             let outcome = world.plan("node3", step_planner("witness"));
-            assert_in_order(&action_titles(&outcome), &["no master holds its vote", ha_layout::HA_PROGRAM, ha_layout::WITNESS_SCRIPT]);
+            assert_in_order(
+                &action_titles(&outcome),
+                &["no master holds its vote", ha_layout::HA_PROGRAM, ha_layout::WITNESS_SCRIPT],
+            );
         }
         world.facts_mut("node3").witness.vote = StoredVote::Other;
         assert!(planned(&world).is_empty());

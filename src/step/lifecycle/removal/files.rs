@@ -1,4 +1,5 @@
-//! Removes mfsctl's own files from a node: configuration, scripts, units, repositories and state. The entry point is [`plan_remove_files`].
+//! Removes mfsctl's own files from a node: configuration, scripts, units, repositories and state.
+//! The entry point is [`plan_remove_files`].
 
 use std::time::Duration;
 
@@ -7,7 +8,10 @@ use super::should_delete_data;
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
 use crate::inventory::layout::moosefs as moosefs_layout;
-use crate::inventory::layout::{self, PENDING_DIR, SIGNATURE, alerts, high_availability as ha_layout, maintenance, scheduler, storage};
+use crate::inventory::layout::{
+    self, PENDING_DIR, SIGNATURE, alerts, high_availability as ha_layout, maintenance, scheduler,
+    storage,
+};
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
 use crate::step::moosefs::chunk_mounts;
@@ -34,10 +38,12 @@ const STATE_PATHS: [&str; 13] = [
 
 /// Removes files. The arguments form four groups, separated by `--`:
 ///
-/// The first group is replaced with the versions from before mfsctl if those were saved, and is deleted otherwise. The second only loses
-/// its backup copies. The third is deleted recursively. The fourth holds directories that are deleted if they are empty.
+/// The first group is replaced with the versions from before mfsctl if those were saved, and is
+/// deleted otherwise. The second only loses its backup copies. The third is deleted recursively.
+/// The fourth holds directories that are deleted if they are empty.
 ///
-/// The state that shows that something is left is deleted last, so that the next run repeats everything after an interruption.
+/// The state that shows that something is left is deleted last, so that the next run repeats
+/// everything after an interruption.
 pub const REMOVE_FILES_SCRIPT: &str = concat!(
     include_str!("../../../../playbooks/files/replace.sh"),
     r#"
@@ -64,22 +70,34 @@ if [ -d /var/lib/mfs-ha ]; then find /var/lib/mfs-ha -mindepth 1 -maxdepth 1 ! -
 rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /dev/shm/mfsctl-program-0 /var/tmp/mfsctl-program-0 && { rmdir /var/lib/mfsctl 2>/dev/null || :; }"#
 );
 
-/// Plans `removal-files`: removes mfsctl's files, state and RPM keys, and restores the files that mfsctl had replaced.
+/// Plans `removal-files`: removes mfsctl's files, state and RPM keys, and restores the files that
+/// mfsctl had replaced.
 pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     let cluster = view.cluster;
     let facts = view.facts;
-    let mut all: Vec<String> =
-        layout::managed_files(cluster, view.node).into_iter().filter(|path| !SHARED_FILES.contains(&path.as_str())).collect();
+    let mut all: Vec<String> = layout::managed_files(cluster, view.node)
+        .into_iter()
+        .filter(|path| !SHARED_FILES.contains(&path.as_str()))
+        .collect();
     if !should_delete_data(view) && chunk_mounts::has_unmanaged_mount(view) {
         all.retain(|path| path != moosefs_layout::CHUNK_MOUNTS);
     }
     let is_file = |path: &str| facts.files.content(path).is_some();
-    let signed = |path: &&String| *path != storage::YUM_BASE && facts.files.content(path).is_some_and(|text| text.contains(SIGNATURE));
+    let signed = |path: &&String| {
+        *path != storage::YUM_BASE
+            && facts.files.content(path).is_some_and(|text| text.contains(SIGNATURE))
+    };
     let signed: Vec<&String> = all.iter().filter(signed).collect();
-    let named: Vec<&String> =
-        all.iter().filter(|p| is_file(p) && !signed.contains(p) && is_unsigned_managed_file(cluster, facts, p)).collect();
-    let has_state = matches!(facts.files.get(PENDING_DIR), Some(FileFact::Directory(_))) || facts.ha_agent.planned_stop.is_some();
-    let data: Vec<&str> = if should_delete_data(view) { backup_directories(facts) } else { Vec::new() };
+    let named: Vec<&String> = all
+        .iter()
+        .filter(|p| {
+            is_file(p) && !signed.contains(p) && is_unsigned_managed_file(cluster, facts, p)
+        })
+        .collect();
+    let has_state = matches!(facts.files.get(PENDING_DIR), Some(FileFact::Directory(_)))
+        || facts.ha_agent.planned_stop.is_some();
+    let data: Vec<&str> =
+        if should_delete_data(view) { backup_directories(facts) } else { Vec::new() };
     if signed.is_empty() && named.is_empty() && !has_state && data.is_empty() {
         return StepOutcome::Unchanged("no mfsctl files remain".to_owned());
     }
@@ -89,57 +107,89 @@ pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     arguments.push("--");
     // DRBD's own record of its backing device.
     let backing = format!("/var/lib/drbd/drbd-minor-{}.lkbd", cluster.drbd.minor());
-    arguments.extend(named.iter().map(|p| p.as_str()).chain(STATE_PATHS).chain([backing.as_str()]).chain(data));
+    arguments.extend(
+        named.iter().map(|p| p.as_str()).chain(STATE_PATHS).chain([backing.as_str()]).chain(data),
+    );
     arguments.push("--");
-    let parents: Vec<&str> =
-        signed.iter().filter_map(|p| p.rsplit_once('/')).map(|(dir, _)| dir).filter(|dir| is_created_by_mfsctl(dir)).collect();
+    let parents: Vec<&str> = signed
+        .iter()
+        .filter_map(|p| p.rsplit_once('/'))
+        .map(|(dir, _)| dir)
+        .filter(|dir| is_created_by_mfsctl(dir))
+        .collect();
     arguments.extend(parents);
-    arguments.extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
+    arguments
+        .extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
     arguments.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
     arguments.extend(view.node.storage.as_ref().map(|_| cluster.mount_point.as_str()));
     let count = signed.len() + named.len();
     let mut actions: Vec<HostAction> = rpm_key_removal_actions(facts);
     let title = format!("remove {count} files that mfsctl created, and its state files");
-    actions.push(HostAction::run(title, script_command(REMOVE_FILES_SCRIPT, &arguments)).with_timeout(Duration::from_secs(300)));
+    actions.push(
+        HostAction::run(title, script_command(REMOVE_FILES_SCRIPT, &arguments))
+            .with_timeout(Duration::from_secs(300)),
+    );
     StepOutcome::Actions(actions)
 }
 
 /// Returns whether mfsctl creates the directory `dir` for its own files.
 fn is_created_by_mfsctl(dir: &str) -> bool {
-    (dir.starts_with("/etc/systemd/system/") && dir.ends_with(".d")) || dir == "/usr/libexec/keepalived"
+    (dir.starts_with("/etc/systemd/system/") && dir.ends_with(".d"))
+        || dir == "/usr/libexec/keepalived"
 }
 
-/// Returns whether a file without mfsctl's signature comment, such as a list, a key or a stamp, nevertheless belongs to mfsctl.
+/// Returns whether a file without mfsctl's signature comment, such as a list, a key or a stamp,
+/// nevertheless belongs to mfsctl.
 fn is_unsigned_managed_file(cluster: &Cluster, facts: &HostFacts, path: &str) -> bool {
     let repositories = &cluster.repositories;
     match path {
         ha_layout::DRBD_MODULES_LOAD => {
-            matches!(facts.files.content(path), Some("drbd\n" | "drbd\nxfs\n" | "drbd\ndrbd_transport_tcp\nxfs\n"))
+            matches!(
+                facts.files.content(path),
+                Some("drbd\n" | "drbd\nxfs\n" | "drbd\ndrbd_transport_tcp\nxfs\n")
+            )
         }
         alerts::CA => true,
         // This belongs to the system, which has no packages at all without it.
         storage::YUM_BASE => false,
         storage::YUM_OFFICIAL => repositories.moosefs == MooseFsSource::Official,
         storage::YUM_KEY => repositories.moosefs != MooseFsSource::Distribution,
-        // Without a mirror the key belongs to the package elrepo-release, except on Enterprise Linux 10.
-        storage::ELREPO_KEY => repositories.elrepo_mirror.is_some() || facts.system.os.major() >= 10,
+        // Without a mirror the key belongs to the package elrepo-release, except on Enterprise
+        // Linux 10.
+        storage::ELREPO_KEY => {
+            repositories.elrepo_mirror.is_some() || facts.system.os.major() >= 10
+        }
         _ => path.contains("mfsctl"),
     }
 }
 
-/// Returns the actions that remove the imported repository keys from rpm. rpm treats each key as a package, and a key that two repositories
-/// share is removed once.
+/// Returns the actions that remove the imported repository keys from rpm. rpm treats each key as a
+/// package, and a key that two repositories share is removed once.
 fn rpm_key_removal_actions(facts: &HostFacts) -> Vec<HostAction> {
-    let texts = [storage::YUM_KEY, storage::ELREPO_KEY].map(|path| facts.files.content(path).unwrap_or_default());
-    let imported = facts.packages.rpm_keys.iter().filter(|key| texts.iter().any(|text| pgp::matches_rpm_key_name(text, key)));
-    let remove =
-        |key: &String| HostAction::run(format!("remove {key} from rpm"), ["rpm", "-e", "--allmatches", &format!("gpg-pubkey-{key}")]);
+    let texts = [storage::YUM_KEY, storage::ELREPO_KEY]
+        .map(|path| facts.files.content(path).unwrap_or_default());
+    let imported = facts
+        .packages
+        .rpm_keys
+        .iter()
+        .filter(|key| texts.iter().any(|text| pgp::matches_rpm_key_name(text, key)));
+    let remove = |key: &String| {
+        HostAction::run(
+            format!("remove {key} from rpm"),
+            ["rpm", "-e", "--allmatches", &format!("gpg-pubkey-{key}")],
+        )
+    };
     imported.map(remove).collect()
 }
 
-/// Returns the existing directories that hold data outside the volumes: saved copies of metadata, and the configuration from before an
-/// adoption.
+/// Returns the existing directories that hold data outside the volumes: saved copies of metadata,
+/// and the configuration from before an adoption.
 pub fn backup_directories(facts: &HostFacts) -> Vec<&'static str> {
-    let directory = |path: &&'static str| matches!(facts.files.get(path), Some(FileFact::Directory(_)));
-    [moosefs_layout::RESTORE_DIR, ha_layout::ADOPTED_DIR].into_iter().chain(ha_layout::HA_QUARANTINE_DIRS).filter(directory).collect()
+    let directory =
+        |path: &&'static str| matches!(facts.files.get(path), Some(FileFact::Directory(_)));
+    [moosefs_layout::RESTORE_DIR, ha_layout::ADOPTED_DIR]
+        .into_iter()
+        .chain(ha_layout::HA_QUARANTINE_DIRS)
+        .filter(directory)
+        .collect()
 }

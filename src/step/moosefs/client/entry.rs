@@ -1,5 +1,5 @@
-//! Builds a mount's line in `/etc/fstab` and the options file that holds its password. The entry points are [`mount_fstab_entries`] and
-//! [`options_file_actions`].
+//! Builds a mount's line in `/etc/fstab` and the options file that holds its password. The entry
+//! points are [`mount_fstab_entries`] and [`options_file_actions`].
 
 use super::remount_marker;
 use crate::fact::capability;
@@ -11,28 +11,43 @@ use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::fstab::FstabEntry;
 use crate::step::{HostAction, StepRefusal, StepView};
 
-/// Orders the mount at boot after the FUSE module is loaded, which nothing else does if there is no wait for the network. mount(8) does not
-/// pass `x-` options on.
+/// Orders the mount at boot after the FUSE module is loaded, which nothing else does if there is no
+/// wait for the network. mount(8) does not pass `x-` options on.
 const AFTER_FUSE_OPTION: &str = "x-systemd.after=systemd-modules-load.service";
-/// The options with which libfuse before 3.14.1 refuses to mount. Omitting them loses nothing, because no kernel records access times for
-/// FUSE.
+/// The options with which libfuse before 3.14.1 refuses to mount. Omitting them loses nothing,
+/// because no kernel records access times for FUSE.
 const NEW_LIBFUSE_OPTIONS: [&str; 2] = ["nodiratime", "nostrictatime"];
 
 /// Returns the `/etc/fstab` entries for the node's mounts that the inventory marks as present.
 pub(in crate::step) fn mount_fstab_entries(view: &StepView) -> Vec<FstabEntry> {
-    view.node.mounts.iter().filter(|m| m.present).map(|m| mount_fstab_entry(view, m, supported_mount_form(view, m))).collect()
+    view.node
+        .mounts
+        .iter()
+        .filter(|m| m.present)
+        .map(|m| mount_fstab_entry(view, m, supported_mount_form(view, m)))
+        .collect()
 }
 
-/// Returns the inventory's form for a mount's fstab line, or the classic form if the client does not support `_netdev` in the other.
+/// Returns the inventory's form for a mount's fstab line, or the classic form if the client does
+/// not support `_netdev` in the other.
 ///
-/// `mount.moosefs` passes `_netdev` on. A line with neither that option nor `nofail` sends the boot into emergency mode if the mount fails,
-/// as it does on a directory that holds files.
+/// `mount.moosefs` passes `_netdev` on. A line with neither that option nor `nofail` sends the boot
+/// into emergency mode if the mount fails, as it does on a directory that holds files.
 fn supported_mount_form(view: &StepView, mount: &ClientMount) -> MountForm {
-    if view.facts.has_capability(&capability::NETDEV_OPTION) { mount.form } else { MountForm::Classic }
+    if view.facts.has_capability(&capability::NETDEV_OPTION) {
+        mount.form
+    } else {
+        MountForm::Classic
+    }
 }
 
-/// Builds the `/etc/fstab` entry for `mount` in the given form, with only the options that the node's software supports.
-pub(super) fn mount_fstab_entry(view: &StepView, mount: &ClientMount, form: MountForm) -> FstabEntry {
+/// Builds the `/etc/fstab` entry for `mount` in the given form, with only the options that the
+/// node's software supports.
+pub(super) fn mount_fstab_entry(
+    view: &StepView,
+    mount: &ClientMount,
+    form: MountForm,
+) -> FstabEntry {
     let has_option = |name: &str| mount.options.iter().any(|o| o == name);
     let master = &view.cluster.vip.name;
     let mut options: Vec<String> = Vec::new();
@@ -51,12 +66,20 @@ pub(super) fn mount_fstab_entry(view: &StepView, mount: &ClientMount, form: Moun
     if mount.password.is_some() {
         options.push(format!("mfscfgfile={}", moosefs_layout::mount_options_path(mount)));
     }
-    let nofail = (form == MountForm::Classic && view.facts.has_capability(&capability::NOFAIL_OPTION)).then_some("nofail");
+    let nofail = (form == MountForm::Classic
+        && view.facts.has_capability(&capability::NOFAIL_OPTION))
+    .then_some("nofail");
     // Without systemd the option would reach mfsmount, which does not know it.
     let after = (view.facts.system.init == InitSystem::Systemd).then_some(AFTER_FUSE_OPTION);
     let default_options = ["mfsdelayedinit", "_netdev"].into_iter().chain(after).chain(nofail);
     options.extend(default_options.filter(|o| !has_option(o)).map(str::to_owned));
-    options.extend(mount.options.iter().filter(|option| libfuse_supports_option(&view.facts.system.os, option)).cloned());
+    options.extend(
+        mount
+            .options
+            .iter()
+            .filter(|option| libfuse_supports_option(&view.facts.system.os, option))
+            .cloned(),
+    );
     let (source, fs) = match form {
         MountForm::Classic => ("mfsmount".to_owned(), "fuse"),
         MountForm::Nfs => (nfs_source(master, mount), "moosefs"),
@@ -77,26 +100,45 @@ fn libfuse_supports_option(os: &OsRelease, option: &str) -> bool {
 /// Formats the source of a mount in the NFS-like form `HOST[:PORT]:[FOLDER]` (man mfsmount).
 fn nfs_source(master: &str, mount: &ClientMount) -> String {
     let folder = if mount.folder == "/" { "" } else { mount.folder.as_str() };
-    if mount.port == moosefs_layout::CLIENT_PORT { format!("{master}:{folder}") } else { format!("{master}:{}:{folder}", mount.port) }
+    if mount.port == moosefs_layout::CLIENT_PORT {
+        format!("{master}:{folder}")
+    } else {
+        format!("{master}:{}:{folder}", mount.port)
+    }
 }
 
 /// Returns the actions that write or remove the options files of all the node's mounts.
-pub(in crate::step) fn options_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
+pub(in crate::step) fn options_file_actions(
+    view: &StepView,
+) -> Result<Vec<HostAction>, StepRefusal> {
     view.node.mounts.iter().filter_map(|m| options_file_action(view, m).transpose()).collect()
 }
 
-/// Returns the action that writes the options file of a present mount with a password, or that removes the file otherwise. Returns `None`
-/// if nothing has to change.
-fn options_file_action(view: &StepView, mount: &ClientMount) -> Result<Option<HostAction>, StepRefusal> {
+/// Returns the action that writes the options file of a present mount with a password, or that
+/// removes the file otherwise. Returns `None` if nothing has to change.
+fn options_file_action(
+    view: &StepView,
+    mount: &ClientMount,
+) -> Result<Option<HostAction>, StepRefusal> {
     let path = moosefs_layout::mount_options_path(mount);
     match &mount.password {
         Some(password) if mount.present => {
             let file = ManagedFile::new(path, render_options_file(mount, password));
-            file::ensure_file(view, file.with_mode(0o600).with_secret(password).with_marker(remount_marker(&mount.path)))
+            file::ensure_file(
+                view,
+                file.with_mode(0o600)
+                    .with_secret(password)
+                    .with_marker(remount_marker(&mount.path)),
+            )
         }
         _ => {
             let exists = file::path_exists(view.facts, &path);
-            Ok(exists.then(|| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", &path, &format!("{path}.mfsctl-previous")])))
+            Ok(exists.then(|| {
+                HostAction::run(
+                    format!("remove {path}"),
+                    ["rm", "-f", "--", &path, &format!("{path}.mfsctl-previous")],
+                )
+            }))
         }
     }
 }
@@ -121,7 +163,8 @@ mod tests {
         other.form = MountForm::Nfs;
         world.node_mut("node6").mounts.push(other);
         world.resurvey();
-        for (name, version) in [("moosefs-client", "3.0.97-1.rhsystemd"), ("fuse", "2.9.2-11.el7")] {
+        for (name, version) in [("moosefs-client", "3.0.97-1.rhsystemd"), ("fuse", "2.9.2-11.el7")]
+        {
             world.install_package("node6", name, version);
         }
         let shown = render_outcome(&world.plan("node6", plan_both_client_steps));

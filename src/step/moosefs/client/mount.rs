@@ -1,5 +1,5 @@
-//! Builds the actions that mount MooseFS, or remount it if it comes from another master, has new options or does not respond. The entry
-//! point is [`mount_action_if_needed`].
+//! Builds the actions that mount MooseFS, or remount it if it comes from another master, has new
+//! options or does not respond. The entry point is [`mount_action_if_needed`].
 
 use std::time::Duration;
 
@@ -10,24 +10,29 @@ use crate::inventory::model::ClientMount;
 use crate::step::moosefs::daemon::{mount_unit_name, script_command};
 use crate::step::{ActionImpact, HostAction, StepView};
 
-/// Mounts or remounts a mount point and waits until it responds. Arguments: the mount point, its unit, a timeout in seconds, and optionally
-/// a marker file that exists while it is unmounted.
-const MOUNT_SCRIPT: &str =
-    concat!(include_str!("../../../../playbooks/files/mfs-mounted.sh"), include_str!("../../../../playbooks/files/mfs-mount.sh"));
+/// Mounts or remounts a mount point and waits until it responds. Arguments: the mount point, its
+/// unit, a timeout in seconds, and optionally a marker file that exists while it is unmounted.
+const MOUNT_SCRIPT: &str = concat!(
+    include_str!("../../../../playbooks/files/mfs-mounted.sh"),
+    include_str!("../../../../playbooks/files/mfs-mount.sh")
+);
 /// Succeeds if the mount point `$1` is mounted and responds.
-pub const CHECK_MOUNT_RESPONDS: &str =
-    concat!(include_str!("../../../../playbooks/files/mfs-mounted.sh"), "mounted && { answers || answers || answers; }\n");
+pub const CHECK_MOUNT_RESPONDS: &str = concat!(
+    include_str!("../../../../playbooks/files/mfs-mounted.sh"),
+    "mounted && { answers || answers || answers; }\n"
+);
 /// How long a mount may take until it responds.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Succeeds unless an mfsmount configuration file names another master. Arguments: the file, and the master's name, address and port.
+/// Succeeds unless an mfsmount configuration file names another master. Arguments: the file, and
+/// the master's name, address and port.
 const CHECK_SAME_MASTER: &str = r#"file=$1
 named() { grep -v '^[#;]' "$file" 2>/dev/null | tr , '\n' | sed -n "s/[[:blank:]]*\$//; s/^[[:blank:]]*$1=//p" | tail -n 1; }
 master=$(named mfsmaster) port=$(named mfsport)
 case ${master:-$2}:${port:-$4} in "$2:$4" | "$3:$4") exit 0 ;; esac
 echo "remove mfsmaster= and mfsport= from $file"
 exit 1"#;
-/// Succeeds unless an administrator's mount unit exists and uses, from whichever source, a different password than mfsctl's options file.
-/// Arguments: the unit file and the options file.
+/// Succeeds unless an administrator's mount unit exists and uses, from whichever source, a
+/// different password than mfsctl's options file. Arguments: the unit file and the options file.
 const CHECK_SAME_PASSWORD: &str = r#"[ -f "$1" ] || exit 0
 file=$(sed -n 's/.*mfscfgfile=\([^,[:blank:]]*\).*/\1/p' "$1")
 password=$(sed -n 's/^mfspassword=//p' "$2")
@@ -36,33 +41,51 @@ printf 'mfspassword=%s\nmfsmd5pass=%s\n' "$password" "$(printf '%s' "$password" 
 echo "delete $1 and run 'systemctl daemon-reload', then run this command again"
 exit 1"#;
 
-/// Returns the actions that mount the node's mounts if they are not mounted, or still do not respond when the action runs.
+/// Returns the actions that mount the node's mounts if they are not mounted, or still do not
+/// respond when the action runs.
 pub(in crate::step) fn start_mount_actions(view: &StepView) -> Vec<HostAction> {
-    let action_for = |mount: &ClientMount| match (mount_action_if_needed(view, mount, &[])?, view.facts.client_mount(&mount.path)) {
+    let action_for = |mount: &ClientMount| match (
+        mount_action_if_needed(view, mount, &[])?,
+        view.facts.client_mount(&mount.path),
+    ) {
         (action, None) => Some(action),
         (action, Some(_)) => Some(only_if_unresponsive(action, mount)),
     };
     view.node.mounts.iter().filter(|m| m.present).filter_map(action_for).collect()
 }
 
-/// Adds a guard that skips `action` if the mount responds by then. No mount responds while no master serves, and an earlier step may start
-/// one.
+/// Adds a guard that skips `action` if the mount responds by then. No mount responds while no
+/// master serves, and an earlier step may start one.
 fn only_if_unresponsive(action: HostAction, mount: &ClientMount) -> HostAction {
-    action.only_if("the mount still does not answer", script_command(&format!("! (\n{CHECK_MOUNT_RESPONDS})"), &[&mount.path]))
+    action.only_if(
+        "the mount still does not answer",
+        script_command(&format!("! (\n{CHECK_MOUNT_RESPONDS})"), &[&mount.path]),
+    )
 }
 
-/// Returns an action that runs [`MOUNT_SCRIPT`] for `path` and clears `marker` once the mount responds. If `marker_file` is given, that
-/// file exists while the path is unmounted.
-pub(in crate::step) fn mount_action(title: String, path: &str, marker: &str, marker_file: Option<&str>) -> HostAction {
+/// Returns an action that runs [`MOUNT_SCRIPT`] for `path` and clears `marker` once the mount
+/// responds. If `marker_file` is given, that file exists while the path is unmounted.
+pub(in crate::step) fn mount_action(
+    title: String,
+    path: &str,
+    marker: &str,
+    marker_file: Option<&str>,
+) -> HostAction {
     let unit = mount_unit_name(path);
     let seconds = MOUNT_TIMEOUT.as_secs().to_string();
     let arguments: Vec<&str> = [path, &unit, &seconds].into_iter().chain(marker_file).collect();
-    HostAction::run(title, script_command(MOUNT_SCRIPT, &arguments)).with_timeout(MOUNT_TIMEOUT * 3).clears_marker(marker)
+    HostAction::run(title, script_command(MOUNT_SCRIPT, &arguments))
+        .with_timeout(MOUNT_TIMEOUT * 3)
+        .clears_marker(marker)
 }
 
-/// Returns the action that mounts or remounts `mount`, or `None` if it is mounted correctly and responds. `new_markers` are the markers
-/// that earlier actions of the same step set.
-pub(super) fn mount_action_if_needed(view: &StepView, mount: &ClientMount, new_markers: &[String]) -> Option<HostAction> {
+/// Returns the action that mounts or remounts `mount`, or `None` if it is mounted correctly and
+/// responds. `new_markers` are the markers that earlier actions of the same step set.
+pub(super) fn mount_action_if_needed(
+    view: &StepView,
+    mount: &ClientMount,
+    new_markers: &[String],
+) -> Option<HostAction> {
     let marker = remount_marker(&mount.path);
     let has_new_options = view.pending_markers.contains(&marker) || new_markers.contains(&marker);
     let mounted = view.facts.client_mount(&mount.path);
@@ -75,22 +98,36 @@ pub(super) fn mount_action_if_needed(view: &StepView, mount: &ClientMount, new_m
         Some(_) if has_new_options => format!("mount {} again, with its new options", mount.path),
         Some(_) if matches!(view.facts.moosefs.mount_space.get(&mount.path), Some(None)) => {
             return Some(only_if_unresponsive(
-                mount_action(format!("mount {} again: it does not answer", mount.path), &mount.path, &marker, None)
-                    .with_impact(ActionImpact::Interrupts),
+                mount_action(
+                    format!("mount {} again: it does not answer", mount.path),
+                    &mount.path,
+                    &marker,
+                    None,
+                )
+                .with_impact(ActionImpact::Interrupts),
                 mount,
             ));
         }
         Some(_) => return None,
     };
     let action = mount_action(title, &mount.path, &marker, None);
-    let action = if mounted.is_some() { action.with_impact(ActionImpact::Interrupts) } else { action };
-    // A mount with the old password would be disconnected as soon as the master drops that password.
+    let action =
+        if mounted.is_some() { action.with_impact(ActionImpact::Interrupts) } else { action };
+    // A mount with the old password would be disconnected as soon as the master drops that
+    // password.
     if has_new_options && mount.password.is_some() {
         let unit = format!("/etc/systemd/system/{}", mount_unit_name(&mount.path));
-        let condition = script_command(CHECK_SAME_PASSWORD, &[&unit, &moosefs_layout::mount_options_path(mount)]);
-        return Some(action.require(format!("{unit}, which systemd prefers to /etc/fstab, has no other password"), condition));
+        let condition = script_command(
+            CHECK_SAME_PASSWORD,
+            &[&unit, &moosefs_layout::mount_options_path(mount)],
+        );
+        return Some(action.require(
+            format!("{unit}, which systemd prefers to /etc/fstab, has no other password"),
+            condition,
+        ));
     }
-    // Where mfsmount.cfg takes precedence over fstab, every remount would connect to the same wrong master.
+    // Where mfsmount.cfg takes precedence over fstab, every remount would connect to the same wrong
+    // master.
     if view.facts.packages.mount_options_override_config()
         || mount.password.is_some()
         || mounted.is_none_or(|mounted| has_expected_source(view.cluster, mount, mounted))
@@ -99,8 +136,17 @@ pub(super) fn mount_action_if_needed(view: &StepView, mount: &ClientMount, new_m
     }
     let address = view.cluster.vip.address.to_string();
     let port = mount.port.to_string();
-    let condition = script_command(CHECK_SAME_MASTER, &[moosefs_layout::MOUNT_CFG, &view.cluster.vip.name, &address, &port]);
-    Some(action.require(format!("{}, which MooseFS 3 prefers to /etc/fstab, names no other master", moosefs_layout::MOUNT_CFG), condition))
+    let condition = script_command(
+        CHECK_SAME_MASTER,
+        &[moosefs_layout::MOUNT_CFG, &view.cluster.vip.name, &address, &port],
+    );
+    Some(action.require(
+        format!(
+            "{}, which MooseFS 3 prefers to /etc/fstab, names no other master",
+            moosefs_layout::MOUNT_CFG
+        ),
+        condition,
+    ))
 }
 
 #[cfg(test)]
@@ -134,7 +180,14 @@ mod tests {
         ] {
             world.facts_mut("node6").mounts.mounted[0].source = source.into();
             let planned = action_titles(&world.plan("node6", plan_both_client_steps)).join(", ");
-            assert_eq!(planned, if stays { String::new() } else { format!("mount /mnt/mfs again: it is mounted from {source}") });
+            assert_eq!(
+                planned,
+                if stays {
+                    String::new()
+                } else {
+                    format!("mount /mnt/mfs again: it is mounted from {source}")
+                }
+            );
         }
         world.facts_mut("node6").moosefs.mount_space.insert("/mnt/mfs".into(), None);
         let outcome = world.plan("node6", plan_both_client_steps);
@@ -152,8 +205,11 @@ mod tests {
     fn remount_is_guarded_against_another_master_in_mfsmount_cfg() {
         let mut world = provisioned_client();
         world.facts_mut("node6").mounts.mounted[0].source = "mfs#oldmaster:9421".into();
-        let is_guarded =
-            |world: &StepFixture| planned_actions(&world.plan("node6", plan_both_client_steps)).iter().any(|action| action.is_guarded());
+        let is_guarded = |world: &StepFixture| {
+            planned_actions(&world.plan("node6", plan_both_client_steps))
+                .iter()
+                .any(|action| action.is_guarded())
+        };
         assert!(!is_guarded(&world), "one with a password reads a file of its own");
         world.node_mut("node6").mounts[0].password = None;
         assert!(is_guarded(&world));
@@ -169,7 +225,10 @@ mod tests {
             ("mfsport=9521\n", false),
         ] {
             std::fs::write(&file, text).unwrap();
-            let output = run_locally(&script_command(CHECK_SAME_MASTER, &[file.to_str().unwrap(), "mfsmaster", "172.16.0.47", "9421"]));
+            let output = run_locally(&script_command(
+                CHECK_SAME_MASTER,
+                &[file.to_str().unwrap(), "mfsmaster", "172.16.0.47", "9421"],
+            ));
             assert_eq!(output.status.success(), same, "{text}");
         }
     }
@@ -179,23 +238,40 @@ mod tests {
         let mut world = provisioned_client();
         world.pending_markers.insert("mount-mnt-mfs:remount".into());
         let actions = start_mount_actions(&world.view("node6"));
-        let guards: Vec<(GuardFailurePolicy, &str)> =
-            actions[0].guards.iter().map(|guard| (guard.on_failure, guard.argv[2].as_str())).collect();
-        assert!(matches!(guards[..], [(GuardFailurePolicy::Skip, _), (GuardFailurePolicy::Stop, CHECK_SAME_PASSWORD)]), "{guards:?}");
+        let guards: Vec<(GuardFailurePolicy, &str)> = actions[0]
+            .guards
+            .iter()
+            .map(|guard| (guard.on_failure, guard.argv[2].as_str()))
+            .collect();
+        assert!(
+            matches!(
+                guards[..],
+                [(GuardFailurePolicy::Skip, _), (GuardFailurePolicy::Stop, CHECK_SAME_PASSWORD)]
+            ),
+            "{guards:?}"
+        );
     }
 
     #[test]
     fn unmanaged_mount_unit_must_use_the_same_password() {
         let mut world = provisioned_client();
         world.facts_mut("node6").mounts.mounted.clear();
-        assert_eq!(planned_actions(&world.plan("node6", plan_both_client_steps))[0].guards, [], "no password has changed");
+        assert_eq!(
+            planned_actions(&world.plan("node6", plan_both_client_steps))[0].guards,
+            [],
+            "no password has changed"
+        );
         world.pending_markers.insert("mount-mnt-mfs:remount".into());
         let outcome = world.plan("node6", plan_both_client_steps);
         let guard = planned_actions(&outcome)[0].guards.first().unwrap();
-        assert_eq!(guard.argv[4..], ["/etc/systemd/system/mnt-mfs.mount", "/etc/mfs/mounts/mnt-mfs.cfg"]);
+        assert_eq!(
+            guard.argv[4..],
+            ["/etc/systemd/system/mnt-mfs.mount", "/etc/mfs/mounts/mnt-mfs.cfg"]
+        );
 
         let dir = tempfile::tempdir().unwrap();
-        let [unit, ours, own] = ["mnt-mfs.mount", "ours.cfg", "own.cfg"].map(|name| dir.path().join(name).display().to_string());
+        let [unit, ours, own] = ["mnt-mfs.mount", "ours.cfg", "own.cfg"]
+            .map(|name| dir.path().join(name).display().to_string());
         let run_check = || run_locally(&script_command(CHECK_SAME_PASSWORD, &[&unit, &ours]));
         std::fs::write(&ours, "# Options\nmfspassword=new\n").unwrap();
         std::fs::write(&own, "mfsmaster=mfsmaster\nmfspassword=new\n").unwrap();
@@ -208,7 +284,11 @@ mod tests {
             (format!("ro,mfscfgfile={own},noatime"), true),
             ("ro".to_owned(), false),
         ] {
-            std::fs::write(&unit, format!("[Mount]\nWhat=mfsmount\nType=fuse\nOptions={options}\n")).unwrap();
+            std::fs::write(
+                &unit,
+                format!("[Mount]\nWhat=mfsmount\nType=fuse\nOptions={options}\n"),
+            )
+            .unwrap();
             assert_eq!(run_check().status.success(), same, "{options}");
         }
     }

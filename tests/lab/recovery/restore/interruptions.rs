@@ -1,5 +1,5 @@
-//! Interrupts a restore at ten points, alternately by dropping its connections and by SIGKILL. Each run must continue from the previous
-//! one. The entry point is [`interrupt_at_every_point`].
+//! Interrupts a restore at ten points, alternately by dropping its connections and by SIGKILL. Each
+//! run must continue from the previous one. The entry point is [`interrupt_at_every_point`].
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -16,8 +16,8 @@ enum RestoreInterruption {
     DropConnections,
 }
 
-/// The interruptions, each with the output texts of which the first to appear triggers it. Every run repeats the steps that come before the
-/// new metadata is installed.
+/// The interruptions, each with the output texts of which the first to appear triggers it. Every
+/// run repeats the steps that come before the new metadata is installed.
 const INTERRUPTION_POINTS: &[(&[&str], RestoreInterruption)] = &[
     (&["hold: record"], RestoreInterruption::DropConnections),
     (&["hold: pause"], RestoreInterruption::Kill),
@@ -32,7 +32,8 @@ const INTERRUPTION_POINTS: &[(&[&str], RestoreInterruption)] = &[
     (&["release: resume automatic failover"], RestoreInterruption::Kill),
 ];
 
-/// Interrupts a restore at each point in turn, then lets one run finish. `version` is the metadata version that the restore reaches.
+/// Interrupts a restore at each point in turn, then lets one run finish. `version` is the metadata
+/// version that the restore reaches.
 pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
     let accepted = version.to_string();
     let args = [RESTORE, &["--accept-rollback-to", &accepted]].concat();
@@ -58,9 +59,14 @@ pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
         );
         assert!(reached, "it never came to {point:?}:\n{}", output.join("\n"));
         if let RestoreInterruption::DropConnections = interruption {
-            // The restore was rolled back or must be run again. It never crashes and always prints a hint.
+            // The restore was rolled back or must be run again. It never crashes and always prints
+            // a hint.
             assert!(matches!(code, Some(0 | 1 | 4 | 6 | 7)), "{code:?}:\n{}", output.join("\n"));
-            assert!(code == Some(0) || output.iter().any(|l| l.starts_with("hint: ")), "{}", output.join("\n"));
+            assert!(
+                code == Some(0) || output.iter().any(|l| l.starts_with("hint: ")),
+                "{}",
+                output.join("\n")
+            );
         }
     }
     w.wait_until_unlocked(["m1", "m2"]);
@@ -68,7 +74,8 @@ pub fn interrupt_at_every_point(w: &LabWorld, version: u64) {
     println!("  the last run: {:.1} s", done.elapsed.as_secs_f64());
 }
 
-/// Reads lines until one contains any of `patterns`. Returns whether that happened before the run ended or timed out, and the lines read.
+/// Reads lines until one contains any of `patterns`. Returns whether that happened before the run
+/// ended or timed out, and the lines read.
 fn wait_for_any_line(lines: &Receiver<String>, patterns: &[&str]) -> (bool, Vec<String>) {
     let begin = Instant::now();
     let mut output = Vec::new();

@@ -1,11 +1,14 @@
-//! Tests the loss of the active master's disk while the standby is shut down. The standby then has stale metadata, and only a metalogger
-//! has the newest.
+//! Tests the loss of the active master's disk while the standby is shut down. The standby then has
+//! stale metadata, and only a metalogger has the newest.
 
 use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use super::{RESTORE, active_master, list_restore_sources, peer_of, restore_chosen_source, verify_files, wait_until_in_sync, write_files};
+use super::{
+    RESTORE, active_master, list_restore_sources, peer_of, restore_chosen_source, verify_files,
+    wait_until_in_sync, write_files,
+};
 use crate::LabScenario;
 use crate::chaos::standby::{FAIL_ACTIVE_DISK, HAS_STEPPED_DOWN};
 use crate::harness::{LabWorld, replace_in_file};
@@ -24,18 +27,28 @@ pub const SCENARIOS: &[LabScenario] = &[
         w.lab().boot(standby).unwrap();
         w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
         let advice = ["`mfsctl restore-meta --list`", "`mfsctl docs lost disk`"];
-        w.mfsctl(&["provision", "--yes"], 600).assert_exit(3).assert_output(&["may have had newer metadata"]).assert_output(&advice);
+        w.mfsctl(&["provision", "--yes"], 600)
+            .assert_exit(3)
+            .assert_output(&["may have had newer metadata"])
+            .assert_output(&advice);
         w.sh(&lost, "! test -e /etc/drbd.d/mfs.res && ! test -e /dev/vgdrbr/mfs");
         // Follow docs/disasters.md: the new machine stays off in the meantime.
         w.lab().cut_power(&lost).unwrap();
-        // The restore uses this metalogger's changes, and also its metadata if that is as recent as the standby's.
-        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
+        // The restore uses this metalogger's changes, and also its metadata if that is as recent as
+        // the standby's.
+        let told =
+            w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
         assert!(told["choice"]["from"] == "cs" || told["choice"]["with"] == "cs", "{told:#}");
-        for command in ["hold 3600 restore-meta", "seize THE-PEER-IS-DEAD", "force-primary I-ACCEPT-THE-LOSS"] {
-            let words = [&["exec", standby, "--", "mfs-ha"], &command.split(' ').collect::<Vec<_>>()[..]].concat();
+        for command in
+            ["hold 3600 restore-meta", "seize THE-PEER-IS-DEAD", "force-primary I-ACCEPT-THE-LOSS"]
+        {
+            let words =
+                [&["exec", standby, "--", "mfs-ha"], &command.split(' ').collect::<Vec<_>>()[..]]
+                    .concat();
             w.mfsctl(&words, 120).assert_exit(0);
         }
-        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
+        let told =
+            w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
         restore_chosen_source(w, &told, &[]);
         w.lab().boot(&lost).unwrap();
         w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
@@ -69,8 +82,8 @@ pub const SCENARIOS: &[LabScenario] = &[
     }),
 ];
 
-/// Shuts the standby down and writes files that only the active master and the metaloggers know of. Returns the active master and the
-/// standby.
+/// Shuts the standby down and writes files that only the active master and the metaloggers know of.
+/// Returns the active master and the standby.
 #[track_caller]
 fn write_while_standby_is_down(w: &LabWorld, name: &str) -> (String, &'static str) {
     let active = active_master(w);
@@ -82,7 +95,8 @@ fn write_while_standby_is_down(w: &LabWorld, name: &str) -> (String, &'static st
     (active, standby)
 }
 
-/// Takes DRBD down cleanly on the standby, which marks its data as outdated, and powers the node off.
+/// Takes DRBD down cleanly on the standby, which marks its data as outdated, and powers the node
+/// off.
 #[track_caller]
 fn shut_down_standby(w: &LabWorld, standby: &str) {
     wait_until_in_sync(w, 300);
@@ -99,12 +113,20 @@ fn replace_disk(w: &LabWorld, node: &str) {
     w.lab().boot(node).unwrap();
 }
 
-/// Replaces a node with a freshly installed machine that has an empty disk, and accepts its new host key.
+/// Replaces a node with a freshly installed machine that has an empty disk, and accepts its new
+/// host key.
 pub fn replace_machine(w: &LabWorld, node: &str) {
     w.sh(node, "sync");
     w.lab().cut_power(node).unwrap();
     let dir = w.lab().dir().join("nodes").join(node);
-    let key = || fs::read_to_string(dir.join("host-key")).unwrap().split_whitespace().nth(1).unwrap().to_owned();
+    let key = || {
+        fs::read_to_string(dir.join("host-key"))
+            .unwrap()
+            .split_whitespace()
+            .nth(1)
+            .unwrap()
+            .to_owned()
+    };
     let before = key();
     for file in ["host-key", "disk1.img"] {
         fs::remove_file(dir.join(file)).unwrap();
@@ -113,8 +135,8 @@ pub fn replace_machine(w: &LabWorld, node: &str) {
     replace_in_file(&w.lab().known_hosts_path(), &before, &key());
 }
 
-/// Asserts that the standby's stale data is neither served nor copied to the new disk. Then forces the standby to Primary as
-/// `docs/disasters.md` describes, so that a restore can replace the data.
+/// Asserts that the standby's stale data is neither served nor copied to the new disk. Then forces
+/// the standby to Primary as `docs/disasters.md` describes, so that a restore can replace the data.
 #[track_caller]
 fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
     w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
@@ -131,7 +153,10 @@ fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
     }
     w.sh(standby, "mfs-ha seize THE-PEER-IS-DEAD && mfs-ha force-primary I-ACCEPT-THE-LOSS");
     // A metalogger may lack the changes of the last second.
-    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&["the volume does not show what the last change was", "--accept-rollback-to"]);
+    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&[
+        "the volume does not show what the last change was",
+        "--accept-rollback-to",
+    ]);
 }
 
 #[track_caller]

@@ -1,5 +1,5 @@
-//! Inspects how many copies the chunks of files have and where they are, and repairs files with lost chunks. The entry point is
-//! [`FileSystemSession::list_chunks`].
+//! Inspects how many copies the chunks of files have and where they are, and repairs files with
+//! lost chunks. The entry point is [`FileSystemSession::list_chunks`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -7,7 +7,10 @@ use std::net::Ipv4Addr;
 use serde::Serialize;
 
 use super::tree::Inode;
-use super::{FileSystemSession, FilesError, MAX_REQUESTS_IN_FLIGHT, MasterStatus, SessionMessage, append_root_credentials};
+use super::{
+    FileSystemSession, FilesError, MAX_REQUESTS_IN_FLIGHT, MasterStatus, SessionMessage,
+    append_root_credentials,
+};
 use crate::protocol::wire::PayloadReader;
 
 const CHECK: SessionMessage = SessionMessage { name: "FUSE_CHECK", command: 440 };
@@ -15,14 +18,15 @@ const REPAIR: SessionMessage = SessionMessage { name: "FUSE_REPAIR", command: 46
 
 /// The size of a chunk in bytes.
 pub const CHUNK_SIZE: u64 = 64 << 20;
-/// The bytes that must be free below a hard size quota before the master allows a write: one chunk and its header.
+/// The bytes that must be free below a hard size quota before the master allows a write: one chunk
+/// and its header.
 pub const WRITE_QUOTA_RESERVE: u64 = CHUNK_SIZE + 8192;
-/// The longest run of holes that is listed hole by hole. A longer run becomes one entry, because a file of a few bytes can have 16 million
-/// holes.
+/// The longest run of holes that is listed hole by hole. A longer run becomes one entry, because a
+/// file of a few bytes can have 16 million holes.
 const MAX_SEPARATE_HOLES: u32 = 16;
 
-/// The chunks of a file, counted by their number of readable copies. An erasure-coded chunk counts as one copy plus the number of parts
-/// that it can lose.
+/// The chunks of a file, counted by their number of readable copies. An erasure-coded chunk counts
+/// as one copy plus the number of parts that it can lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct CopyHistogram {
     /// Chunks with 0, 1, … 9, and 10 or more copies.
@@ -82,22 +86,33 @@ impl ChunkCopies {
         Self { index, span, chunk: 0, version: 0, copies: Vec::new() }
     }
 
-    /// Returns whether the chunk can be read: it is a hole, or has a full copy or enough erasure-coded parts.
+    /// Returns whether the chunk can be read: it is a hole, or has a full copy or enough
+    /// erasure-coded parts.
     pub fn is_readable(&self) -> bool {
-        self.chunk == 0 || self.is_recoverable_from(|state| matches!(state, CopyState::Valid | CopyState::MarkedForRemoval))
+        self.chunk == 0
+            || self.is_recoverable_from(|state| {
+                matches!(state, CopyState::Valid | CopyState::MarkedForRemoval)
+            })
     }
 
-    /// Returns whether the chunk is unreadable but can be recovered at an older version. A master counts the parts of all versions
-    /// together, and replaces the chunk with zeros if there are too few.
+    /// Returns whether the chunk is unreadable but can be recovered at an older version. A master
+    /// counts the parts of all versions together, and replaces the chunk with zeros if there are
+    /// too few.
     pub fn has_only_outdated_copies(&self) -> bool {
         !self.is_readable() && self.is_recoverable_from(|state| state != CopyState::Invalid)
     }
 
-    /// Returns whether the copies whose state satisfies `is_usable` include a full copy or enough erasure-coded parts.
+    /// Returns whether the copies whose state satisfies `is_usable` include a full copy or enough
+    /// erasure-coded parts.
     fn is_recoverable_from(&self, is_usable: fn(CopyState) -> bool) -> bool {
         let good = || self.copies.iter().filter(move |c| is_usable(c.state));
         let enough = |data_parts: usize| {
-            good().filter_map(ChunkCopy::erasure_part).filter(|p| p.1 == data_parts).collect::<BTreeSet<_>>().len() >= data_parts
+            good()
+                .filter_map(ChunkCopy::erasure_part)
+                .filter(|p| p.1 == data_parts)
+                .collect::<BTreeSet<_>>()
+                .len()
+                >= data_parts
         };
         good().any(|c| c.erasure_part().is_none()) || enough(4) || enough(8)
     }
@@ -115,7 +130,8 @@ pub struct ChunkCopy {
 }
 
 impl ChunkCopy {
-    /// Returns the 1-based number of this erasure-coded part and how many parts are needed to read the chunk, or `None` for a full copy.
+    /// Returns the 1-based number of this erasure-coded part and how many parts are needed to read
+    /// the chunk, or `None` for a full copy.
     pub fn erasure_part(&self) -> Option<(u8, usize)> {
         match self.part {
             0 => None,
@@ -156,7 +172,8 @@ pub struct RepairCounts {
 }
 
 impl RepairCounts {
-    /// Merges the result of another repair attempt on the same file. Each attempt reports on all chunks of the file.
+    /// Merges the result of another repair attempt on the same file. Each attempt reports on all
+    /// chunks of the file.
     pub fn add_attempt(&mut self, attempt: Self) {
         let all = attempt.unchanged + attempt.erased + attempt.older;
         self.erased += attempt.erased;
@@ -166,24 +183,38 @@ impl RepairCounts {
 }
 
 impl FileSystemSession<'_> {
-    /// Returns a histogram of chunk copies for each of `files`, in order. An entry is `None` if the inode is not a file or no longer
-    /// exists.
-    pub fn count_copies(&mut self, files: &[Inode]) -> Result<Vec<Option<CopyHistogram>>, FilesError> {
-        let responses = self.send_batch(files.iter().map(|f| (CHECK, f.0.to_be_bytes().to_vec())).collect())?;
-        responses.into_iter().map(|response| response.ok().map(|payload| decode_copy_histogram(&payload)).transpose()).collect()
+    /// Returns a histogram of chunk copies for each of `files`, in order. An entry is `None` if the
+    /// inode is not a file or no longer exists.
+    pub fn count_copies(
+        &mut self,
+        files: &[Inode],
+    ) -> Result<Vec<Option<CopyHistogram>>, FilesError> {
+        let responses =
+            self.send_batch(files.iter().map(|f| (CHECK, f.0.to_be_bytes().to_vec())).collect())?;
+        responses
+            .into_iter()
+            .map(|response| {
+                response.ok().map(|payload| decode_copy_histogram(&payload)).transpose()
+            })
+            .collect()
     }
 
     /// Lists the chunks of a file of `length` bytes with their copies, including its holes.
-    pub fn list_chunks(&mut self, file: Inode, length: u64) -> Result<Vec<ChunkCopies>, FilesError> {
+    pub fn list_chunks(
+        &mut self,
+        file: Inode,
+        length: u64,
+    ) -> Result<Vec<ChunkCopies>, FilesError> {
         let count = u32::try_from(length.div_ceil(CHUNK_SIZE)).unwrap_or(u32::MAX);
-        // The unwritten end of a file has no entries in the master's chunk table. For such a position, 4.x answers as it does for a lost
-        // chunk.
+        // The unwritten end of a file has no entries in the master's chunk table. For such a
+        // position, 4.x answers as it does for a lost chunk.
         let known = decode_copy_histogram(&self.send_request(CHECK, &file.0.to_be_bytes())?)?;
         let known = count.min(known.total_chunks().saturating_add(known.holes));
         // Since 4.0, the master lists the parts of erasure-coded chunks on request.
         let with_parts = self.version().major >= 4;
         let mode: &[u8] = if with_parts { &[1] } else { &[] };
-        let request = |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
+        let request =
+            |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
         let mut chunks = Vec::new();
         let mut holes = 0;
         for first in (0..known).step_by(MAX_REQUESTS_IN_FLIGHT) {
@@ -204,25 +235,31 @@ impl FileSystemSession<'_> {
         Ok(chunks)
     }
 
-    /// Makes a file readable again, irreversibly. Each chunk without a readable copy reverts to its newest older version, or is replaced
-    /// with zeros.
+    /// Makes a file readable again, irreversibly. Each chunk without a readable copy reverts to its
+    /// newest older version, or is replaced with zeros.
     pub fn repair_file(&mut self, file: Inode) -> Result<RepairCounts, FilesError> {
         let mut request = file.0.to_be_bytes().to_vec();
         append_root_credentials(&mut request);
         if self.version().major >= 4 {
-            // Without this flag, 4.x lets clients read zeros but counts the chunk as missing forever.
+            // Without this flag, 4.x lets clients read zeros but counts the chunk as missing
+            // forever.
             const GIVE_UP: u8 = 1;
             request.push(GIVE_UP);
         }
         let response = self.send_request(REPAIR, &request)?;
         let mut reader = PayloadReader::new(REPAIR.name, &response);
-        let repaired = RepairCounts { unchanged: reader.read_u32()?, erased: reader.read_u32()?, older: reader.read_u32()? };
+        let repaired = RepairCounts {
+            unchanged: reader.read_u32()?,
+            erased: reader.read_u32()?,
+            older: reader.read_u32()?,
+        };
         reader.expect_end()?;
         Ok(repaired)
     }
 }
 
-/// Appends entries for a run of `holes` holes that ends just before the position `end`. A long run becomes a single entry.
+/// Appends entries for a run of `holes` holes that ends just before the position `end`. A long run
+/// becomes a single entry.
 fn append_holes(chunks: &mut Vec<ChunkCopies>, end: u32, holes: u32) {
     let first = end - holes;
     if holes > MAX_SEPARATE_HOLES {
@@ -244,13 +281,26 @@ fn decode_copy_histogram(payload: &[u8]) -> Result<CopyHistogram, FilesError> {
     Ok(counts)
 }
 
-/// Decodes the `FUSE_CHECK` response for the chunk at `index`. A chunk that the master does not know gets the id `u64::MAX` and no copies.
-fn decode_chunk_copies(index: u32, response: Result<Vec<u8>, MasterStatus>, with_parts: bool) -> Result<ChunkCopies, FilesError> {
+/// Decodes the `FUSE_CHECK` response for the chunk at `index`. A chunk that the master does not
+/// know gets the id `u64::MAX` and no copies.
+fn decode_chunk_copies(
+    index: u32,
+    response: Result<Vec<u8>, MasterStatus>,
+    with_parts: bool,
+) -> Result<ChunkCopies, FilesError> {
     const NO_CHUNK: MasterStatus = MasterStatus(13);
     let payload = match response {
         Ok(payload) => payload,
         // The master has no record of it at all.
-        Err(NO_CHUNK) => return Ok(ChunkCopies { index, span: 1, chunk: u64::MAX, version: 0, copies: Vec::new() }),
+        Err(NO_CHUNK) => {
+            return Ok(ChunkCopies {
+                index,
+                span: 1,
+                chunk: u64::MAX,
+                version: 0,
+                copies: Vec::new(),
+            });
+        }
         Err(status) => return Err(FilesError::Status(status)),
     };
     let mut reader = PayloadReader::new(CHECK.name, &payload);

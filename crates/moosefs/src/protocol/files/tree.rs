@@ -1,10 +1,14 @@
-//! Looks up, lists, creates and snapshots files and directories. The entry point is [`FileSystemSession::lookup_path`].
+//! Looks up, lists, creates and snapshots files and directories. The entry point is
+//! [`FileSystemSession::lookup_path`].
 
 use std::ops::Range;
 
 use serde::Serialize;
 
-use super::{DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, SetMode, append_name, append_root_credentials};
+use super::{
+    DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, SetMode, append_name,
+    append_root_credentials,
+};
 use crate::protocol::wire::PayloadReader;
 use crate::protocol::{ProtocolError, ReleaseVersion};
 
@@ -21,15 +25,19 @@ const SNAPSHOT: SessionMessage = SessionMessage { name: "FUSE_SNAPSHOT", command
 pub const ROOT_INODE: Inode = Inode(1);
 /// The maximum length of a file or directory name, in bytes.
 pub const MAX_NAME_LENGTH: usize = 255;
-/// The maximum length, in bytes, of the path that a master stores for a deleted file. Of a longer path it keeps only the end.
+/// The maximum length, in bytes, of the path that a master stores for a deleted file. Of a longer
+/// path it keeps only the end.
 pub const MAX_TRASH_PATH_LENGTH: usize = 1023;
 /// The number of directories that are processed together while a tree is walked.
 const DIRECTORIES_PER_WALK_STEP: usize = 256;
-/// The maximum number of entries that are listed in one batch. A master holds whole listings in memory until they are fetched, which takes
-/// a gigabyte for seven directories of two million entries.
+/// The maximum number of entries that are listed in one batch. A master holds whole listings in
+/// memory until they are fetched, which takes a gigabyte for seven directories of two million
+/// entries.
 const MAX_ENTRIES_PER_BATCH: u32 = 500_000;
-/// The versions that do not set the `snapshot` attribute on the directories of a snapshot, and therefore refuse to remove it.
-const VERSIONS_WITHOUT_SNAPSHOT_EATTR: Range<ReleaseVersion> = ReleaseVersion::new(3, 0, 101)..ReleaseVersion::new(3, 0, 103);
+/// The versions that do not set the `snapshot` attribute on the directories of a snapshot, and
+/// therefore refuse to remove it.
+const VERSIONS_WITHOUT_SNAPSHOT_EATTR: Range<ReleaseVersion> =
+    ReleaseVersion::new(3, 0, 101)..ReleaseVersion::new(3, 0, 103);
 
 /// The inode number of a file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -58,7 +66,8 @@ pub struct InodeAttributes {
     pub accessed: u32,
     /// Last change of the content.
     pub modified: u32,
-    /// The time of the last change of any kind. For a file in the trash, it is the time of the deletion.
+    /// The time of the last change of any kind. For a file in the trash, it is the time of the
+    /// deletion.
     pub changed: u32,
     /// The number of hard links.
     pub links: u32,
@@ -75,7 +84,8 @@ impl InodeAttributes {
         self.kind == InodeKind::File
     }
 
-    /// Reads the 35 bytes of an attribute record. The additional byte that masters send since 3.0.93 is left unread.
+    /// Reads the 35 bytes of an attribute record. The additional byte that masters send since
+    /// 3.0.93 is left unread.
     pub(super) fn read(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
         reader.read_u8()?; // flags for a client's caches
         let mode = reader.read_u16()?;
@@ -127,17 +137,22 @@ pub struct DirStats {
     pub real_size: u64,
 }
 
-/// Returns whether `name` is valid in a directory: 1 to 255 bytes, without `/` or NUL, and neither `.` nor `..`.
+/// Returns whether `name` is valid in a directory: 1 to 255 bytes, without `/` or NUL, and neither
+/// `.` nor `..`.
 fn is_valid_name(name: &[u8]) -> bool {
-    (1..=MAX_NAME_LENGTH).contains(&name.len()) && name != b"." && name != b".." && !name.contains(&b'/') && !name.contains(&0)
+    (1..=MAX_NAME_LENGTH).contains(&name.len())
+        && name != b"."
+        && name != b".."
+        && !name.contains(&b'/')
+        && !name.contains(&0)
 }
 
 impl FileSystemSession<'_> {
     /// Returns the entry at an absolute path. Repeated slashes are allowed.
     ///
     /// # Errors
-    /// [`MasterStatus::ENOENT`] or [`MasterStatus::ENOTDIR`] if the path does not exist, and [`FilesError::Impossible`] if it leads through
-    /// a symbolic link.
+    /// [`MasterStatus::ENOENT`] or [`MasterStatus::ENOTDIR`] if the path does not exist, and
+    /// [`FilesError::Impossible`] if it leads through a symbolic link.
     pub fn lookup_path(&mut self, path: &[u8]) -> Result<DirectoryEntry, FilesError> {
         let mut request = ROOT_INODE.0.to_be_bytes().to_vec();
         request.extend([0; 9]); // not open, user root
@@ -150,9 +165,13 @@ impl FileSystemSession<'_> {
                 // The target of a link depends on where a client has mounted the file system.
                 InodeKind::Symlink => {
                     let link = String::from_utf8_lossy(&current.name);
-                    return Err(FilesError::Impossible(format!("{link:?} is a symbolic link: write the path that it points to")));
+                    return Err(FilesError::Impossible(format!(
+                        "{link:?} is a symbolic link: write the path that it points to"
+                    )));
                 }
-                InodeKind::File | InodeKind::Special => return Err(FilesError::Status(MasterStatus::ENOTDIR)),
+                InodeKind::File | InodeKind::Special => {
+                    return Err(FilesError::Status(MasterStatus::ENOTDIR));
+                }
             }
             current = self.lookup_child(current.inode, name)?;
         }
@@ -163,13 +182,20 @@ impl FileSystemSession<'_> {
     ///
     /// # Errors
     /// [`MasterStatus::ENOENT`] if there is none.
-    pub fn lookup_child(&mut self, directory: Inode, name: &[u8]) -> Result<DirectoryEntry, FilesError> {
+    pub fn lookup_child(
+        &mut self,
+        directory: Inode,
+        name: &[u8],
+    ) -> Result<DirectoryEntry, FilesError> {
         self.lookup_children(&[(directory, name)])?.remove(0).map_err(FilesError::Status)
     }
 
-    /// Looks up several pairs of directory and name in one batch, and returns the entry or the error status for each. Fails as a whole if
-    /// any name is invalid.
-    pub fn lookup_children(&mut self, names: &[(Inode, &[u8])]) -> Result<Vec<Result<DirectoryEntry, MasterStatus>>, FilesError> {
+    /// Looks up several pairs of directory and name in one batch, and returns the entry or the
+    /// error status for each. Fails as a whole if any name is invalid.
+    pub fn lookup_children(
+        &mut self,
+        names: &[(Inode, &[u8])],
+    ) -> Result<Vec<Result<DirectoryEntry, MasterStatus>>, FilesError> {
         const ENOENT_NOCACHE: MasterStatus = MasterStatus(48);
         let request = |(directory, name): &(Inode, &[u8])| {
             let mut request = directory.0.to_be_bytes().to_vec();
@@ -181,11 +207,16 @@ impl FileSystemSession<'_> {
             return Err(FilesError::InvalidName(name.to_vec()));
         }
         let responses = self.send_batch(names.iter().map(request).collect())?;
-        let read = |((_, name), response): (&(Inode, &[u8]), super::SessionResponse)| match response {
+        let read = |((_, name), response): (&(Inode, &[u8]), super::SessionResponse)| match response
+        {
             Ok(payload) => {
                 let mut reader = PayloadReader::new(LOOKUP.name, &payload);
                 let inode = Inode(reader.read_u32()?);
-                Ok(Ok(DirectoryEntry { name: name.to_vec(), inode, attr: InodeAttributes::read(&mut reader)? }))
+                Ok(Ok(DirectoryEntry {
+                    name: name.to_vec(),
+                    inode,
+                    attr: InodeAttributes::read(&mut reader)?,
+                }))
             }
             Err(ENOENT_NOCACHE) => Ok(Err(MasterStatus::ENOENT)),
             Err(status) => Ok(Err(status)),
@@ -193,8 +224,9 @@ impl FileSystemSession<'_> {
         names.iter().zip(responses).map(read).collect()
     }
 
-    /// Creates directories in one batch, and returns the entry or the error status for each. Each item holds the parent, the name, and the
-    /// attributes from which owner, group and mode are copied.
+    /// Creates directories in one batch, and returns the entry or the error status for each. Each
+    /// item holds the parent, the name, and the attributes from which owner, group and mode are
+    /// copied.
     pub fn create_directories(
         &mut self,
         directories: &[(Inode, &[u8], InodeAttributes)],
@@ -223,7 +255,11 @@ impl FileSystemSession<'_> {
                 Err(status) => Err(status),
             });
         }
-        let ownership_requests = created.iter().flatten().map(|e| (SETATTR, self.encode_set_ownership(e.inode, &e.attr))).collect();
+        let ownership_requests = created
+            .iter()
+            .flatten()
+            .map(|e| (SETATTR, self.encode_set_ownership(e.inode, &e.attr)))
+            .collect();
         for response in self.send_batch(ownership_requests)? {
             response.map_err(FilesError::Status)?;
         }
@@ -248,11 +284,15 @@ impl FileSystemSession<'_> {
         request
     }
 
-    /// Returns the entries of each directory, in order, without `.` and `..`. A directory that no longer exists is reported as empty.
+    /// Returns the entries of each directory, in order, without `.` and `..`. A directory that no
+    /// longer exists is reported as empty.
     ///
     /// # Errors
     /// [`FilesError::DisabledByExport`] if the export has `disable=readdir`.
-    pub fn list_directories(&mut self, directories: &[Inode]) -> Result<Vec<Vec<DirectoryEntry>>, FilesError> {
+    pub fn list_directories(
+        &mut self,
+        directories: &[Inode],
+    ) -> Result<Vec<Vec<DirectoryEntry>>, FilesError> {
         self.ensure_enabled(DisableFlag::READDIR)?;
         let request = |directory: &Inode| {
             let mut request = directory.0.to_be_bytes().to_vec();
@@ -272,14 +312,18 @@ impl FileSystemSession<'_> {
         responses.into_iter().map(read).collect()
     }
 
-    /// Splits `directories` into consecutive index ranges, each of which is small enough to be listed in one batch.
-    pub fn plan_listing_batches(&mut self, directories: &[Inode]) -> Result<Vec<Range<usize>>, FilesError> {
+    /// Splits `directories` into consecutive index ranges, each of which is small enough to be
+    /// listed in one batch.
+    pub fn plan_listing_batches(
+        &mut self,
+        directories: &[Inode],
+    ) -> Result<Vec<Range<usize>>, FilesError> {
         let stats = self.query_stats_of_each(directories)?;
         Ok(group_into_batches(stats.into_iter().map(|stats| stats.map_or(0, |stats| stats.inodes))))
     }
 
-    /// Walks everything below a directory, and passes the entries to `visit` in batches, with their paths relative to that directory. A
-    /// directory is visited before its contents.
+    /// Walks everything below a directory, and passes the entries to `visit` in batches, with their
+    /// paths relative to that directory. A directory is visited before its contents.
     pub fn walk_tree<E: From<FilesError>>(
         &mut self,
         directory: Inode,
@@ -287,7 +331,8 @@ impl FileSystemSession<'_> {
     ) -> Result<(), E> {
         let mut pending = vec![(Vec::new(), directory)];
         while !pending.is_empty() {
-            let current = pending.split_off(pending.len().saturating_sub(DIRECTORIES_PER_WALK_STEP));
+            let current =
+                pending.split_off(pending.len().saturating_sub(DIRECTORIES_PER_WALK_STEP));
             let inodes: Vec<Inode> = current.iter().map(|(_, inode)| *inode).collect();
             for range in self.plan_listing_batches(&inodes)? {
                 let lists = self.list_directories(&inodes[range.clone()])?;
@@ -312,10 +357,15 @@ impl FileSystemSession<'_> {
         self.query_stats_of_each(&[inode])?.remove(0).map_err(FilesError::Status)
     }
 
-    /// Returns the totals of each directory tree or file, or its error status. A symbolic link has no totals and yields
-    /// [`MasterStatus::EPERM`].
-    pub fn query_stats_of_each(&mut self, inodes: &[Inode]) -> Result<Vec<Result<DirStats, MasterStatus>>, FilesError> {
-        let responses = self.send_batch(inodes.iter().map(|inode| (DIRSTATS, inode.0.to_be_bytes().to_vec())).collect())?;
+    /// Returns the totals of each directory tree or file, or its error status. A symbolic link has
+    /// no totals and yields [`MasterStatus::EPERM`].
+    pub fn query_stats_of_each(
+        &mut self,
+        inodes: &[Inode],
+    ) -> Result<Vec<Result<DirStats, MasterStatus>>, FilesError> {
+        let responses = self.send_batch(
+            inodes.iter().map(|inode| (DIRSTATS, inode.0.to_be_bytes().to_vec())).collect(),
+        )?;
         let read = |response: super::SessionResponse| match response {
             Ok(payload) => Ok(Ok(decode_dir_stats(&payload)?)),
             Err(status) => Ok(Err(status)),
@@ -323,12 +373,18 @@ impl FileSystemSession<'_> {
         responses.into_iter().map(read).collect()
     }
 
-    /// Creates a snapshot of `source` as `name` in `directory`. A snapshot shares all chunks with the original until either of them
-    /// changes. Nothing is ever overwritten.
+    /// Creates a snapshot of `source` as `name` in `directory`. A snapshot shares all chunks with
+    /// the original until either of them changes. Nothing is ever overwritten.
     ///
     /// # Errors
-    /// [`MasterStatus::EEXIST`] if the name exists, and [`MasterStatus::EINVAL`] for a snapshot inside its own source.
-    pub fn create_snapshot(&mut self, source: Inode, directory: Inode, name: &[u8]) -> Result<(), FilesError> {
+    /// [`MasterStatus::EEXIST`] if the name exists, and [`MasterStatus::EINVAL`] for a snapshot
+    /// inside its own source.
+    pub fn create_snapshot(
+        &mut self,
+        source: Inode,
+        directory: Inode,
+        name: &[u8],
+    ) -> Result<(), FilesError> {
         self.ensure_enabled(DisableFlag::SNAPSHOT)?;
         if self.lookup_child(directory, name).is_ok() {
             return Err(FilesError::Status(MasterStatus::EEXIST));
@@ -336,7 +392,8 @@ impl FileSystemSession<'_> {
         self.send_snapshot_request(source.0, directory, name, 0)?;
         if VERSIONS_WITHOUT_SNAPSHOT_EATTR.contains(&self.version()) {
             let created = self.lookup_child(directory, name)?.inode;
-            // Clearing and setting the attribute gives the whole tree one change time, so that any other time reveals a later modification.
+            // Clearing and setting the attribute gives the whole tree one change time, so that any
+            // other time reveals a later modification.
             self.set_snapshot_eattr(created, SetMode::Lower)?;
             self.set_snapshot_eattr(created, SetMode::Raise)?;
         }
@@ -352,8 +409,15 @@ impl FileSystemSession<'_> {
         self.send_snapshot_request(0, directory, name, DELETE)
     }
 
-    /// Sends a `FUSE_SNAPSHOT` request, which creates or removes the snapshot `name` in `directory`, depending on `mode`.
-    fn send_snapshot_request(&mut self, source: u32, directory: Inode, name: &[u8], mode: u8) -> Result<(), FilesError> {
+    /// Sends a `FUSE_SNAPSHOT` request, which creates or removes the snapshot `name` in
+    /// `directory`, depending on `mode`.
+    fn send_snapshot_request(
+        &mut self,
+        source: u32,
+        directory: Inode,
+        name: &[u8],
+        mode: u8,
+    ) -> Result<(), FilesError> {
         if !is_valid_name(name) {
             return Err(FilesError::Status(MasterStatus::EINVAL));
         }
@@ -378,15 +442,17 @@ impl FileSystemSession<'_> {
         self.send_request(APPEND, &request).map(drop)
     }
 
-    /// Returns whether this master's attribute records have one more byte. They do since 3.0.93, except in 4.0.0 and 4.0.1.
+    /// Returns whether this master's attribute records have one more byte. They do since 3.0.93,
+    /// except in 4.0.0 and 4.0.1.
     pub(super) fn uses_long_attributes(&self) -> bool {
         let version = self.version();
-        version >= ReleaseVersion::new(3, 0, 93) && !(version.major == 4 && version.minor == 0 && version.patch < 2)
+        version >= ReleaseVersion::new(3, 0, 93)
+            && !(version.major == 4 && version.minor == 0 && version.patch < 2)
     }
 }
 
-/// Groups consecutive directories, given by their recursive entry counts, into index ranges with at most [`MAX_ENTRIES_PER_BATCH`] entries.
-/// A larger directory gets a range of its own.
+/// Groups consecutive directories, given by their recursive entry counts, into index ranges with at
+/// most [`MAX_ENTRIES_PER_BATCH`] entries. A larger directory gets a range of its own.
 fn group_into_batches(sizes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
     let mut batches: Vec<Range<usize>> = Vec::new();
     let mut sum: u32 = 0;
@@ -429,12 +495,19 @@ fn decode_dir_stats(payload: &[u8]) -> Result<DirStats, ProtocolError> {
 }
 
 /// Decodes a `FUSE_READDIR` response and omits `.` and `..`.
-fn decode_directory_entries(payload: &[u8], has_long_attributes: bool) -> Result<Vec<DirectoryEntry>, FilesError> {
+fn decode_directory_entries(
+    payload: &[u8],
+    has_long_attributes: bool,
+) -> Result<Vec<DirectoryEntry>, FilesError> {
     let mut reader = PayloadReader::new(READDIR.name, payload);
     reader.read_u64()?; // the cursor for continuing the listing
     let mut entries = reader.read_records(|reader| {
         let name = reader.read_short_bytes()?.to_vec();
-        let entry = DirectoryEntry { name, inode: Inode(reader.read_u32()?), attr: InodeAttributes::read(reader)? };
+        let entry = DirectoryEntry {
+            name,
+            inode: Inode(reader.read_u32()?),
+            attr: InodeAttributes::read(reader)?,
+        };
         reader.read_bytes(usize::from(has_long_attributes))?;
         Ok(entry)
     })?;

@@ -1,11 +1,13 @@
-//! Parses, evaluates and encodes the label expressions that select the chunkservers for one copy. The entry point is [`LabelExpression`].
+//! Parses, evaluates and encodes the label expressions that select the chunkservers for one copy.
+//! The entry point is [`LabelExpression`].
 
 use std::fmt;
 
 /// The length in bytes of an encoded expression in 4.x, including its terminating zero.
 pub(super) const ENCODED_EXPRESSION_LENGTH: usize = 128;
 
-/// The tokens of an expression in 4.x, which is in postfix order. The low bits hold the label, or the number of operands beyond two.
+/// The tokens of an expression in 4.x, which is in postfix order. The low bits hold the label, or
+/// the number of operands beyond two.
 const LABEL: u8 = 0xC0;
 const ANY: u8 = 0xFF;
 const ALL_OF: u8 = 0x80;
@@ -39,7 +41,8 @@ pub(super) enum LabelExpression {
 }
 
 impl LabelExpression {
-    /// Parses an expression such as `A`, `B[X+Y]`, `!A` or `*`. The error is a message for the operator.
+    /// Parses an expression such as `A`, `B[X+Y]`, `!A` or `*`. The error is a message for the
+    /// operator.
     pub(super) fn parse(text: &str) -> Result<Self, LabelExpressionError> {
         let text = text.trim();
         if text.is_empty() || text == "*" {
@@ -61,7 +64,8 @@ impl LabelExpression {
         }
     }
 
-    /// Returns the expression as a [`LabelWord`] if it is only a conjunction of plain labels, such as `SSD`.
+    /// Returns the expression as a [`LabelWord`] if it is only a conjunction of plain labels, such
+    /// as `SSD`.
     pub(super) fn as_label_word(&self) -> Option<LabelWord> {
         let Self::And(all) = self else { return None };
         if !all.iter().all(|one| matches!(one, Self::Label(_))) {
@@ -73,14 +77,21 @@ impl LabelExpression {
                 labels.push(label);
             }
         }
-        Some(LabelWord { text: self.to_string(), has_repeated_letter: labels.len() < all.len(), labels })
+        Some(LabelWord {
+            text: self.to_string(),
+            has_repeated_letter: labels.len() < all.len(),
+            labels,
+        })
     }
 
-    /// Encodes the expression as the postfix tokens of 4.x. Returns `None` if an operator has more operands than its low bits can hold.
+    /// Encodes the expression as the postfix tokens of 4.x. Returns `None` if an operator has more
+    /// operands than its low bits can hold.
     pub(super) fn encode_postfix(&self) -> Option<Vec<u8>> {
         let operands = |all: &[Self], token: u8| {
-            let beyond = u8::try_from(all.len().checked_sub(2)?).ok().filter(|count| *count <= 0x3F)?;
-            let mut tokens = all.iter().map(Self::encode_postfix).collect::<Option<Vec<_>>>()?.concat();
+            let beyond =
+                u8::try_from(all.len().checked_sub(2)?).ok().filter(|count| *count <= 0x3F)?;
+            let mut tokens =
+                all.iter().map(Self::encode_postfix).collect::<Option<Vec<_>>>()?.concat();
             tokens.push(token | beyond);
             Some(tokens)
         };
@@ -93,7 +104,8 @@ impl LabelExpression {
         }
     }
 
-    /// Decodes the postfix tokens of 4.x up to the terminating zero. Returns `None` if they are malformed or unknown.
+    /// Decodes the postfix tokens of 4.x up to the terminating zero. Returns `None` if they are
+    /// malformed or unknown.
     pub(super) fn decode_postfix(tokens: &[u8]) -> Option<Self> {
         let mut stack: Vec<Self> = Vec::new();
         for &token in tokens {
@@ -104,8 +116,12 @@ impl LabelExpression {
                 ANY => Self::Any,
                 NOT => Self::Not(Box::new(stack.pop()?)),
                 _ if token & LABEL == LABEL && token & 0x3F < 26 => Self::Label(token & 0x3F),
-                _ if token & LABEL == ALL_OF => Self::And(stack.split_off(stack.len().checked_sub(count)?)),
-                _ if token & LABEL == ONE_OF => Self::Or(stack.split_off(stack.len().checked_sub(count)?)),
+                _ if token & LABEL == ALL_OF => {
+                    Self::And(stack.split_off(stack.len().checked_sub(count)?))
+                }
+                _ if token & LABEL == ONE_OF => {
+                    Self::Or(stack.split_off(stack.len().checked_sub(count)?))
+                }
                 _ => return None,
             };
             stack.push(expression);
@@ -113,18 +129,26 @@ impl LabelExpression {
         None
     }
 
-    /// Converts the expression to the form of 3.x: alternative bit masks, each of labels that must all be present. Returns `None` if it
-    /// contains a negation or is unknown.
+    /// Converts the expression to the form of 3.x: alternative bit masks, each of labels that must
+    /// all be present. Returns `None` if it contains a negation or is unknown.
     pub(super) fn to_label_groups(&self) -> Option<Vec<u32>> {
         match self {
             Self::Any => Some(Vec::new()),
             Self::Label(label) => Some(vec![1 << label]),
             Self::Not(_) | Self::Unknown => None,
-            Self::Or(all) => all.iter().map(Self::to_label_groups).collect::<Option<Vec<_>>>().map(|all| all.concat()),
+            Self::Or(all) => all
+                .iter()
+                .map(Self::to_label_groups)
+                .collect::<Option<Vec<_>>>()
+                .map(|all| all.concat()),
             Self::And(all) => all.iter().try_fold(vec![0], |so_far, one| {
                 let more = one.to_label_groups()?;
-                // The cap is far above what any version accepts. It keeps a few brackets from expanding into a huge list.
-                let both = so_far.iter().flat_map(|a| more.iter().map(move |b| a | b)).take(ENCODED_EXPRESSION_LENGTH);
+                // The cap is far above what any version accepts. It keeps a few brackets from
+                // expanding into a huge list.
+                let both = so_far
+                    .iter()
+                    .flat_map(|a| more.iter().map(move |b| a | b))
+                    .take(ENCODED_EXPRESSION_LENGTH);
                 Some(both.collect())
             }),
         }
@@ -132,7 +156,9 @@ impl LabelExpression {
 
     /// Builds an expression from the alternative label masks of 3.x. Empty masks are ignored.
     pub(super) fn from_label_groups(groups: &[u32]) -> Self {
-        let labels = |group: &u32| (0..26).filter(|bit| group & 1 << bit != 0).map(Self::Label).collect::<Vec<_>>();
+        let labels = |group: &u32| {
+            (0..26).filter(|bit| group & 1 << bit != 0).map(Self::Label).collect::<Vec<_>>()
+        };
         let mut all: Vec<Self> = groups
             .iter()
             .filter(|group| **group != 0)
@@ -172,7 +198,8 @@ impl fmt::Display for LabelExpression {
     }
 }
 
-/// A run of label letters. It selects a chunkserver that has all of these labels, which an operator who writes `SSD` may not intend.
+/// A run of label letters. It selects a chunkserver that has all of these labels, which an operator
+/// who writes `SSD` may not intend.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LabelWord {
     /// The letters as they were written.
@@ -183,7 +210,8 @@ pub struct LabelWord {
     pub has_repeated_letter: bool,
 }
 
-/// A recursive descent parser for one label expression: sums of products of labels, `!` and brackets.
+/// A recursive descent parser for one label expression: sums of products of labels, `!` and
+/// brackets.
 struct LabelParser<'a> {
     text: &'a str,
     rest: &'a [u8],
@@ -225,7 +253,11 @@ impl LabelParser<'_> {
     /// Parses a conjunction of factors that are adjacent or separated by `&` or `*`.
     fn parse_product(&mut self) -> Result<LabelExpression, LabelExpressionError> {
         let mut all = vec![self.parse_factor()?];
-        while self.accept(b"&*") || self.peek().is_some_and(|token| token.is_ascii_uppercase() || b"[(!~-".contains(&token)) {
+        while self.accept(b"&*")
+            || self
+                .peek()
+                .is_some_and(|token| token.is_ascii_uppercase() || b"[(!~-".contains(&token))
+        {
             all.push(self.parse_factor()?);
         }
         Ok(if all.len() == 1 { all.remove(0) } else { LabelExpression::And(all) })

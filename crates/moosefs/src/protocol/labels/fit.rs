@@ -1,7 +1,8 @@
-//! Computes how many copies of a chunk can be placed on given chunkservers. The entry point is [`ChunkPlacement::fit`].
+//! Computes how many copies of a chunk can be placed on given chunkservers. The entry point is
+//! [`ChunkPlacement::fit`].
 //!
-//! The algorithm follows mfsmaster's own (mfsmaster/chunks.c of 3.0.117 and 4.59.2: `do_advanced_match`, `chunk_creation_servers`,
-//! `chunk_check_forcekeep_condidiotns_for_ec`).
+//! The algorithm follows mfsmaster's own (mfsmaster/chunks.c of 3.0.117 and 4.59.2:
+//! `do_advanced_match`, `chunk_creation_servers`, `chunk_check_forcekeep_condidiotns_for_ec`).
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use serde::Serialize;
 use super::{ChunkPlacement, DISTINCT_BY_ADDRESS, DISTINCT_BY_RACK, ErasureCode, LabelExpression};
 use crate::protocol::ChunkserverInfo;
 
-/// What a master does when chunkservers with the labels of a class are unavailable (`LABELS_MODE_…`).
+/// What a master does when chunkservers with the labels of a class are unavailable
+/// (`LABELS_MODE_…`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LabelMode {
@@ -23,13 +25,15 @@ pub enum LabelMode {
 }
 
 impl LabelMode {
-    /// Decodes a label mode. Returns `None` for any other value, which means that the mode of the class applies.
+    /// Decodes a label mode. Returns `None` for any other value, which means that the mode of the
+    /// class applies.
     pub(in crate::protocol) fn from_wire(byte: u8) -> Option<Self> {
         [Self::Loose, Self::Standard, Self::Strict].get(usize::from(byte)).copied()
     }
 }
 
-/// How many copies of a chunk can be placed. Erasure coding is counted as the equivalent number of copies.
+/// How many copies of a chunk can be placed. Erasure coding is counted as the equivalent number of
+/// copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct PlacementFit {
     /// The copies that the placement requires.
@@ -51,9 +55,11 @@ impl PlacementFit {
 }
 
 impl ChunkPlacement {
-    /// Computes how many copies can be placed on those of `servers` that currently accept copies, using each chunkserver once.
+    /// Computes how many copies can be placed on those of `servers` that currently accept copies,
+    /// using each chunkserver once.
     pub fn fit(&self, mode: LabelMode, servers: &[ChunkserverInfo]) -> PlacementFit {
-        let servers: Vec<&ChunkserverInfo> = servers.iter().filter(|s| s.accepts_copies()).collect();
+        let servers: Vec<&ChunkserverInfo> =
+            servers.iter().filter(|s| s.accepts_copies()).collect();
         let required = self.copies();
         if let Some(code) = self.erasure_code {
             let made = if self.can_erasure_code(code, mode, &servers) { required } else { 0 };
@@ -61,37 +67,52 @@ impl ChunkPlacement {
         }
         let cap = |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(required);
         let fitting = cap(self.assign_copies(&servers).iter().flatten().count());
-        PlacementFit { required, matching: fitting, placed: if mode == LabelMode::Strict { fitting } else { cap(servers.len()) } }
+        PlacementFit {
+            required,
+            matching: fitting,
+            placed: if mode == LabelMode::Strict { fitting } else { cap(servers.len()) },
+        }
     }
 
-    /// Returns the label expressions of the copies for which `servers` has no matching chunkserver. Full and disconnected chunkservers
-    /// count as available.
+    /// Returns the label expressions of the copies for which `servers` has no matching chunkserver.
+    /// Full and disconnected chunkservers count as available.
     pub fn unsatisfied_labels(&self, servers: &[ChunkserverInfo]) -> Vec<String> {
         let servers: Vec<&ChunkserverInfo> = servers.iter().collect();
-        let unassigned =
-            self.expressions.iter().zip(self.assign_copies(&servers)).filter(|(place, at)| at.is_none() && **place != LabelExpression::Any);
+        let unassigned = self
+            .expressions
+            .iter()
+            .zip(self.assign_copies(&servers))
+            .filter(|(place, at)| at.is_none() && **place != LabelExpression::Any);
         let mut lacking: Vec<String> = unassigned.map(|(place, _)| place.to_string()).collect();
         lacking.dedup();
         lacking
     }
 
-    /// Returns whether there are enough chunkservers for mfsmaster to convert full copies into erasure-coded parts. It requires room for
-    /// the parity twice.
-    fn can_erasure_code(&self, code: ErasureCode, mode: LabelMode, servers: &[&ChunkserverInfo]) -> bool {
+    /// Returns whether there are enough chunkservers for mfsmaster to convert full copies into
+    /// erasure-coded parts. It requires room for the parity twice.
+    fn can_erasure_code(
+        &self,
+        code: ErasureCode,
+        mode: LabelMode,
+        servers: &[&ChunkserverInfo],
+    ) -> bool {
         let data = usize::from(code.data);
         let parity = usize::from(code.parity);
-        let count_matching = |place: &LabelExpression| servers.iter().filter(|s| place.matches(&s.labels)).count();
+        let count_matching =
+            |place: &LabelExpression| servers.iter().filter(|s| place.matches(&s.labels)).count();
         match self.expressions.as_slice() {
             [one] if mode != LabelMode::Loose => count_matching(one) >= data + 2 * parity,
             [first, second] if mode != LabelMode::Loose => {
-                servers.len() >= data + 2 * parity && count_matching(first) >= data + parity && count_matching(second) >= 2 * parity
+                servers.len() >= data + 2 * parity
+                    && count_matching(first) >= data + parity
+                    && count_matching(second) >= 2 * parity
             }
             _ => servers.len() >= data + 2 * parity,
         }
     }
 
-    /// Assigns as many copies as possible to failure domains, at most one to each. Returns the domain's index for each copy, or `None` for
-    /// a copy that is left over.
+    /// Assigns as many copies as possible to failure domains, at most one to each. Returns the
+    /// domain's index for each copy, or `None` for a copy that is left over.
     fn assign_copies(&self, servers: &[&ChunkserverInfo]) -> Vec<Option<usize>> {
         let mut groups: BTreeMap<(u32, usize), Vec<&str>> = BTreeMap::new();
         for (at, server) in servers.iter().enumerate() {
@@ -100,36 +121,51 @@ impl ChunkPlacement {
         let groups: Vec<Vec<&str>> = groups.into_values().collect();
         let mut assignments = vec![None; groups.len()];
         // Copies without label constraints take the domains that the others leave.
-        let (any, labelled): (Vec<usize>, Vec<usize>) =
-            (0..self.expressions.len()).partition(|copy| self.expressions[*copy] == LabelExpression::Any);
+        let (any, labelled): (Vec<usize>, Vec<usize>) = (0..self.expressions.len())
+            .partition(|copy| self.expressions[*copy] == LabelExpression::Any);
         for copy in labelled.into_iter().chain(any) {
             self.try_assign_copy(copy, &groups, &mut assignments, &mut vec![false; groups.len()]);
         }
-        (0..self.expressions.len()).map(|copy| assignments.iter().position(|by| *by == Some(copy))).collect()
+        (0..self.expressions.len())
+            .map(|copy| assignments.iter().position(|by| *by == Some(copy)))
+            .collect()
     }
 
-    /// Returns the key of the chunkserver's failure domain, which no two copies may share: its address, its labels that must differ, or
-    /// just its `index`.
+    /// Returns the key of the chunkserver's failure domain, which no two copies may share: its
+    /// address, its labels that must differ, or just its `index`.
     ///
-    /// Only the master knows the racks. Without `mfstopology.cfg`, each chunkserver counts as a rack of its own.
+    /// Only the master knows the racks. Without `mfstopology.cfg`, each chunkserver counts as a
+    /// rack of its own.
     fn failure_domain(&self, server: &ChunkserverInfo, index: usize) -> (u32, usize) {
         let alike = match self.distinct_mask {
             apart if apart & DISTINCT_BY_ADDRESS != 0 => server.address.to_bits(),
             apart if apart & DISTINCT_BY_RACK != 0 => 0,
-            apart => server.labels.bytes().fold(0, |bits, label| bits | 1 << (label - b'A')) & apart,
+            apart => {
+                server.labels.bytes().fold(0, |bits, label| bits | 1 << (label - b'A')) & apart
+            }
         };
         if alike == 0 { (0, index) } else { (alike, 0) }
     }
 
-    /// Tries to assign `copy` to one of the failure domains in `groups`, moving other copies if that helps (an augmenting path in bipartite
-    /// matching). Returns whether it succeeded.
-    fn try_assign_copy(&self, copy: usize, groups: &[Vec<&str>], assignments: &mut [Option<usize>], visited: &mut [bool]) -> bool {
+    /// Tries to assign `copy` to one of the failure domains in `groups`, moving other copies if
+    /// that helps (an augmenting path in bipartite matching). Returns whether it succeeded.
+    fn try_assign_copy(
+        &self,
+        copy: usize,
+        groups: &[Vec<&str>],
+        assignments: &mut [Option<usize>],
+        visited: &mut [bool],
+    ) -> bool {
         for at in 0..groups.len() {
-            if visited[at] || !groups[at].iter().any(|labels| self.expressions[copy].matches(labels)) {
+            if visited[at]
+                || !groups[at].iter().any(|labels| self.expressions[copy].matches(labels))
+            {
                 continue;
             }
             visited[at] = true;
-            if assignments[at].is_none_or(|other| self.try_assign_copy(other, groups, assignments, visited)) {
+            if assignments[at]
+                .is_none_or(|other| self.try_assign_copy(other, groups, assignments, visited))
+            {
                 assignments[at] = Some(copy);
                 return true;
             }
@@ -145,8 +181,8 @@ mod tests {
     use super::*;
     use crate::protocol::{ChunkserverLoad, DiskRemovalState, MaintenanceMode};
 
-    /// Builds one chunkserver for each space-separated set of labels. `-` marks it as disconnected, `=` as full, and `@` gives it the
-    /// address of the previous one.
+    /// Builds one chunkserver for each space-separated set of labels. `-` marks it as disconnected,
+    /// `=` as full, and `@` gives it the address of the previous one.
     fn chunkservers_with_labels(labels: &str) -> Vec<ChunkserverInfo> {
         let mut last = 0;
         let one = |(at, word): (usize, &str)| {
@@ -192,7 +228,8 @@ mod tests {
             ("X,Y", Strict, "A B", (2, 0, 0)),
             ("X,Y", Standard, "A B", (2, 0, 2)),
             ("S,S", Strict, "S S- H", (2, 1, 1)),
-            // A chunkserver with both labels is used once, and the first copy moves to make room for the second.
+            // A chunkserver with both labels is used once, and the first copy moves to make room
+            // for the second.
             ("A,B", Strict, "AB", (2, 1, 1)),
             ("A,B", Strict, "AB A", (2, 2, 2)),
             ("A,A+B,B", Strict, "AB A B", (3, 3, 3)),
@@ -218,19 +255,31 @@ mod tests {
             ("EC4+1,A,B", Strict, "A A A A AB B", (2, 2, 2)),
             ("EC4+1,A,B", Strict, "A A A A AB .", (2, 0, 0)),
         ] {
-            let found = ChunkPlacement::parse(places).unwrap().fit(mode, &chunkservers_with_labels(there));
-            assert_eq!((found.required, found.matching, found.placed), fit, "{places} {mode:?} on {there}");
+            let found =
+                ChunkPlacement::parse(places).unwrap().fit(mode, &chunkservers_with_labels(there));
+            assert_eq!(
+                (found.required, found.matching, found.placed),
+                fit,
+                "{places} {mode:?} on {there}"
+            );
         }
     }
 
     #[test]
     fn unsatisfied_labels_are_listed() {
         let lacking = |places: &str, there: &str| {
-            ChunkPlacement::parse(places).unwrap().unsatisfied_labels(&chunkservers_with_labels(there)).join(" ")
+            ChunkPlacement::parse(places)
+                .unwrap()
+                .unsatisfied_labels(&chunkservers_with_labels(there))
+                .join(" ")
         };
-        for (places, there, labels) in
-            [("2S,2H", "S S H", "H"), ("SH", "S H", "SH"), ("2,![S+H]", "S S HX", "![S+H]"), ("S,*", "S- =", ""), ("2X", "A B", "X")]
-        {
+        for (places, there, labels) in [
+            ("2S,2H", "S S H", "H"),
+            ("SH", "S H", "SH"),
+            ("2,![S+H]", "S S HX", "![S+H]"),
+            ("S,*", "S- =", ""),
+            ("2X", "A B", "X"),
+        ] {
             assert_eq!(lacking(places, there), labels, "{places} on {there}");
         }
     }
@@ -238,10 +287,16 @@ mod tests {
     #[test]
     fn runs_of_letters_are_recognized_as_label_words() {
         let word = |places: &str| {
-            ChunkPlacement::parse(places).unwrap().find_label_word().map(|word| (word.text, word.labels.concat(), word.has_repeated_letter))
+            ChunkPlacement::parse(places)
+                .unwrap()
+                .find_label_word()
+                .map(|word| (word.text, word.labels.concat(), word.has_repeated_letter))
         };
         assert_eq!(word("SSD"), Some(("SSD".into(), "SD".into(), true)));
         assert_eq!(word("2,HD"), Some(("HD".into(), "HD".into(), false)));
-        assert_eq!([word("S,S,D"), word("S+D"), word("B[X+Y]"), word("2")], [None, None, None, None]);
+        assert_eq!(
+            [word("S,S,D"), word("S+D"), word("B[X+Y]"), word("2")],
+            [None, None, None, None]
+        );
     }
 }

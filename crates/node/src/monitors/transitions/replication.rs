@@ -1,4 +1,5 @@
-//! Alerts operators when replication is lost and when it is back in sync. The entry point is [`ReplicationReporter::report_changes`].
+//! Alerts operators when replication is lost and when it is back in sync. The entry point is
+//! [`ReplicationReporter::report_changes`].
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -17,15 +18,16 @@ const PEER_REBOOT_GRACE_SECS: u64 = 900;
 /// Raises the alerts about the loss and the return of the peer.
 #[derive(Default)]
 pub struct ReplicationReporter {
-    /// When the missing standby is reported again. A master without a standby serves as if nothing were wrong, and the first alert may have
-    /// been overlooked for months.
+    /// When the missing standby is reported again. A master without a standby serves as if nothing
+    /// were wrong, and the first alert may have been overlooked for months.
     remind_at: Option<u64>,
     resource_down_since: Option<u64>,
     last_peer_role: String,
-    /// Whether the peer was shut down cleanly, which shows in its data being outdated before anybody held the votes. `None` until that is
-    /// decided for the current loss.
+    /// Whether the peer was shut down cleanly, which shows in its data being outdated before
+    /// anybody held the votes. `None` until that is decided for the current loss.
     peer_shut_down: Option<bool>,
-    /// Whether the state `synced` is known to be recorded, so that its file need not be read for every event.
+    /// Whether the state `synced` is known to be recorded, so that its file need not be read for
+    /// every event.
     synced_reported: bool,
     peer_probe: BackgroundTask,
     pub(super) next_peer_probe_at: u64,
@@ -33,8 +35,8 @@ pub struct ReplicationReporter {
 }
 
 impl ReplicationReporter {
-    /// Classifies the replication as `synced`, `away` (the peer was shut down) or `lost`, and raises an alert when that differs from the
-    /// state reported last.
+    /// Classifies the replication as `synced`, `away` (the peer was shut down) or `lost`, and
+    /// raises an alert when that differs from the state reported last.
     pub fn report_changes(&mut self, tick: &TickContext, has_witnesses: bool) {
         let now = tick.now;
         let observed = tick.observation;
@@ -48,10 +50,15 @@ impl ReplicationReporter {
             }
         }
         let previous = tick.files.read_value("told-replication").unwrap_or_default();
-        let outdated = observed.is_primary() && tick.volume.peer_disk == "Outdated" && has_witnesses;
-        // An agent that has just started finds the votes that were claimed after the peer had shut down.
-        let without_fencing = !tick.has_votes || (previous == "away" && self.last_peer_role.is_empty());
-        let shut_down = !observed.is_in_sync() && *self.peer_shut_down.get_or_insert(outdated && without_fencing) && outdated;
+        let outdated =
+            observed.is_primary() && tick.volume.peer_disk == "Outdated" && has_witnesses;
+        // An agent that has just started finds the votes that were claimed after the peer had shut
+        // down.
+        let without_fencing =
+            !tick.has_votes || (previous == "away" && self.last_peer_role.is_empty());
+        let shut_down = !observed.is_in_sync()
+            && *self.peer_shut_down.get_or_insert(outdated && without_fencing)
+            && outdated;
         let is_overdue = tick.peer_lost_for.is_some_and(|ago| ago >= PEER_REBOOT_GRACE_SECS);
         let state = match (observed.is_in_sync(), previous.as_str()) {
             (true, _) => "synced",
@@ -61,19 +68,26 @@ impl ReplicationReporter {
             _ => "lost",
         };
         self.synced_reported = state == "synced" && state == previous;
-        // Without installed alerts the loss is not recorded, so that it is reported once they are installed.
+        // Without installed alerts the loss is not recorded, so that it is reported once they are
+        // installed.
         if state == previous || (state != "synced" && !tick.settings.alert_inbox.is_dir()) {
             return;
         }
         let up = !tick.volume.role.is_empty();
         if previous.is_empty() && state == "lost" {
-            let absent_for = if up { tick.peer_lost_for } else { Some(now - *self.resource_down_since.get_or_insert(now)) };
+            let absent_for = if up {
+                tick.peer_lost_for
+            } else {
+                Some(now - *self.resource_down_since.get_or_insert(now))
+            };
             if absent_for.is_none_or(|seconds| seconds < BOOT_GRACE_SECS) {
                 return;
             }
         }
-        // An operator who has paused failover may be working on this standby. As long as the peer serves, it reports the loss itself.
-        let standby = tick.volume.role == "Secondary" && self.last_peer_role == "Primary" && state == "lost";
+        // An operator who has paused failover may be working on this standby. As long as the peer
+        // serves, it reports the loss itself.
+        let standby =
+            tick.volume.role == "Secondary" && self.last_peer_role == "Primary" && state == "lost";
         if standby && tick.operator_hold().is_some() && self.is_peer_serving(tick) {
             return;
         }
@@ -84,44 +98,59 @@ impl ReplicationReporter {
         let alert_loss = |message: &str| raise_alert(severity, "replication-lost", message);
         match (previous.as_str(), state) {
             ("", "lost") if !up => alert_loss(&format!(
-                "this master cannot take over: resource {} is not up since it was started (mfsctl status shows what to do)",
+                "this master cannot take over: resource {} is not up since it was started (mfsctl \
+                 status shows what to do)",
                 tick.settings.resource
             )),
-            ("", "lost") => alert_loss(&format!("no replication since this node was started{outlook} {drbd_summary}")),
+            ("", "lost") => alert_loss(&format!(
+                "no replication since this node was started{outlook} {drbd_summary}"
+            )),
             ("away", "lost") if shut_down => {
-                alert_loss(&format!("{peer} was shut down and is not back after a quarter of an hour: there is no standby"));
+                alert_loss(&format!(
+                    "{peer} was shut down and is not back after a quarter of an hour: there is no \
+                     standby"
+                ));
             }
-            (_, "lost") => alert_loss(&format!("replication lost: {peer} cannot be seen{outlook} {drbd_summary}")),
+            (_, "lost") => alert_loss(&format!(
+                "replication lost: {peer} cannot be seen{outlook} {drbd_summary}"
+            )),
             (_, "away") => {
                 let message = format!("{peer} was shut down: until it is back there is no standby");
                 raise_alert(AlertSeverity::Notice, "replication-lost", &message);
             }
             ("", _) => {}
             _ => {
-                let message = format!("replication is back in sync ({}, {}/{})", tick.volume.role, tick.volume.disk, tick.volume.peer_disk);
+                let message = format!(
+                    "replication is back in sync ({}, {}/{})",
+                    tick.volume.role, tick.volume.disk, tick.volume.peer_disk
+                );
                 raise_alert(AlertSeverity::Notice, "replication-synced", &message);
             }
         }
     }
 
-    /// Raises an alert once a day on a Primary whose replication has not been in sync for a day or longer.
+    /// Raises an alert once a day on a Primary whose replication has not been in sync for a day or
+    /// longer.
     fn remind_of_missing_standby(&mut self, tick: &TickContext) {
         if tick.observation.is_in_sync() {
             self.remind_at = None;
-        } else if tick.now >= *self.remind_at.get_or_insert(tick.now + SECONDS_PER_DAY) && tick.observation.is_primary() {
+        } else if tick.now >= *self.remind_at.get_or_insert(tick.now + SECONDS_PER_DAY)
+            && tick.observation.is_primary()
+        {
             self.remind_at = Some(tick.now + SECONDS_PER_DAY);
             let peer = &tick.settings.peer;
             let drbd_state = tick.volume;
             let message = format!(
-                "there has been no standby for a day or longer: replication with {peer} is {}, {}/{} (mfsctl status shows what to do)",
+                "there has been no standby for a day or longer: replication with {peer} is {}, \
+                 {}/{} (mfsctl status shows what to do)",
                 drbd_state.connection, drbd_state.disk, drbd_state.peer_disk
             );
             raise_alert(AlertSeverity::Warning, "replication-lost", &message);
         }
     }
 
-    /// Returns whether an mfsmaster answers at the virtual IP, which is probed in the background every ten seconds. Returns true until the
-    /// first probe has finished.
+    /// Returns whether an mfsmaster answers at the virtual IP, which is probed in the background
+    /// every ten seconds. Returns true until the first probe has finished.
     fn is_peer_serving(&mut self, tick: &TickContext) -> bool {
         let first = self.next_peer_probe_at == 0;
         if first {
@@ -133,38 +162,63 @@ impl ReplicationReporter {
             self.next_peer_probe_at = tick.now + 10;
             let result = Arc::clone(&self.peer_serving);
             let master = SocketAddr::new(vip, tick.settings.master_port);
-            self.peer_probe.spawn_if_idle(move || result.store(liveness::is_master_responding(master), Ordering::Relaxed));
+            self.peer_probe.spawn_if_idle(move || {
+                result.store(liveness::is_master_responding(master), Ordering::Relaxed)
+            });
         }
         first || self.peer_serving.load(Ordering::Relaxed)
     }
 
-    /// Returns the severity of the alert for a lost peer, and a sentence to append about whether this standby will take over.
+    /// Returns the severity of the alert for a lost peer, and a sentence to append about whether
+    /// this standby will take over.
     ///
-    /// If the peer was serving, a standby that is unhealthy, paused or never elected is the only node left to report that nobody serves.
-    /// After `mfsctl stop` the severity is low, because the machines are often switched off then.
+    /// If the peer was serving, a standby that is unhealthy, paused or never elected is the only
+    /// node left to report that nobody serves. After `mfsctl stop` the severity is low, because the
+    /// machines are often switched off then.
     fn assess_peer_loss(&self, tick: &TickContext) -> (AlertSeverity, String) {
         let peer = &tick.settings.peer;
         if tick.volume.role != "Secondary" || self.last_peer_role != "Primary" {
-            return (if tick.stopped_on_purpose { AlertSeverity::Notice } else { AlertSeverity::Warning }, String::new());
+            return (
+                if tick.stopped_on_purpose {
+                    AlertSeverity::Notice
+                } else {
+                    AlertSeverity::Warning
+                },
+                String::new(),
+            );
         }
         // Other readiness problems show when the promotion is tried, and are reported then.
         let election_problems = || {
-            let text = std::fs::read_to_string(tick.settings.run_dir.join("ready")).unwrap_or_default();
-            let problems: Vec<&str> =
-                text.lines().filter_map(|line| line.strip_prefix("worker ").or_else(|| line.strip_prefix("keepalived "))).collect();
+            let text =
+                std::fs::read_to_string(tick.settings.run_dir.join("ready")).unwrap_or_default();
+            let problems: Vec<&str> = text
+                .lines()
+                .filter_map(|line| {
+                    line.strip_prefix("worker ").or_else(|| line.strip_prefix("keepalived "))
+                })
+                .collect();
             (!problems.is_empty()).then(|| problems.join(";"))
         };
         let obstacle = if !tick.healthy {
             Some(if tick.problem.is_empty() { "not healthy" } else { tick.problem }.to_owned())
         } else if let Some((remaining, reason)) = tick.operator_hold() {
-            Some(format!("automatic failover is paused for another {remaining} s ({reason}); mfsctl ha resume ends the pause"))
+            Some(format!(
+                "automatic failover is paused for another {remaining} s ({reason}); mfsctl ha \
+                 resume ends the pause"
+            ))
         } else {
             election_problems()
         };
         match obstacle {
-            None => (AlertSeverity::Warning, format!(". If {peer} no longer serves, this standby takes over and says so next")),
+            None => (
+                AlertSeverity::Warning,
+                format!(". If {peer} no longer serves, this standby takes over and says so next"),
+            ),
             Some(obstacle) => {
-                let message = format!(". If {peer} no longer serves, nobody does. This standby does not take over: {obstacle}");
+                let message = format!(
+                    ". If {peer} no longer serves, nobody does. This standby does not take over: \
+                     {obstacle}"
+                );
                 (AlertSeverity::Critical, message)
             }
         }

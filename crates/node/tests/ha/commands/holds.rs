@@ -1,14 +1,19 @@
 //! Tests `hold` and `unhold`. A hold pauses failover, and has a reason, an operator and an end.
 
 use super::{
-    assert_stays_true, assert_succeeds, raised_alerts, start_healthy_active_master, value_of_key, with_alert_inbox, with_fake_mfsmaster,
+    assert_stays_true, assert_succeeds, raised_alerts, start_healthy_active_master, value_of_key,
+    with_alert_inbox, with_fake_mfsmaster,
 };
 use crate::ha::sandbox::MasterSandbox;
 
 /// Returns the reason, the operator and the remaining seconds of the hold in `mfs-ha report`.
 fn reported_hold(node: &MasterSandbox) -> (String, String, Option<u64>) {
     let report = node.ha_stdout(&["report"]);
-    (value_of_key(&report, "hold"), value_of_key(&report, "hold_by"), value_of_key(&report, "hold_left").parse().ok())
+    (
+        value_of_key(&report, "hold"),
+        value_of_key(&report, "hold_by"),
+        value_of_key(&report, "hold_left").parse().ok(),
+    )
 }
 
 #[test]
@@ -21,7 +26,10 @@ fn a_hold_names_who_set_it_and_when_it_ends() {
     // A second hold replaces the first, including its end.
     assert_succeeds(&node, &["hold", "60"]);
     let (reason, operator, seconds_left) = reported_hold(&node);
-    assert_eq!((reason.as_str(), operator.as_str(), seconds_left.unwrap() <= 60), ("by hand", "root@node1", true));
+    assert_eq!(
+        (reason.as_str(), operator.as_str(), seconds_left.unwrap() <= 60),
+        ("by hand", "root@node1", true)
+    );
     assert_succeeds(&node, &["unhold"]);
     assert_eq!(reported_hold(&node), (String::new(), String::new(), None));
     let log = node.read("log");
@@ -59,14 +67,20 @@ fn hold_expires_and_raises_an_alert() {
     node.write("run/hold", "1 long ago\nann@desk\n");
     assert_eq!(reported_hold(&node), (String::new(), String::new(), None));
     let _service = node.spawn_agent();
-    let expired = "warning hold-expired: the pause of automatic failover has ended, this node acts by itself again (long ago)".to_owned();
+    let expired =
+        "warning hold-expired: the pause of automatic failover has ended, this node acts by itself \
+         again (long ago)"
+            .to_owned();
     node.wait_until("its end is told", |n| raised_alerts(n).contains(&expired));
 }
 
 #[test]
 fn hold_is_refused_if_its_file_cannot_be_written() {
     let node = MasterSandbox::without_witnesses("node1");
-    let output = node.run_with_full_run_dir("$HA prepare", "$HA hold 60 2>&1; echo $?; ls \"$S/run\" | grep -c hold");
+    let output = node.run_with_full_run_dir(
+        "$HA prepare",
+        "$HA hold 60 2>&1; echo $?; ls \"$S/run\" | grep -c hold",
+    );
     assert!(output.ends_with("cannot be written: is it full?\n1\n0\n"), "{output}");
 }
 
@@ -88,7 +102,11 @@ fn hold_freezes_the_role_and_the_health() {
     for (command, argument) in [("stop-all", ""), ("notify", "backup"), ("notify", "fault")] {
         assert_succeeds(&node, &[command, argument]);
         assert_succeeds(&node, &["reconcile"]);
-        assert_eq!(["role", "mounted", "fault"].map(|key| node.status_value(key)), ["Primary", "yes", ""], "{command} {argument}");
+        assert_eq!(
+            ["role", "mounted", "fault"].map(|key| node.status_value(key)),
+            ["Primary", "yes", ""],
+            "{command} {argument}"
+        );
     }
     // The health that keepalived tracks changes in neither direction.
     node.set_drbd_state("cs:StandAlone ro:Primary/Unknown ds:Diskless/Outdated C r-----");
@@ -108,9 +126,13 @@ fn mfsmaster_that_died_during_a_hold_is_started_after_it() {
     node.write("unit", "failed\n");
     node.write("proc/net/tcp", "  sl\n");
     std::fs::remove_dir_all(node.path("proc/5000000")).unwrap();
-    assert_stays_true(&node, "nothing is started", |n| !n.read("calls").contains("systemctl start"));
+    assert_stays_true(&node, "nothing is started", |n| {
+        !n.read("calls").contains("systemctl start")
+    });
     assert_succeeds(&node, &["unhold"]);
-    node.wait_until("it is started", |n| n.read("calls").contains("systemctl start moosefs-master"));
+    node.wait_until("it is started", |n| {
+        n.read("calls").contains("systemctl start moosefs-master")
+    });
     assert_eq!(node.status_value("role"), "Primary", "{}", node.read("log"));
 }
 
@@ -123,7 +145,9 @@ fn stand_command_is_accepted_only_on_hold() {
     node.assert_refuses(&["stand"], "only while automatic failover is paused");
     assert_succeeds(&node, &["hold", "60", "forced takeover"]);
     assert_succeeds(&node, &["stand"]);
-    assert_stays_true(&node, "the service does not take it back on hold", |n| n.read("run/health") == "0\n");
+    assert_stays_true(&node, "the service does not take it back on hold", |n| {
+        n.read("run/health") == "0\n"
+    });
     assert_succeeds(&node, &["unhold"]);
     node.wait_until("it is unfit again", |n| n.read("run/health") == "1\n");
     assert_succeeds(&node, &["stay-down", "0"]);

@@ -1,4 +1,5 @@
-//! Tests the commands of a switchover on the active master: `yield`, `let-go`, `unyield` and `timeline`.
+//! Tests the commands of a switchover on the active master: `yield`, `let-go`, `unyield` and
+//! `timeline`.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,8 @@ fn is_serving(node: &MasterSandbox) -> bool {
     node.read("unit") == "active\n" && node.read("proc/drbd").contains("ro:Primary")
 }
 
-/// Completes the demotion of a yielding node: reports keepalived's fault state, runs `let-go`, and waits until the node is a standby.
+/// Completes the demotion of a yielding node: reports keepalived's fault state, runs `let-go`, and
+/// waits until the node is a standby.
 fn step_down(node: &MasterSandbox) {
     node.notify("fault");
     assert_succeeds(node, &["let-go"]);
@@ -25,7 +27,8 @@ fn yielding_node_is_unhealthy_until_its_peer_is_primary() {
     assert_stays_true(&node, "the service leaves it unfit", |n| n.read("run/health") == "1\n");
     let output = node.run_ha(&["check"]);
     assert!(
-        !output.status.success() && lossy_text(&output.stdout).contains("planned switchover to node2 (run-7)"),
+        !output.status.success()
+            && lossy_text(&output.stdout).contains("planned switchover to node2 (run-7)"),
         "{}",
         lossy_text(&output.stdout)
     );
@@ -34,13 +37,16 @@ fn yielding_node_is_unhealthy_until_its_peer_is_primary() {
     step_down(&node);
     assert_ne!(node.ha_exit_status(&["check"]), 0, "its peer is about to take over");
     node.set_in_sync("Secondary/Primary");
-    node.wait_until("it is healthy as a standby", |n| n.read("run/health") == "0\n" && !n.exists("run/yield"));
+    node.wait_until("it is healthy as a standby", |n| {
+        n.read("run/health") == "0\n" && !n.exists("run/yield")
+    });
     assert_eq!(node.status_value("switchover"), "node2 run-7", "the marker stays");
     assert_succeeds(&node, &["unyield"]);
     assert_eq!(node.status_value("switchover"), "");
 }
 
-/// The peer loses power in the middle of the switchover. Clients must not have to wait until the yield expires.
+/// The peer loses power in the middle of the switchover. Clients must not have to wait until the
+/// yield expires.
 #[test]
 fn a_node_that_stepped_down_may_serve_again_when_its_peer_is_lost() {
     let (node, _service) = start_healthy_active_master();
@@ -56,7 +62,11 @@ fn node_keeps_serving_if_the_yield_expires_before_the_peer_takes_over() {
     let (node, _service) = start_healthy_active_master();
     assert_succeeds(&node, &["yield", "60", "x", "store"]);
     node.notify_and_reconcile("master");
-    assert_eq!(node.status_value("switchover"), "node2 x store", "an earlier message of keepalived's");
+    assert_eq!(
+        node.status_value("switchover"),
+        "node2 x store",
+        "an earlier message of keepalived's"
+    );
     node.notify("fault");
     node.write("run/yield", "1 x\n");
     node.wait_until("it ended by itself", |n| n.read("run/health") == "0\n");
@@ -88,8 +98,12 @@ fn yield_is_refused_when_it_is_unsafe() {
     for seconds in ["", "x", "601", "-1"] {
         assert_eq!(node.ha_exit_status(&["yield", seconds, "x"]), 64);
     }
-    // If it became unhealthy without the marker `serve-on`, it would step down before the peer is elected.
-    let output = node.run_with_full_run_dir("echo 0 >\"$S/run/health\"", "$HA yield 60 x; echo $?; cat \"$S/run/health\"");
+    // If it became unhealthy without the marker `serve-on`, it would step down before the peer is
+    // elected.
+    let output = node.run_with_full_run_dir(
+        "echo 0 >\"$S/run/health\"",
+        "$HA yield 60 x; echo $?; cat \"$S/run/health\"",
+    );
     assert_eq!(output, "1\n0\n");
 }
 
@@ -101,9 +115,15 @@ fn a_node_does_not_step_down_for_a_peer_that_has_fallen_behind() {
     node.notify_and_reconcile("fault");
     node.set_drbd_state("cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----");
     node.assert_refuses(&["let-go"], "replication is SyncSource UpToDate/Inconsistent");
-    node.wait_until("keepalived may elect it again", |n| n.read("run/health") == "0\n" && !n.exists("run/yield"));
+    node.wait_until("keepalived may elect it again", |n| {
+        n.read("run/health") == "0\n" && !n.exists("run/yield")
+    });
     node.notify_and_reconcile("master");
-    assert!(is_serving(&node) && !node.read("calls").contains("systemctl stop"), "{}", node.read("log"));
+    assert!(
+        is_serving(&node) && !node.read("calls").contains("systemctl stop"),
+        "{}",
+        node.read("log")
+    );
 }
 
 #[test]
@@ -112,7 +132,9 @@ fn node_that_stepped_down_is_promoted_again_if_its_peer_falls_behind() {
     assert_succeeds(&node, &["yield", "600", "x"]);
     step_down(&node);
     node.set_drbd_state("cs:SyncSource ro:Secondary/Secondary ds:UpToDate/Inconsistent C r-----");
-    node.wait_until("keepalived may elect it again", |n| n.read("run/health") == "0\n" && !n.exists("run/yield"));
+    node.wait_until("keepalived may elect it again", |n| {
+        n.read("run/health") == "0\n" && !n.exists("run/yield")
+    });
     node.notify("master");
     node.wait_until("it serves again", is_serving);
 }
@@ -126,7 +148,9 @@ fn an_elected_node_that_has_fallen_behind_is_not_promoted() {
     node.wait_until("it is healthy", |n| n.read("run/health") == "0\n");
     node.notify("master");
     node.set_drbd_state("cs:SyncTarget ro:Secondary/Secondary ds:Inconsistent/UpToDate C r-----");
-    node.wait_until("it has decided", |n| n.exists("run/fault") || n.read("calls").contains("drbdadm primary"));
+    node.wait_until("it has decided", |n| {
+        n.exists("run/fault") || n.read("calls").contains("drbdadm primary")
+    });
     assert!(!node.read("calls").contains("drbdadm primary"), "{}", node.read("log"));
     assert_eq!(node.status_value("fault"), "promotion failed: the disk is Inconsistent");
     node.notify("fault");
@@ -143,10 +167,14 @@ fn the_timeline_names_every_step_in_order() {
     let timeline = node.ha_stdout(&["timeline"]);
     let mut lines = timeline.lines();
     let now: u64 = lines.next().unwrap().strip_prefix("now ").unwrap().parse().unwrap();
-    let marks: Vec<(u64, &str)> = lines.map(|l| l.split_once(' ').unwrap()).map(|(at, step)| (at.parse().unwrap(), step)).collect();
+    let marks: Vec<(u64, &str)> = lines
+        .map(|l| l.split_once(' ').unwrap())
+        .map(|(at, step)| (at.parse().unwrap(), step))
+        .collect();
     assert!(marks.is_sorted_by_key(|(at, _)| *at) && marks.last().unwrap().0 <= now);
     let steps: Vec<&str> = marks.iter().map(|(_, step)| *step).collect();
-    let expected = ["yield: begin", "demote: begin", "demote: mfsmaster stopped", "demote: 127.0.0.9 removed"];
+    let expected =
+        ["yield: begin", "demote: begin", "demote: mfsmaster stopped", "demote: 127.0.0.9 removed"];
     assert_eq!(steps[..4], expected, "{timeline}");
     assert_eq!(steps.last(), Some(&"demote: done"));
 }
@@ -197,10 +225,15 @@ fn node_keeps_serving_after_unyield_until_it_is_elected_again() {
     assert_succeeds(&node, &["unyield"]);
     node.wait_until("keepalived may elect it", |n| n.read("run/health") == "0\n");
     node.notify_and_reconcile("master");
-    assert!(is_serving(&node) && !node.read("calls").contains("systemctl stop"), "{}", node.read("log"));
+    assert!(
+        is_serving(&node) && !node.read("calls").contains("systemctl stop"),
+        "{}",
+        node.read("log")
+    );
 }
 
-/// An election takes longer if keepalived's advertisement interval is long, and clients must not have to wait for it.
+/// An election takes longer if keepalived's advertisement interval is long, and clients must not
+/// have to wait for it.
 #[test]
 fn yielding_node_keeps_serving_for_the_duration_of_two_elections() {
     let node = MasterSandbox::active_master();

@@ -13,14 +13,20 @@ fn run_await(node: &MasterSandbox, state: &str, seconds: &str) -> (i32, String) 
 
 /// Returns the states for which `mfs-ha await` succeeds at once.
 fn reached_states(node: &MasterSandbox) -> Vec<&'static str> {
-    ["elected", "primary", "serving", "standby", "down"].into_iter().filter(|state| run_await(node, state, "0").0 == 0).collect()
+    ["elected", "primary", "serving", "standby", "down"]
+        .into_iter()
+        .filter(|state| run_await(node, state, "0").0 == 0)
+        .collect()
 }
 
 #[test]
 fn each_state_requires_all_of_its_conditions() {
     let node = MasterSandbox::without_witnesses("node1");
     assert_eq!(reached_states(&node), ["standby"]);
-    assert_eq!(run_await(&node, "primary", "0"), (1, "not primary: requested role none, Secondary, Connected, UpToDate/UpToDate".into()));
+    assert_eq!(
+        run_await(&node, "primary", "0"),
+        (1, "not primary: requested role none, Secondary, Connected, UpToDate/UpToDate".into())
+    );
     assert_succeeds(&node, &["stay-down", "0"]);
     assert_eq!(reached_states(&node), ["standby", "down"]);
     node.write("run/busy", "");
@@ -32,8 +38,16 @@ fn each_state_requires_all_of_its_conditions() {
     std::fs::remove_file(node.path("run/busy")).unwrap();
     assert_eq!(reached_states(&node), ["elected", "primary", "serving"]);
     node.set_in_sync("Secondary/Secondary");
-    assert_eq!(reached_states(&node), ["elected"], "the volume, the address and mfsmaster are still there");
-    assert_eq!([["sideways", "1"], ["serving", "soon"]].map(|[state, seconds]| run_await(&node, state, seconds).0), [64, 64]);
+    assert_eq!(
+        reached_states(&node),
+        ["elected"],
+        "the volume, the address and mfsmaster are still there"
+    );
+    assert_eq!(
+        [["sideways", "1"], ["serving", "soon"]]
+            .map(|[state, seconds]| run_await(&node, state, seconds).0),
+        [64, 64]
+    );
 }
 
 #[test]
@@ -54,7 +68,8 @@ fn a_fault_ends_the_wait_for_a_role_that_it_prevents() {
     assert_eq!(run_await(&node, "standby", "0").0, 1);
 }
 
-/// mfsctl has lost contact with the node that takes over, and waits for the old master to serve again, which will never happen.
+/// mfsctl has lost contact with the node that takes over, and waits for the old master to serve
+/// again, which will never happen.
 #[test]
 fn await_serving_fails_early_if_the_peer_is_primary() {
     let node = MasterSandbox::without_witnesses("node1");
@@ -79,7 +94,10 @@ fn await_returns_when_the_state_is_reached_and_starts_no_process() {
 fn await_polls_drbd_9_at_a_limited_rate() {
     let node = MasterSandbox::without_witnesses("node1");
     node.write("proc/drbd", "version: 9.2.8 (api:2/proto:86-122)\n");
-    node.fake_program("drbdsetup", "echo \"exists resource name:mfs role:$(cat \"$S/role\") suspended:no\"");
+    node.fake_program(
+        "drbdsetup",
+        "echo \"exists resource name:mfs role:$(cat \"$S/role\") suspended:no\"",
+    );
     node.write("role", "Secondary");
     assert_eq!(run_await(&node, "primary", "1").0, 1);
     assert!(node.read("calls").lines().count() <= 7, "{}", node.read("calls"));

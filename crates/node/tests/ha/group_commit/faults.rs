@@ -1,4 +1,5 @@
-//! Tests a failed flush, a full volume and a replaced library, with an mfsmaster that `exec-master` has started.
+//! Tests a failed flush, a full volume and a replaced library, with an mfsmaster that `exec-master`
+//! has started.
 
 use std::os::unix::fs::MetadataExt;
 use std::process::Stdio;
@@ -14,7 +15,8 @@ use crate::ha::warm::pair::{WarmPair, is_running};
 
 const CHANGELOG: &str = "data/mfs/changelog.0.mfs";
 
-/// Returns a pair whose active master has group commit and has served a request, and the pid of that master.
+/// Returns a pair whose active master has group commit and has served a request, and the pid of
+/// that master.
 fn serving_pair(mfsmaster: &RealMfsmaster) -> (WarmPair, u32) {
     let mut pair = WarmPair::new(mfsmaster);
     pair.enable_group_commit(mfsmaster);
@@ -67,7 +69,9 @@ fn after_a_failed_flush_the_node_steps_down_and_starts_only_from_a_new_mount() {
     std::fs::remove_dir_all(node.path("proc/5000000")).unwrap();
     node.run_ha(&["master-exited"]);
 
-    node.wait_until("it has a fault", |node| node.read("run/fault").contains("could not be flushed: Input/output error"));
+    node.wait_until("it has a fault", |node| {
+        node.read("run/fault").contains("could not be flushed: Input/output error")
+    });
     assert!(!node.read("calls").contains("systemctl start"), "{}", node.read("calls"));
 
     node.notify_and_reconcile("fault");
@@ -81,14 +85,20 @@ fn after_a_failed_flush_the_node_steps_down_and_starts_only_from_a_new_mount() {
 fn a_full_volume_does_not_end_mfsmaster() {
     let mfsmaster = oldest_mfsmaster();
     let (pair, pid) = serving_pair(&mfsmaster);
-    let strace = attach_strace(&pair, pid, &format!("-P $PWD/{CHANGELOG} -e inject=write,fsetxattr:error=ENOSPC"));
+    let strace = attach_strace(
+        &pair,
+        pid,
+        &format!("-P $PWD/{CHANGELOG} -e inject=write,fsetxattr:error=ENOSPC"),
+    );
 
     pair.sh("mkdir mnt/in-memory");
     assert!(!pair.node.read(CHANGELOG).contains("in-memory"));
 
     drop(strace);
     pair.sh("mkdir mnt/in-memory/later");
-    pair.wait_until("the mark is current", || read_mark(&pair.node) == Some(pair.node.read(CHANGELOG).len() as u64));
+    pair.wait_until("the mark is current", || {
+        read_mark(&pair.node) == Some(pair.node.read(CHANGELOG).len() as u64)
+    });
 }
 
 fn read_mark(node: &MasterSandbox) -> Option<u64> {
@@ -105,9 +115,14 @@ fn replacing_the_library_does_not_disturb_the_running_master() {
     let mapped_inode = inode();
     let changes = read_control(&pair.node, COLD_CONTROL, Changes);
 
-    pair.sh("echo another version >>group-commit.so && ./mfs-ha trial group-commit && mkdir mnt/second");
+    pair.sh("echo another version >>group-commit.so && ./mfs-ha trial group-commit && mkdir \
+             mnt/second");
 
     assert_ne!(inode(), mapped_inode);
     assert!(read_control(&pair.node, COLD_CONTROL, Changes) > changes);
-    assert_eq!(pair.sh("LD_PRELOAD=$PWD/group-commit.so MFS_GROUP_COMMIT=none printenv LD_PRELOAD MFS_GROUP_COMMIT || :"), "");
+    assert_eq!(
+        pair.sh("LD_PRELOAD=$PWD/group-commit.so MFS_GROUP_COMMIT=none printenv LD_PRELOAD \
+                 MFS_GROUP_COMMIT || :"),
+        ""
+    );
 }

@@ -1,4 +1,5 @@
-//! Checks in a system call trace under load that nothing leaves mfsmaster between a write to the changelog and its flush.
+//! Checks in a system call trace under load that nothing leaves mfsmaster between a write to the
+//! changelog and its flush.
 
 use std::fs;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use crate::ha::real_mfsmaster::RealMfsmaster;
 use crate::ha::sandbox::{ChildGuard, unix_seconds};
 use crate::ha::warm::pair::WarmPair;
 
-/// Starts mfsmaster under strace, which slows each flush, and sends signals during the flushes and between the lines. The file `clock`
-/// shifts mfsmaster's time.
+/// Starts mfsmaster under strace, which slows each flush, and sends signals during the flushes and
+/// between the lines. The file `clock` shifts mfsmaster's time.
 const START_TRACED: &str = r#"mount -t tmpfs shm /dev/shm
     exec strace -y -o trace -e 'trace=/write|send|splice|sync|clone|fork|rename|exit' \
         -e inject=fsync:signal=CHLD:delay_exit=5ms -e inject=write:signal=CHLD:when=50+11 \
@@ -61,7 +62,9 @@ fn summarize(trace: &str) -> TraceSummary {
         } else if is_changelog && name == "fsync" {
             summary.flushes += 1;
             has_unflushed_line = false;
-        } else if has_unflushed_line && (is_send || is_fork || name.starts_with("rename") || name.starts_with("exit")) {
+        } else if has_unflushed_line
+            && (is_send || is_fork || name.starts_with("rename") || name.starts_with("exit"))
+        {
             summary.violations.push(call.to_owned());
         }
     }
@@ -83,15 +86,21 @@ impl Default for TracedRun<'_> {
 }
 
 impl TracedRun<'_> {
-    /// Traces mfsmaster under load, through a full hour with its rotation and save, and through a clean exit. Also returns the number of
-    /// changes that the library has counted.
+    /// Traces mfsmaster under load, through a full hour with its rotation and save, and through a
+    /// clean exit. Also returns the number of changes that the library has counted.
     fn trace(&self, mfsmaster: &RealMfsmaster) -> (TraceSummary, u64) {
         let mut pair = WarmPair::new(mfsmaster);
         pair.stop_active(Signal::TERM);
-        pair.sh(&format!("sed -i '/^CHANGELOG_SAVE_MODE/s/2/{}/' etc/mfsmaster.cfg && echo +0 >clock", self.save_mode));
+        pair.sh(&format!(
+            "sed -i '/^CHANGELOG_SAVE_MODE/s/2/{}/' etc/mfsmaster.cfg && echo +0 >clock",
+            self.save_mode
+        ));
         mfsmaster.copy_executable(&pair.node.path("real"));
         fs::write(pair.node.path("library.so"), self.library).unwrap();
-        write_control(&pair.node, &[(LacksFsync, self.lacks_fsync.into()), (BatchUntil, self.batch_until)]);
+        write_control(
+            &pair.node,
+            &[(LacksFsync, self.lacks_fsync.into()), (BatchUntil, self.batch_until)],
+        );
         pair.start_active_with(START_TRACED);
 
         let _load = ChildGuard(pair.command("sh").args(["-c", LOAD]).spawn().unwrap());
@@ -99,12 +108,15 @@ impl TracedRun<'_> {
         pair.wait_until("the load runs", || current().lines > 500);
         // mfsmaster skips an hourly task if it has been starved for five seconds at that time.
         for hour in (1..20).take_while(|_| current().forks == 0) {
-            pair.node.write("clock", &format!("+{}\n", (hour + 1) * 3600 - unix_seconds() % 3600 - 3));
+            pair.node
+                .write("clock", &format!("+{}\n", (hour + 1) * 3600 - unix_seconds() % 3600 - 3));
             std::thread::sleep(Duration::from_secs(4));
         }
 
         pair.sh("bin/mfsmaster -c etc/mfsmaster.cfg stop");
-        pair.wait_until("the trace ends", || pair.node.read("trace").ends_with("+++ exited with 0 +++\n"));
+        pair.wait_until("the trace ends", || {
+            pair.node.read("trace").ends_with("+++ exited with 0 +++\n")
+        });
         let summary = current();
         assert!(summary.sends > 50 && summary.signals > 20 && summary.forks > 0, "{summary:?}");
         (summary, read_control(&pair.node, COLD_CONTROL, Changes))
@@ -118,15 +130,24 @@ fn nothing_is_sent_before_its_flush_despite_signals_a_rotation_a_fork_and_an_exi
     for mfsmaster in &masters {
         let (summary, counted) = TracedRun::default().trace(mfsmaster);
 
-        assert!(summary.violations.is_empty() && counted >= summary.lines, "MooseFS {}: {counted} {summary:?}", mfsmaster.version);
-        assert!(summary.lines > 2 * summary.flushes, "MooseFS {} does not batch: {summary:?}", mfsmaster.version);
+        assert!(
+            summary.violations.is_empty() && counted >= summary.lines,
+            "MooseFS {}: {counted} {summary:?}",
+            mfsmaster.version
+        );
+        assert!(
+            summary.lines > 2 * summary.flushes,
+            "MooseFS {} does not batch: {summary:?}",
+            mfsmaster.version
+        );
     }
 }
 
 /// With `CHANGELOG_SAVE_MODE = 1`, mfsmaster makes the same calls as the releases before 3.0.104.
 #[test]
 fn the_library_flushes_for_an_mfsmaster_that_never_does() {
-    let (summary, counted) = TracedRun { save_mode: 1, lacks_fsync: true, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+    let (summary, counted) = TracedRun { save_mode: 1, lacks_fsync: true, ..TracedRun::default() }
+        .trace(&oldest_mfsmaster());
 
     assert!(summary.violations.is_empty() && counted == summary.lines, "{counted} {summary:?}");
     assert!(summary.lines > 2 * summary.flushes, "{summary:?}");
@@ -134,14 +155,16 @@ fn the_library_flushes_for_an_mfsmaster_that_never_does() {
 
 #[test]
 fn an_operator_who_turns_the_flushes_off_gets_none() {
-    let (summary, _) = TracedRun { save_mode: 1, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+    let (summary, _) =
+        TracedRun { save_mode: 1, ..TracedRun::default() }.trace(&oldest_mfsmaster());
 
     assert_eq!(summary.flushes, 0);
 }
 
 #[test]
 fn each_line_is_flushed_once_the_lease_has_expired() {
-    let (summary, _) = TracedRun { batch_until: 1, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+    let (summary, _) =
+        TracedRun { batch_until: 1, ..TracedRun::default() }.trace(&oldest_mfsmaster());
 
     // The library reads the clock at its first flush.
     assert!(summary.violations.is_empty() && summary.flushes + 2 >= summary.lines, "{summary:?}");
@@ -153,7 +176,11 @@ fn the_trace_convicts_a_library_that_misses_writev() {
     let symbol = broken.windows(8).position(|bytes| bytes == b"\0writev\0").unwrap();
     broken[symbol + 1] = b'W';
 
-    let (summary, _) = TracedRun { library: &broken, ..TracedRun::default() }.trace(&oldest_mfsmaster());
+    let (summary, _) =
+        TracedRun { library: &broken, ..TracedRun::default() }.trace(&oldest_mfsmaster());
 
-    assert!(summary.violations.iter().filter(|call| call.starts_with("writev(")).count() > 20, "{summary:?}");
+    assert!(
+        summary.violations.iter().filter(|call| call.starts_with("writev(")).count() > 20,
+        "{summary:?}"
+    );
 }

@@ -3,7 +3,9 @@
 use std::fs;
 use std::process::Command;
 
-use agent_status::GroupCommitState::{self, Disabled, Ready, RestartPending, Unsupported, Untested};
+use agent_status::GroupCommitState::{
+    self, Disabled, Ready, RestartPending, Unsupported, Untested,
+};
 use agent_status::GroupCommitStatus;
 use group_commit::control::ControlField::BatchUntil;
 
@@ -12,9 +14,13 @@ use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns a standby with group commit enabled, and with its own copy of the real mfsmaster.
 fn untested_node() -> MasterSandbox {
-    let node = crate::ha::monitors::trial::with_real_mfsmaster(MasterSandbox::without_witnesses("node1"));
+    let node =
+        crate::ha::monitors::trial::with_real_mfsmaster(MasterSandbox::without_witnesses("node1"));
     node.enable_group_commit(&oldest_mfsmaster().copy_executable(&node.path("real")));
-    node.write("etc/mfsmaster.cfg", &(node.read("etc/mfsmaster.cfg") + "CHANGELOG_SAVE_MODE = 2\n"));
+    node.write(
+        "etc/mfsmaster.cfg",
+        &(node.read("etc/mfsmaster.cfg") + "CHANGELOG_SAVE_MODE = 2\n"),
+    );
     node
 }
 
@@ -25,14 +31,25 @@ fn tested_node() -> MasterSandbox {
     node
 }
 
-/// Runs `exec-master` with `environment`, and returns the `LD_PRELOAD` that mfsmaster gets. mfsmaster finds no metadata, and exits.
+/// Runs `exec-master` with `environment`, and returns the `LD_PRELOAD` that mfsmaster gets.
+/// mfsmaster finds no metadata, and exits.
 fn preload_at_start(node: &MasterSandbox, environment: &[(&str, &str)]) -> String {
     let mut start = node.command("unshare");
-    start.args(["--net", "strace", "-v", "-s", "500", "-e", "trace=execve"]).arg(node.path("mfs-ha")).arg("exec-master");
+    start
+        .args(["--net", "strace", "-v", "-s", "500", "-e", "trace=execve"])
+        .arg(node.path("mfs-ha"))
+        .arg("exec-master");
     let trace = lossy_text(&start.envs(environment.iter().copied()).output().unwrap().stderr);
 
-    let execution = trace.lines().find(|call| call.starts_with(&format!("execve({:?}", node.path("real/mfsmaster")))).expect(&trace);
-    execution.split('"').find_map(|word| word.strip_prefix("LD_PRELOAD=")).unwrap_or_default().to_owned()
+    let execution = trace
+        .lines()
+        .find(|call| call.starts_with(&format!("execve({:?}", node.path("real/mfsmaster"))))
+        .expect(&trace);
+    execution
+        .split('"')
+        .find_map(|word| word.strip_prefix("LD_PRELOAD="))
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Runs the HA agent until it reports `state` for a reason that contains `reason`.
@@ -70,7 +87,14 @@ fn any_doubt_starts_mfsmaster_without_the_library() {
         ("echo GROUP_COMMIT= >>conf", Disabled),
     ] {
         let node = tested_node();
-        assert!(Command::new("sh").args(["-c", change]).current_dir(node.dir.path()).status().unwrap().success());
+        assert!(
+            Command::new("sh")
+                .args(["-c", change])
+                .current_dir(node.dir.path())
+                .status()
+                .unwrap()
+                .success()
+        );
 
         assert_eq!(preload_at_start(&node, &[]), "", "{change}");
         assert_reported(&node, state, "");
@@ -104,12 +128,18 @@ fn an_mfsmaster_that_evades_the_library_fails_the_trial() {
     ] {
         let node = untested_node();
         let mut executable = fs::read(node.path("real/mfsmaster")).unwrap();
-        let offset = executable.windows(original.len()).position(|bytes| bytes == original.as_bytes()).unwrap();
+        let offset = executable
+            .windows(original.len())
+            .position(|bytes| bytes == original.as_bytes())
+            .unwrap();
         executable[offset..offset + replacement.len()].copy_from_slice(replacement.as_bytes());
         fs::write(node.path("real/mfsmaster"), executable).unwrap();
 
         let output = node.run_ha(&["trial", "group-commit"]);
-        assert!(output.status.code() == Some(1) && lossy_text(&output.stdout).contains(reason), "{output:?}");
+        assert!(
+            output.status.code() == Some(1) && lossy_text(&output.stdout).contains(reason),
+            "{output:?}"
+        );
         assert_reported(&node, Unsupported, reason);
     }
 }
@@ -117,10 +147,23 @@ fn an_mfsmaster_that_evades_the_library_fails_the_trial() {
 #[test]
 fn a_library_that_the_loader_ignores_fails_the_trial() {
     let node = untested_node();
-    node.add_settings(&format!("PRELOAD_LIBRARY={}", node.path("noexec/group-commit.so").display()));
-    let script = "mkdir noexec && mount -t tmpfs -o noexec tmpfs noexec && ./mfs-ha trial group-commit";
+    node.add_settings(&format!(
+        "PRELOAD_LIBRARY={}",
+        node.path("noexec/group-commit.so").display()
+    ));
+    let script = "mkdir noexec && mount -t tmpfs -o noexec tmpfs noexec && ./mfs-ha trial \
+                  group-commit";
 
-    let output = node.command("unshare").args(["--mount", "sh", "-c", script]).current_dir(node.dir.path()).output().unwrap();
+    let output = node
+        .command("unshare")
+        .args(["--mount", "sh", "-c", script])
+        .current_dir(node.dir.path())
+        .output()
+        .unwrap();
 
-    assert!(output.status.code() == Some(1) && lossy_text(&output.stdout).contains("has not loaded the library"), "{output:?}");
+    assert!(
+        output.status.code() == Some(1)
+            && lossy_text(&output.stdout).contains("has not loaded the library"),
+        "{output:?}"
+    );
 }

@@ -1,4 +1,5 @@
-//! Tests `mfs-ha fence`, DRBD's fence-peer handler, which decides whether a node may stay or become Primary without its peer.
+//! Tests `mfs-ha fence`, DRBD's fence-peer handler, which decides whether a node may stay or become
+//! Primary without its peer.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
@@ -7,8 +8,14 @@ use super::*;
 
 #[test]
 fn the_first_to_claim_wins_and_the_other_loses() {
-    // `provision` upgrades masters and witnesses one after the other, and may be interrupted in between.
-    let first_release = || WitnessSandbox::with_script(include_str!("../../../../../tests/fixtures/released/mfs-witness"), 3);
+    // `provision` upgrades masters and witnesses one after the other, and may be interrupted in
+    // between.
+    let first_release = || {
+        WitnessSandbox::with_script(
+            include_str!("../../../../../tests/fixtures/released/mfs-witness"),
+            3,
+        )
+    };
     with_and_without_agent(|start| {
         for witnesses in [WitnessSandbox::new(3), first_release()] {
             let node1 = witnesses.create_master("node1");
@@ -20,7 +27,11 @@ fn the_first_to_claim_wins_and_the_other_loses() {
             assert_fence_status(&node2, 1);
             assert!(!node2.exists("var/holding"));
             assert_fence_status(&node1, 4);
-            wait_for_log(&node1, "fence: asked as Primary, WFConnection, UpToDate\nfence: this node has the votes\n");
+            wait_for_log(
+                &node1,
+                "fence: asked as Primary, WFConnection, UpToDate\n\
+                 fence: this node has the votes\n",
+            );
             wait_for_log(&node2, "fence: no majority of the witnesses for this Secondary");
         }
     });
@@ -45,11 +56,16 @@ fn majority_is_enough_and_a_minority_of_votes_is_released() {
     });
 }
 
-/// The head start counts from the loss of the peer. If the standby connected in advance, its claim would overtake that of a Primary which
-/// is still connecting to a slow witness.
+/// The head start counts from the loss of the peer. If the standby connected in advance, its claim
+/// would overtake that of a Primary which is still connecting to a slow witness.
 #[test]
 fn standby_contacts_the_witnesses_only_after_the_primarys_head_start() {
-    for (role, lost_ago, waits) in [("Secondary", 0, true), ("Secondary", 57, true), ("Secondary", 61, false), ("Primary", 0, false)] {
+    for (role, lost_ago, waits) in [
+        ("Secondary", 0, true),
+        ("Secondary", 57, true),
+        ("Secondary", 61, false),
+        ("Primary", 0, false),
+    ] {
         let witness = TcpListener::bind("127.0.0.1:0").unwrap();
         let node = MasterSandbox::new("node2", "127.0.0.1", witness.local_addr().unwrap().port());
         let head_start = if waits && lost_ago == 0 { 3 } else { 60 };
@@ -66,13 +82,15 @@ fn standby_contacts_the_witnesses_only_after_the_primarys_head_start() {
         let now = uptime_seconds(&node);
         let head_start_end = lost + head_start;
         assert!(
-            claim.is_some() && if waits { now >= head_start_end } else { now < lost + lost_ago + 30 },
+            claim.is_some()
+                && if waits { now >= head_start_end } else { now < lost + lost_ago + 30 },
             "{role} {lost_ago}: {now} {head_start_end}"
         );
     }
 }
 
-/// If the connection were lost again a moment later, the active master would find the votes taken and reboot.
+/// If the connection were lost again a moment later, the active master would find the votes taken
+/// and reboot.
 #[test]
 fn a_standby_whose_peer_is_back_claims_nothing() {
     let witnesses = WitnessSandbox::new(3);
@@ -85,7 +103,10 @@ fn a_standby_whose_peer_is_back_claims_nothing() {
     assert_eq!(fence.0.wait().unwrap().code(), Some(1));
     wait_for_log(&node, "fence: the peer is back (Connected)");
     wait_for_ticks(&node, 7);
-    assert!(std::fs::read_to_string(witnesses.path("w1/mfs")).unwrap() == "- -\n" && witnesses.vote_holders() == ["-"; 3]);
+    assert!(
+        std::fs::read_to_string(witnesses.path("w1/mfs")).unwrap() == "- -\n"
+            && witnesses.vote_holders() == ["-"; 3]
+    );
 }
 
 #[test]
@@ -98,14 +119,18 @@ fn a_primary_whose_peer_has_the_votes_fences_itself_and_does_not_wait() {
         let begin = Instant::now();
         assert_fence_status(&node1, 1);
         assert!(begin.elapsed() < Duration::from_secs(60), "{:?}", begin.elapsed());
-        wait_for_log(&node1, "SELF-FENCE: primary without its peer and without a majority of the witnesses");
+        wait_for_log(
+            &node1,
+            "SELF-FENCE: primary without its peer and without a majority of the witnesses",
+        );
         assert_eq!(node1.read("proc/sysrq-trigger"), "b\n");
         assert!(node1.read("var/self-fence.log").contains("without a majority"));
         assert_eq!(count_calls(&node1, "reboot -f -f"), 1, "this kernel has no such key");
     });
 }
 
-/// It also releases the minority of votes that it won, which would otherwise block its peer until it is back.
+/// It also releases the minority of votes that it won, which would otherwise block its peer until
+/// it is back.
 #[test]
 fn primary_without_a_quorum_times_out_and_does_not_reboot_if_self_fence_is_off() {
     let (witnesses, node1) = master_with_lost_peer("Primary");
@@ -121,10 +146,14 @@ fn primary_without_a_quorum_times_out_and_does_not_reboot_if_self_fence_is_off()
     witnesses.wait_until_all_vote_for(&node1, "-");
 }
 
-/// Sets up an active master that has lost its peer and reaches no witness, and waits until it has withdrawn the virtual IP.
+/// Sets up an active master that has lost its peer and reaches no witness, and waits until it has
+/// withdrawn the virtual IP.
 ///
-/// Returns the witnesses, the node, its HA agent if `start` started one, and the pending `mfs-ha fence`.
-fn primary_with_withdrawn_vip(start: AgentStarter) -> (WitnessSandbox, MasterSandbox, Option<ChildGuard>, ChildGuard) {
+/// Returns the witnesses, the node, its HA agent if `start` started one, and the pending
+/// `mfs-ha fence`.
+fn primary_with_withdrawn_vip(
+    start: AgentStarter,
+) -> (WitnessSandbox, MasterSandbox, Option<ChildGuard>, ChildGuard) {
     let witnesses = WitnessSandbox::new(3);
     let node = witnesses.create_master("node1");
     node.set_serving();
@@ -158,10 +187,12 @@ fn isolated_primary_withdraws_the_vip_until_it_has_the_votes_or_its_peer() {
     });
 }
 
-/// The peer took over, and its disk failed a moment later. What clients wrote there exists only on that disk.
+/// The peer took over, and its disk failed a moment later. What clients wrote there exists only on
+/// that disk.
 #[test]
 fn primary_with_a_diskless_peer_restores_the_vip_only_with_the_votes() {
-    let (witnesses, node1, _service, mut fence) = primary_with_withdrawn_vip(&|node| Some(start_agent(node)));
+    let (witnesses, node1, _service, mut fence) =
+        primary_with_withdrawn_vip(&|node| Some(start_agent(node)));
     node1.set_drbd_state("cs:Connected ro:Primary/Secondary ds:UpToDate/Diskless C r-----");
     assert_eq!(fence.0.wait().unwrap().code(), Some(1), "{}", node1.read("log"));
     wait_for_ticks(&node1, 2);
@@ -174,7 +205,10 @@ fn primary_with_a_diskless_peer_restores_the_vip_only_with_the_votes() {
 #[test]
 fn votes_are_released_only_when_both_disks_are_in_sync() {
     let (witnesses, node1, _service) = active_master_with_votes();
-    for state in ["WFConnection ro:Primary/Unknown ds:UpToDate/Outdated", "SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent"] {
+    for state in [
+        "WFConnection ro:Primary/Unknown ds:UpToDate/Outdated",
+        "SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent",
+    ] {
         node1.set_drbd_state(&format!("cs:{state} C r-----"));
         assert_exit_status(&node1, &["release"], 1);
         assert_exit_status(&node1, &["unfence"], 0);
@@ -185,15 +219,17 @@ fn votes_are_released_only_when_both_disks_are_in_sync() {
     witnesses.set_unreachable(3, true);
     node1.set_in_sync("Primary/Secondary");
     assert_exit_status(&node1, &["unfence"], 0);
-    node1.wait_until("the votes are given back", |n| !n.exists("var/holding") && witnesses.vote_holders() == ["-", "-", "node1"]);
+    node1.wait_until("the votes are given back", |n| {
+        !n.exists("var/holding") && witnesses.vote_holders() == ["-", "-", "node1"]
+    });
     wait_for_log(&node1, "votes released (2 of 3)");
     // The remaining vote would block the peer.
     witnesses.set_unreachable(3, false);
     witnesses.wait_until_all_vote_for(&node1, "-");
 }
 
-/// The witnesses record a claim, and the peer returns before their responses arrive. The peer would be refused if this node were lost
-/// later.
+/// The witnesses record a claim, and the peer returns before their responses arrive. The peer would
+/// be refused if this node were lost later.
 #[test]
 fn votes_whose_responses_were_lost_are_released_when_the_peer_returns() {
     let (witnesses, node1) = master_with_lost_peer("Primary");
@@ -208,7 +244,8 @@ fn votes_whose_responses_were_lost_are_released_when_the_peer_returns() {
     witnesses.wait_until_all_vote_for(&node1, "-");
 }
 
-/// A crash may leave the file `holding` empty. Both masters may also have been lost and replaced under other names.
+/// A crash may leave the file `holding` empty. Both masters may also have been lost and replaced
+/// under other names.
 #[test]
 fn leftover_votes_are_deleted_only_when_in_sync() {
     let (witnesses, node1) = master_with_lost_peer("Secondary");
@@ -218,7 +255,10 @@ fn leftover_votes_are_deleted_only_when_in_sync() {
     std::fs::write(witnesses.path("w3/mfs"), "burnt 1-2\n2 votes\n").unwrap();
     let _service = start_agent(&node1);
     wait_for_ticks(&node1, 2);
-    assert_eq!((node1.status_value("holding").as_str(), witnesses.vote_holders().join(" ").as_str()), ("no", "node1 node1 burnt"));
+    assert_eq!(
+        (node1.status_value("holding").as_str(), witnesses.vote_holders().join(" ").as_str()),
+        ("no", "node1 node1 burnt")
+    );
     node1.set_in_sync("Secondary/Primary");
     witnesses.wait_until_all_vote_for(&node1, "-");
     wait_for_log(&node1, "votes of burnt, which is no master any more, were deleted (1)");
@@ -231,7 +271,12 @@ fn active_master_alerts_when_the_witness_quorum_is_lost_and_restored() {
     let witnesses = WitnessSandbox::new(3);
     let node1 = witnesses.create_master("node1");
     let node2 = witnesses.create_master("node2");
-    let alerts = |node: &MasterSandbox| node.list_dir("alerts").iter().map(|name| node.read(&format!("alerts/{name}"))).collect::<String>();
+    let alerts = |node: &MasterSandbox| {
+        node.list_dir("alerts")
+            .iter()
+            .map(|name| node.read(&format!("alerts/{name}")))
+            .collect::<String>()
+    };
     node1.set_serving();
     witnesses.set_unreachable(2, true);
     witnesses.set_unreachable(3, true);
@@ -243,15 +288,20 @@ fn active_master_alerts_when_the_witness_quorum_is_lost_and_restored() {
     wait_for_ticks(&node1, 7);
     assert!(!alerts(&node1).contains("witnesses-lost"), "it may be a moment's silence");
     node1.write("run/minority-grace", "1\n");
-    node1.wait_until("it is told", |n| alerts(n).contains("critical\nwitnesses-lost\n1 of 3 witnesses answer, no majority"));
+    node1.wait_until("it is told", |n| {
+        alerts(n).contains("critical\nwitnesses-lost\n1 of 3 witnesses answer, no majority")
+    });
     wait_for_ticks(&node1, 6);
     witnesses.set_all_unreachable(false);
-    node1.wait_until("they are back", |n| alerts(n).contains("notice\nwitnesses-back\na majority of the witnesses answers again"));
+    node1.wait_until("they are back", |n| {
+        alerts(n).contains("notice\nwitnesses-back\na majority of the witnesses answers again")
+    });
     assert_eq!(alerts(&node1).matches("witnesses-lost").count(), 1);
     assert!(!alerts(&node2).contains("\nwitnesses-"), "a standby tells what it lacks");
 }
 
-/// If two of three witnesses voted for this node and the third was down, the peer could win the third and two new ones.
+/// If two of three witnesses voted for this node and the third was down, the peer could win the
+/// third and two new ones.
 #[test]
 fn vote_holder_claims_the_vote_of_every_witness_including_new_ones() {
     let witnesses = WitnessSandbox::new(5);
@@ -263,12 +313,20 @@ fn vote_holder_claims_the_vote_of_every_witness_including_new_ones() {
     witnesses.wait_until_all_vote_for(&node1, "node1");
 }
 
-/// Returns a master whose witnesses are those with the numbers in `current`. It also needs a majority of each earlier set in `earlier`,
-/// where `;` separates the sets.
-fn master_with_witness_sets(witnesses: &WitnessSandbox, name: &str, current: &[usize], earlier: &str) -> MasterSandbox {
+/// Returns a master whose witnesses are those with the numbers in `current`. It also needs a
+/// majority of each earlier set in `earlier`, where `;` separates the sets.
+fn master_with_witness_sets(
+    witnesses: &WitnessSandbox,
+    name: &str,
+    current: &[usize],
+    earlier: &str,
+) -> MasterSandbox {
     let node = witnesses.create_master(name);
     let addresses: Vec<String> = current.iter().map(|n| format!("127.0.0.{n}")).collect();
-    node.add_settings(&format!("WITNESSES='{}' EARLIER='{earlier}' SELF_FENCE=no", addresses.join(" ")));
+    node.add_settings(&format!(
+        "WITNESSES='{}' EARLIER='{earlier}' SELF_FENCE=no",
+        addresses.join(" ")
+    ));
     node
 }
 
@@ -280,7 +338,8 @@ fn two_masters_cannot_both_win_during_a_change_of_witnesses() {
         let witnesses = WitnessSandbox::new(6);
         let updated = master_with_witness_sets(&witnesses, "node1", &[4, 5, 6], OLD_WITNESSES);
         let not_updated = master_with_witness_sets(&witnesses, "node2", &[1, 2, 3], "");
-        let (first, second) = if updated_claims_first { (updated, not_updated) } else { (not_updated, updated) };
+        let (first, second) =
+            if updated_claims_first { (updated, not_updated) } else { (not_updated, updated) };
         first.set_peer_lost("Primary");
         second.set_peer_lost("Secondary");
         assert_fence_status(&first, 4);

@@ -1,4 +1,5 @@
-//! Tests the commands by which an operator overrides the HA agent: `seize`, `force-primary`, `decline` and `clear-fault`.
+//! Tests the commands by which an operator overrides the HA agent: `seize`, `force-primary`,
+//! `decline` and `clear-fault`.
 
 use super::*;
 
@@ -21,11 +22,16 @@ fn seize_needs_the_confirmation_a_lost_peer_and_a_quorum() {
         node2.assert_refuses(&SEIZE, "seize: refused: the peer is connected");
         node2.assert_refuses(&SEIZE_WITHOUT_WITNESSES, "seize: refused: the peer is connected");
         assert_exit_status(&node2, &["release"], 0);
-        assert!(witnesses.vote_holders() == ["-"; 3] && !node2.exists("var/holding"), "{}", node2.read("log"));
+        assert!(
+            witnesses.vote_holders() == ["-"; 3] && !node2.exists("var/holding"),
+            "{}",
+            node2.read("log")
+        );
     });
 }
 
-/// When the masters can reach each other again, the one that reports to keepalived that it serves by right stays active.
+/// When the masters can reach each other again, the one that reports to keepalived that it serves
+/// by right stays active.
 #[test]
 fn seize_without_witnesses_reaches_them_later_and_the_previous_master_gives_way() {
     let (witnesses, node1, service) = active_master_with_votes();
@@ -48,7 +54,10 @@ fn seize_without_witnesses_reaches_them_later_and_the_previous_master_gives_way(
     // From now on it remembers that without the witnesses.
     witnesses.set_all_unreachable(true);
     drop(service);
-    assert_eq!(node1.ha_stdout(&["check"]), "not healthy: the witnesses name node2: a person let it take over\n");
+    assert_eq!(
+        node1.ha_stdout(&["check"]),
+        "not healthy: the witnesses name node2: a person let it take over\n"
+    );
     // Votes that it obtains later count again.
     witnesses.set_all_unreachable(false);
     assert_exit_status(&node1, &SEIZE, 0);
@@ -66,7 +75,8 @@ fn seize_without_witnesses_does_not_override_them_after_a_reboot() {
     assert_eq!(witnesses.vote_holders(), ["node2"; 3]);
 }
 
-/// The first release has no marker `forced`. When `provision` upgrades it, the only serving master must not step down.
+/// The first release has no marker `forced`. When `provision` upgrades it, the only serving master
+/// must not step down.
 #[test]
 fn votes_seized_by_the_first_release_are_sent_to_the_witnesses_once() {
     let (witnesses, node1, _) = active_master_with_votes();
@@ -76,7 +86,9 @@ fn votes_seized_by_the_first_release_are_sent_to_the_witnesses_once() {
     node2.write("run/alone", "600 said by hand\n");
     let service = start_agent(&node2);
     witnesses.wait_until_all_vote_for(&node2, "node2");
-    node2.wait_until("the witnesses have it", |n| !n.exists("run/forced") && !n.exists("var/forced"));
+    node2.wait_until("the witnesses have it", |n| {
+        !n.exists("run/forced") && !n.exists("var/forced")
+    });
     drop(service);
     assert_exit_status(&node1, &SEIZE, 0);
     let _service = start_agent(&node2);
@@ -88,12 +100,21 @@ fn force_primary_needs_the_confirmation_and_the_votes() {
     const FORCE: [&str; 2] = ["force-primary", "I-ACCEPT-THE-LOSS"];
     let (_witnesses, node1) = master_with_lost_peer("Secondary");
     assert_exit_status(&node1, &["force-primary"], 64);
-    node1.assert_refuses(&FORCE, "force-primary: refused: this node does not hold the votes (seize)");
+    node1.assert_refuses(
+        &FORCE,
+        "force-primary: refused: this node does not hold the votes (seize)",
+    );
     assert_exit_status(&node1, &SEIZE, 0);
     for (state, reason) in [
         ("Unconfigured", "force-primary: resource mfs is not up"),
-        ("Connected ro:Secondary/Secondary ds:Outdated/UpToDate", "force-primary: refused: the peer is connected"),
-        ("WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown", "force-primary: refused: the disk is Diskless"),
+        (
+            "Connected ro:Secondary/Secondary ds:Outdated/UpToDate",
+            "force-primary: refused: the peer is connected",
+        ),
+        (
+            "WFConnection ro:Secondary/Unknown ds:Diskless/DUnknown",
+            "force-primary: refused: the disk is Diskless",
+        ),
     ] {
         node1.set_drbd_state(&format!("cs:{state} C r-----"));
         node1.assert_refuses(&FORCE, reason);
@@ -107,7 +128,11 @@ fn force_primary_needs_the_confirmation_and_the_votes() {
     assert_exit_status(&node1, &FORCE, 0);
     assert_exit_status(&node1, &FORCE, 0);
     assert_eq!(
-        (drbd_role(&node1).as_str(), count_calls(&node1, "drbdadm primary --force mfs"), node1.exists("var/unsure")),
+        (
+            drbd_role(&node1).as_str(),
+            count_calls(&node1, "drbdadm primary --force mfs"),
+            node1.exists("var/unsure")
+        ),
         ("Primary", 2, false)
     );
 }
@@ -122,12 +147,16 @@ fn decline_doubles_the_fault_duration_until_faults_are_cleared() {
             let before = node.read("log").len();
             assert_exit_status(&node, &["decline", "switchover undone"], 0);
             assert!(
-                node.read("log")[before..].contains(&format!("fault for {seconds} s: declined: switchover undone\n")),
+                node.read("log")[before..]
+                    .contains(&format!("fault for {seconds} s: declined: switchover undone\n")),
                 "{}",
                 node.read("log")
             );
         }
-        assert_eq!((node.read("run/health").as_str(), node.status_value("fault").as_str()), ("1\n", "declined: switchover undone"));
+        assert_eq!(
+            (node.read("run/health").as_str(), node.status_value("fault").as_str()),
+            ("1\n", "declined: switchover undone")
+        );
         assert_eq!(node.ha_stdout(&["check"]), "not healthy: fault: declined: switchover undone\n");
         assert_exit_status(&node, &["clear-fault"], 0);
         assert_exit_status(&node, &["check"], 0);

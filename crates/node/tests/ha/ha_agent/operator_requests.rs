@@ -1,5 +1,5 @@
-//! Tests the path on which holds, switchovers and planned stops reach the failover core: through the HA agent, and without it if it is
-//! missing, frozen or of an older release.
+//! Tests the path on which holds, switchovers and planned stops reach the failover core: through
+//! the HA agent, and without it if it is missing, frozen or of an older release.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read};
@@ -25,17 +25,23 @@ const ALL_COMMANDS: [&[&str]; 7] = [
 
 /// Returns `text` with each number replaced by one `#`, so that it does not depend on the time.
 fn mask_numbers(text: &str) -> String {
-    let mut masked: Vec<char> = text.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).collect();
+    let mut masked: Vec<char> =
+        text.chars().map(|c| if c.is_ascii_digit() { '#' } else { c }).collect();
     masked.dedup_by(|a, b| (*a, *b) == ('#', '#'));
     masked.into_iter().collect()
 }
 
-/// Runs all commands on an active master, and asserts the files and the journal lines that they leave.
+/// Runs all commands on an active master, and asserts the files and the journal lines that they
+/// leave.
 fn assert_all_commands_work(node: &MasterSandbox) {
     let expected_files: [&[(&str, &str)]; 7] = [
         &[("run/hold", "# new switch\nann@desk\n")],
         &[("run/hold", "")],
-        &[("run/yield", "# run-#\n"), ("run/serve-on", "# run-#\n"), ("run/switchover", "node# run-# store\n")],
+        &[
+            ("run/yield", "# run-#\n"),
+            ("run/serve-on", "# run-#\n"),
+            ("run/switchover", "node# run-# store\n"),
+        ],
         &[("run/yield", "# run-#\n"), ("run/serve-on", "")],
         &[("run/yield", ""), ("run/switchover", "")],
         &[("var/down", "# new rack\nann@desk\n#\n")],
@@ -48,8 +54,11 @@ fn assert_all_commands_work(node: &MasterSandbox) {
         }
     }
     let log = mask_numbers(&node.read("log"));
-    let is_about_command =
-        |line: &&str| ["automatic failover", "pause", "yield", "stay-down", "come-back"].iter().any(|word| line.starts_with(word));
+    let is_about_command = |line: &&str| {
+        ["automatic failover", "pause", "yield", "stay-down", "come-back"]
+            .iter()
+            .any(|word| line.starts_with(word))
+    };
     let expected_lines = [
         "automatic failover paused for # s: new switch (ann@desk)",
         "pause of automatic failover ended, # s before its time",
@@ -59,7 +68,8 @@ fn assert_all_commands_work(node: &MasterSandbox) {
         "stay-down: stopped on purpose since #-#-#T#:#:#Z by ann@desk: new rack",
         "come-back: this node may serve and take over again",
     ];
-    // The demotion that `stay-down` begins logs the state of the metadata, unless `come-back` overtakes it.
+    // The demotion that `stay-down` begins logs the state of the metadata, unless `come-back`
+    // overtakes it.
     let lines = log.lines().filter(|line| !line.starts_with("stay-down: metadata: "));
     assert_eq!(lines.filter(is_about_command).collect::<Vec<_>>(), expected_lines);
     assert!(!log.contains("planned switchover"), "the change of health is not reported: {log}");
@@ -68,7 +78,10 @@ fn assert_all_commands_work(node: &MasterSandbox) {
 /// Asserts that no step of a promotion or a demotion has run.
 fn assert_no_step_ran(node: &MasterSandbox) {
     let calls = node.read("calls");
-    assert!(calls.lines().all(|call| call.starts_with("logger ")) && !node.exists("run/busy"), "{calls}");
+    assert!(
+        calls.lines().all(|call| call.starts_with("logger ")) && !node.exists("run/busy"),
+        "{calls}"
+    );
 }
 
 #[test]
@@ -76,7 +89,12 @@ fn the_running_agent_handles_all_commands() {
     let (node, _service) = start_elected_master("");
     assert_all_commands_work(&node);
     // A command's own process would have logged through logger(1).
-    assert!(!node.read("calls").contains("-- yield: ") && !node.read("calls").contains("-- stay-down: "), "{}", node.read("calls"));
+    assert!(
+        !node.read("calls").contains("-- yield: ")
+            && !node.read("calls").contains("-- stay-down: "),
+        "{}",
+        node.read("calls")
+    );
 }
 
 #[test]
@@ -93,14 +111,17 @@ fn without_an_agent_no_command_promotes_or_demotes() {
     assert_no_step_ran(&standby);
 }
 
-/// Release 04b1f27b holds the lock of the core, and closes the connection after a request that it does not know. The shell agents have no
-/// socket. All of them listen on the wake-up pipe.
+/// Release 04b1f27b holds the lock of the core, and closes the connection after a request that it
+/// does not know. The shell agents have no socket. All of them listen on the wake-up pipe.
 #[test]
 fn commands_do_not_wait_for_an_older_agent_and_wake_it() {
     for has_socket in [true, false] {
         let node = MasterSandbox::active_master();
         assert_exit_status(&node, &["prepare"], 0);
-        let mut pipe = File::from(rustix::fs::open(node.path("run/wake"), OFlags::RDWR | OFlags::NONBLOCK, Mode::empty()).unwrap());
+        let mut pipe = File::from(
+            rustix::fs::open(node.path("run/wake"), OFlags::RDWR | OFlags::NONBLOCK, Mode::empty())
+                .unwrap(),
+        );
         let lock = File::open(node.path("run")).unwrap();
         if has_socket {
             flock(&lock, FlockOperation::LockExclusive).unwrap();
@@ -113,7 +134,8 @@ fn commands_do_not_wait_for_an_older_agent_and_wake_it() {
         }
         let started_at = Instant::now();
         assert_all_commands_work(&node);
-        // Waiting for the lock or for a heartbeat would take at least three seconds for each command.
+        // Waiting for the lock or for a heartbeat would take at least three seconds for each
+        // command.
         assert!(started_at.elapsed() < Duration::from_secs(15), "{:?}", started_at.elapsed());
         assert_eq!(pipe.read(&mut [0; 64]).unwrap(), "1\n".len() * ALL_COMMANDS.len());
         assert_no_step_ran(&node);
@@ -129,14 +151,22 @@ fn a_frozen_agent_delays_a_command_briefly_and_does_not_repeat_it() {
     assert!(started_at.elapsed() < Duration::from_secs(15), "{:?}", started_at.elapsed());
     kill_process(Pid::from_child(&service.0), Signal::CONT).unwrap();
     node.assert_refuses(&["yield", "60"], "yield: refused: automatic failover is paused (frozen)");
-    assert_eq!(node.read("log").matches("automatic failover paused for 600 s").count(), 1, "{}", node.read("log"));
+    assert_eq!(
+        node.read("log").matches("automatic failover paused for 600 s").count(),
+        1,
+        "{}",
+        node.read("log")
+    );
 }
 
 #[test]
 fn the_agent_keeps_working_while_the_stop_marker_waits_for_the_disk() {
     let (node, service) = start_elected_master("");
-    // Opening a pipe blocks, so pipes in place of the agent's next temporary files act as a disk that hangs.
-    let temp_files: Vec<_> = (0..2000).map(|number| node.path(&format!("var/down.new.{}.{number}", service.0.id()))).collect();
+    // Opening a pipe blocks, so pipes in place of the agent's next temporary files act as a disk
+    // that hangs.
+    let temp_files: Vec<_> = (0..2000)
+        .map(|number| node.path(&format!("var/down.new.{}.{number}", service.0.id())))
+        .collect();
     for path in &temp_files {
         mknodat(CWD, path, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
     }
@@ -148,7 +178,9 @@ fn the_agent_keeps_working_while_the_stop_marker_waits_for_the_disk() {
     assert!(stay_down.0.try_wait().unwrap().is_none() && !node.exists("var/down"));
     // A pipe cannot be synced, so the write fails once it continues.
     node.wait_until("the write ends", |_| {
-        temp_files.iter().for_each(|path| drop(fs::OpenOptions::new().read(true).write(true).open(path)));
+        temp_files
+            .iter()
+            .for_each(|path| drop(fs::OpenOptions::new().read(true).write(true).open(path)));
         node.read("log").contains("is the disk full?")
     });
     assert_eq!(stay_down.0.wait().unwrap().code(), Some(1));
@@ -160,9 +192,16 @@ fn the_agent_refuses_what_a_full_run_directory_cannot_store() {
     let node = MasterSandbox::active_master();
     let setup = "echo master >\"$S/run/wish\"; $HA worker >/dev/null 2>>\"$S/log\" &
         for _ in $(seq 300); do grep -qs 0 \"$S/run/health\" && break; sleep 0.1; done";
-    let script = "$HA hold 60 2>&1; $HA yield 60 2>&1; $HA let-go 2>&1; $HA check; echo $?; cat \"$S/run/health\"";
+    let script = "$HA hold 60 2>&1; $HA yield 60 2>&1; $HA let-go 2>&1; $HA check; echo $?; cat \
+                  \"$S/run/health\"";
     let full = format!("refused: {} cannot be written: is it full?", node.path("run").display());
-    let expected = format!("mfs-ha: hold: {full}\nmfs-ha: yield: {full}\nmfs-ha: let-go: there is no switchover (yield)\n0\n0\n");
+    let expected = format!(
+        "mfs-ha: hold: {full}\n\
+         mfs-ha: yield: {full}\n\
+         mfs-ha: let-go: there is no switchover (yield)\n\
+         0\n\
+         0\n"
+    );
     assert_eq!(node.run_with_full_run_dir(setup, script), expected, "{}", node.read("log"));
 }
 
@@ -173,7 +212,11 @@ fn come_back_keeps_the_fault_of_a_node_that_is_not_stopped() {
         let _service = start(&node);
         assert_exit_status(&node, &["decline"], 0);
         assert_exit_status(&node, &["come-back"], 0);
-        assert!(node.exists("run/fault") && !node.read("log").contains("come-back"), "{}", node.read("log"));
+        assert!(
+            node.exists("run/fault") && !node.read("log").contains("come-back"),
+            "{}",
+            node.read("log")
+        );
     });
 }
 

@@ -1,4 +1,5 @@
-//! Tests that the HA agent can be killed or stopped at any moment, and that it works without free space or threads.
+//! Tests that the HA agent can be killed or stopped at any moment, and that it works without free
+//! space or threads.
 
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
@@ -9,7 +10,9 @@ use super::*;
 /// Runs `action` and asserts that `files` were neither changed nor rewritten with the same content.
 fn assert_files_untouched(node: &MasterSandbox, files: &[&str], action: impl FnOnce()) {
     let state = || {
-        let written = |file: &&str| std::fs::metadata(node.path(file)).map(|file| (file.ino(), file.mtime_nsec())).unwrap();
+        let written = |file: &&str| {
+            std::fs::metadata(node.path(file)).map(|file| (file.ino(), file.mtime_nsec())).unwrap()
+        };
         files.iter().map(|file| (node.read(file), written(file))).collect::<Vec<_>>()
     };
     let before = state();
@@ -17,12 +20,21 @@ fn assert_files_untouched(node: &MasterSandbox, files: &[&str], action: impl FnO
     assert_eq!(state(), before, "{}", node.read("log"));
 }
 
-/// Runs the HA agent for four ticks, and asserts that it changes neither mfsmaster, DRBD's role, the addresses nor the mounts.
+/// Runs the HA agent for four ticks, and asserts that it changes neither mfsmaster, DRBD's role,
+/// the addresses nor the mounts.
 fn assert_agent_start_changes_nothing(node: &MasterSandbox) {
     node.write("calls", "");
     let _service = start_agent(node);
     wait_for_ticks(node, 4);
-    for call in ["systemctl stop", "systemctl start", "drbdadm primary", "drbdadm secondary", "ip addr", "mount", "umount"] {
+    for call in [
+        "systemctl stop",
+        "systemctl start",
+        "drbdadm primary",
+        "drbdadm secondary",
+        "ip addr",
+        "mount",
+        "umount",
+    ] {
         assert_eq!(count_calls(node, call), 0, "{call}: {}", node.read("log"));
     }
 }
@@ -30,7 +42,8 @@ fn assert_agent_start_changes_nothing(node: &MasterSandbox) {
 /// The files through which the HA agent and keepalived communicate.
 const KEEPALIVED_FILES: [&str; 3] = ["run/health", "run/serving", "run/wish"];
 
-/// The node has only the files that the scripts leave. A witness that is down delays every request to all witnesses.
+/// The node has only the files that the scripts leave. A witness that is down delays every request
+/// to all witnesses.
 #[test]
 fn agent_replaces_the_legacy_scripts_without_disturbing_keepalived() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -46,10 +59,16 @@ fn agent_replaces_the_legacy_scripts_without_disturbing_keepalived() {
             node.write("var/holding", "b00t.1.aa\n");
             node.write("run/lost", &format!("{0} {0}00\n", uptime_seconds(&node)));
         }
-        for (file, text) in KEEPALIVED_FILES.into_iter().zip(["0", if requested_role == "master" { "1" } else { "0" }, requested_role]) {
+        for (file, text) in KEEPALIVED_FILES.into_iter().zip([
+            "0",
+            if requested_role == "master" { "1" } else { "0" },
+            requested_role,
+        ]) {
             node.write(file, &format!("{text}\n"));
         }
-        assert_files_untouched(&node, &KEEPALIVED_FILES, || assert_agent_start_changes_nothing(&node));
+        assert_files_untouched(&node, &KEEPALIVED_FILES, || {
+            assert_agent_start_changes_nothing(&node)
+        });
     }
 }
 
@@ -58,16 +77,20 @@ fn agent_restart_keeps_the_votes_and_a_switchover_in_progress() {
     let (_witnesses, node1, service) = active_master_with_votes();
     wait_for_file_content(&node1, "run/serving", "1");
     drop(service);
-    assert_files_untouched(&node1, &[&KEEPALIVED_FILES[..], &["var/holding"]].concat(), || assert_agent_start_changes_nothing(&node1));
+    assert_files_untouched(&node1, &[&KEEPALIVED_FILES[..], &["var/holding"]].concat(), || {
+        assert_agent_start_changes_nothing(&node1)
+    });
     let (node, service) = start_elected_master("");
     assert_exit_status(&node, &["yield", "120", "run-1"], 0);
     node.notify_and_reconcile("fault");
     wait_for_log(&node, "reconcile: keeps serving (run-1)");
     wait_for_file_content(&node, "run/serving", "0");
     drop(service);
-    assert_files_untouched(&node, &[&KEEPALIVED_FILES[..], &["run/yield", "run/switchover"]].concat(), || {
-        assert_agent_start_changes_nothing(&node)
-    });
+    assert_files_untouched(
+        &node,
+        &[&KEEPALIVED_FILES[..], &["run/yield", "run/switchover"]].concat(),
+        || assert_agent_start_changes_nothing(&node),
+    );
     let _service = start_agent(&node);
     assert_exit_status(&node, &["let-go"], 0);
     node.wait_until("it steps down", |n| drbd_role(n) == "Secondary");
@@ -99,7 +122,11 @@ fn interrupted_promotion_and_demotion_resume_after_an_agent_restart() {
     drop(service);
     let service = start_agent(&node);
     wait_for_ticks(&node, 4);
-    assert!(node.exists("run/busy") && node.read("run/health") == "0\n", "it loads: {}", node.read("log"));
+    assert!(
+        node.exists("run/busy") && node.read("run/health") == "0\n",
+        "it loads: {}",
+        node.read("log")
+    );
     node.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A x\n");
     wait_for_log(&node, "promote: this node is active");
     node.write("umount-fails", "");
@@ -122,9 +149,17 @@ fn fence_handler_decides_by_itself_if_the_agent_dies_or_hangs() {
         let service = start_agent(&node1);
         let mut fence = node1.spawn_ha(&["fence"]);
         wait_for_log(&node1, "fence: asked as Primary");
-        assert!(Command::new("kill").args([signal, &service.0.id().to_string()]).status().unwrap().success());
+        assert!(
+            Command::new("kill")
+                .args([signal, &service.0.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        );
         // A new agent waits for the process that is deciding.
-        node1.wait_until("the handler decides", |n| n.read("log").matches("fence: asked as").count() == 2);
+        node1.wait_until("the handler decides", |n| {
+            n.read("log").matches("fence: asked as").count() == 2
+        });
         let _new_agent = node1.spawn_agent();
         wait_for_log(&node1, "waits for another mfs-ha");
         witnesses.set_all_unreachable(false);
@@ -143,7 +178,15 @@ fn resumed_agent_does_not_self_fence_a_master_that_got_the_votes_meanwhile() {
     witnesses.set_all_unreachable(true);
     let service = start_agent(&node1);
     let mut fence = node1.spawn_ha(&["fence"]);
-    let signal = |signal: &str| assert!(Command::new("kill").args([signal, &service.0.id().to_string()]).status().unwrap().success());
+    let signal = |signal: &str| {
+        assert!(
+            Command::new("kill")
+                .args([signal, &service.0.id().to_string()])
+                .status()
+                .unwrap()
+                .success()
+        )
+    };
     wait_for_log(&node1, "fence: asked as Primary");
     signal("-STOP");
     witnesses.set_all_unreachable(false);
@@ -171,8 +214,12 @@ fn active_master_keeps_the_vip_while_the_drbd_state_is_unreadable() {
 fn manual_command_waits_for_all_steps_of_a_demotion() {
     let (node, _service) = start_elected_master("");
     // The address is removed without holding the lock.
-    let ip =
-        node.read("bin/ip").replace("case $1 in\n-o)", "while [ \"$2\" = del ] && [ ! -e \"$S/go\" ]; do sleep 0.1; done\ncase $1 in\n-o)");
+    let ip = node.read("bin/ip").replace(
+        "case $1 in\n-o)",
+        "while [ \"$2\" = del ] && [ ! -e \"$S/go\" ]; do sleep 0.1; done\n\
+         case $1 in\n\
+         -o)",
+    );
     node.write("bin/ip", &ip);
     node.notify("backup");
     node.wait_until("the address is being removed", |n| count_calls(n, "ip addr del") > 0);
@@ -182,10 +229,14 @@ fn manual_command_waits_for_all_steps_of_a_demotion() {
     node.write("go", "");
     assert!(open.0.wait().unwrap().success(), "{}", node.read("log"));
     wait_for_log(&node, "demote: done");
-    assert_eq!((node.status_value("role"), node.status_value("mounted")), ("Primary".to_owned(), "yes".to_owned()));
+    assert_eq!(
+        (node.status_value("role"), node.status_value("mounted")),
+        ("Primary".to_owned(), "yes".to_owned())
+    );
 }
 
-/// A process that promotes or demotes this node holds the lock. One that was killed leaves only its marker `busy`.
+/// A process that promotes or demotes this node holds the lock. One that was killed leaves only its
+/// marker `busy`.
 #[test]
 fn agent_waits_while_a_manual_command_holds_the_lock() {
     let (node, _service) = start_elected_master("");
@@ -195,7 +246,9 @@ fn agent_waits_while_a_manual_command_holds_the_lock() {
     simulate_mfsmaster_crash(&node);
     wait_for_ticks(&node, 4);
     assert!(
-        node.exists("run/busy") && count_calls(&node, "systemctl start") == 0 && node.read("run/health") == "0\n",
+        node.exists("run/busy")
+            && count_calls(&node, "systemctl start") == 0
+            && node.read("run/health") == "0\n",
         "{}",
         node.read("log")
     );
@@ -223,20 +276,27 @@ fn agent_works_and_gets_the_votes_when_no_thread_can_be_spawned() {
     let mut service = start_agent(&node1);
     wait_for_file_content(&node1, "run/health", "0");
     assert_fence_status(&node1, 4);
-    assert!(witnesses.vote_holders() == ["node1"; 3] && node1.exists("var/holding"), "{}", node1.read("log"));
+    assert!(
+        witnesses.vote_holders() == ["node1"; 3] && node1.exists("var/holding"),
+        "{}",
+        node1.read("log")
+    );
     node1.set_in_sync("Primary/Secondary");
     witnesses.wait_until_all_vote_for(&node1, "-");
     assert!(service.0.try_wait().unwrap().is_none(), "{}", node1.read("log"));
 }
 
-/// Shell functions for test scripts: `until_` polls a condition for 30 seconds, and `serve` starts the HA agent and waits for it.
+/// Shell functions for test scripts: `until_` polls a condition for 30 seconds, and `serve` starts
+/// the HA agent and waits for it.
 const SHELL_HELPERS: &str =
     "until_() { n=0; until eval \"$1\"; do n=$((n + 1)); [ $n -lt 300 ] || { echo \"not $1\"; break; }; sleep 0.1; done; }
     serve() { $HA worker >/dev/null 2>>\"$S/log\" & until_ 'grep -q ^begins \"$S/log\"'; }";
 
 #[test]
 fn votes_are_won_although_the_run_directory_is_full() {
-    for (role, before, after) in [("Primary", "", ""), ("Secondary", "", "serve;"), ("Primary", "serve;", "")] {
+    for (role, before, after) in
+        [("Primary", "", ""), ("Secondary", "", "serve;"), ("Primary", "serve;", "")]
+    {
         let (witnesses, node1) = master_with_lost_peer(role);
         let output = node1.run_with_full_run_dir(
             &format!("{SHELL_HELPERS}; {before}"),
@@ -251,8 +311,11 @@ fn votes_are_won_although_the_run_directory_is_full() {
 fn fault_takes_effect_although_the_run_directory_is_full() {
     let node = MasterSandbox::without_witnesses("node1");
     let healthy = format!("{SHELL_HELPERS}; serve; until_ 'grep -q 0 \"$S/run/health\"'");
-    let output =
-        node.run_with_full_run_dir(&healthy, "$HA decline; sleep 4; cat \"$S/run/health\"; $HA check; $HA clear-fault; $HA check; echo $?");
+    let output = node.run_with_full_run_dir(
+        &healthy,
+        "$HA decline; sleep 4; cat \"$S/run/health\"; $HA check; $HA clear-fault; $HA check; echo \
+         $?",
+    );
     assert_eq!(output, "1\nnot healthy: fault: declined: by hand\n0\n", "{}", node.read("log"));
 }
 
@@ -266,7 +329,12 @@ fn record_of_the_votes_moves_to_the_disk_when_space_is_freed() {
         "cp \"$S/run/holding\" \"$S/held\"; rm \"$S/var/filler\" \"$S/run/wake\"",
         "until_ '[ ! -e \"$S/run/holding\" ]'; cmp \"$S/held\" \"$S/var/holding\"; echo $?",
     ];
-    assert_eq!(node1.run_with_full_dir("var", 64, &script.join("\n")), "4\n0\n", "{}", node1.read("log"));
+    assert_eq!(
+        node1.run_with_full_dir("var", 64, &script.join("\n")),
+        "4\n0\n",
+        "{}",
+        node1.read("log")
+    );
 }
 
 #[test]
@@ -277,7 +345,8 @@ fn votes_count_on_a_full_disk_and_a_stale_record_on_a_read_only_disk_is_ignored(
     let script = [
         &format!("{SHELL_HELPERS}; serve; $HA fence; echo $?"),
         &holding("yes"),
-        "cp \"$S/run/holding\" \"$S/held\"; rm \"$S/var/filler\"; mv \"$S/held\" \"$S/var/holding\"; rm \"$S/run/holding\"",
+        "cp \"$S/run/holding\" \"$S/held\"; rm \"$S/var/filler\"; mv \"$S/held\" \
+         \"$S/var/holding\"; rm \"$S/run/holding\"",
         "until_ 'mount -o remount,ro \"$S/var\"'",
         &state("Connected ro:Primary/Secondary ds:UpToDate/UpToDate"),
         "$HA release; echo $?",
@@ -286,7 +355,12 @@ fn votes_count_on_a_full_disk_and_a_stale_record_on_a_read_only_disk_is_ignored(
         "$HA fence; echo $?",
         &holding("yes"),
     ];
-    assert_eq!(node1.run_with_full_dir("var", 64, &script.join("\n")), "4\n0\n4\n", "{}", node1.read("log"));
+    assert_eq!(
+        node1.run_with_full_dir("var", 64, &script.join("\n")),
+        "4\n0\n4\n",
+        "{}",
+        node1.read("log")
+    );
     assert_eq!(node1.read("log").matches("votes released").count(), 1, "{}", node1.read("log"));
     assert!(witnesses.has_majority_for("node1"), "{:?}", witnesses.vote_holders());
 }

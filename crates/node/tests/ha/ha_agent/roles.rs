@@ -1,8 +1,10 @@
-//! Tests how the HA agent reacts to the roles that keepalived requests, to an exit of mfsmaster, and to faults.
+//! Tests how the HA agent reacts to the roles that keepalived requests, to an exit of mfsmaster,
+//! and to faults.
 
 use super::*;
 
-/// Returns an elected, serving master with additional `settings` and its HA agent, once the agent has found it healthy.
+/// Returns an elected, serving master with additional `settings` and its HA agent, once the agent
+/// has found it healthy.
 pub fn start_elected_master(settings: &str) -> (MasterSandbox, ChildGuard) {
     let node = MasterSandbox::active_master();
     node.add_settings(settings);
@@ -12,7 +14,8 @@ pub fn start_elected_master(settings: &str) -> (MasterSandbox, ChildGuard) {
     (node, service)
 }
 
-/// Makes the fake mfsmaster disappear, and reports its death by SIGKILL with `mfs-ha master-exited`, as systemd does.
+/// Makes the fake mfsmaster disappear, and reports its death by SIGKILL with
+/// `mfs-ha master-exited`, as systemd does.
 pub fn simulate_mfsmaster_crash(node: &MasterSandbox) {
     node.write("unit", "failed\n");
     node.write("proc/net/tcp", "  sl\n");
@@ -63,7 +66,10 @@ fn stop_all_returns_when_the_node_is_passive_but_stops_nothing_on_hold() {
         node.notify("master");
         assert_exit_status(&node, &["unhold"], 0);
         assert_exit_status(&node, &["stop-all"], 0);
-        assert_eq!(["role", "mounted", "vip", "wish"].map(|key| node.status_value(key)), ["Secondary", "no", "no", "stop"]);
+        assert_eq!(
+            ["role", "mounted", "vip", "wish"].map(|key| node.status_value(key)),
+            ["Secondary", "no", "no", "stop"]
+        );
         assert!(!node.exists("run/busy"));
     });
 }
@@ -85,14 +91,27 @@ fn crashed_mfsmaster_is_restarted_in_place_only_once() {
     let (node, _service) = start_elected_master("");
     simulate_mfsmaster_crash(&node);
     node.wait_until("it serves again", |n| n.read("log").contains("promote: this node is active"));
-    wait_for_log(&node, "mfsmaster stopped unexpectedly (signal killed/KILL): starting it again here");
-    assert_eq!(["systemctl start moosefs-master", "drbdadm", "mount"].map(|call| count_calls(&node, call)), [1, 0, 0]);
-    assert_eq!((node.status_value("fault").as_str(), node.read("run/health").as_str()), ("", "0\n"));
+    wait_for_log(
+        &node,
+        "mfsmaster stopped unexpectedly (signal killed/KILL): starting it again here",
+    );
+    assert_eq!(
+        ["systemctl start moosefs-master", "drbdadm", "mount"].map(|call| count_calls(&node, call)),
+        [1, 0, 0]
+    );
+    assert_eq!(
+        (node.status_value("fault").as_str(), node.read("run/health").as_str()),
+        ("", "0\n")
+    );
     simulate_mfsmaster_crash(&node);
     assert_eq!(node.status_value("fault"), "mfsmaster stopped unexpectedly (signal killed/KILL)");
     assert_eq!(node.read("run/health"), "1\n");
     wait_for_ticks(&node, 7);
-    assert_eq!(count_calls(&node, "systemctl start"), 1, "nobody starts it behind the election's back");
+    assert_eq!(
+        count_calls(&node, "systemctl start"),
+        1,
+        "nobody starts it behind the election's back"
+    );
     assert_eq!(node.read("log").matches("fault for").count(), 1);
 }
 
@@ -100,13 +119,18 @@ fn crashed_mfsmaster_is_restarted_in_place_only_once() {
 #[test]
 fn exit_of_mfsmaster_during_a_shutdown_is_no_fault() {
     let (node, _service) = start_elected_master("");
-    let systemctl = node.read("bin/systemctl").replace("-q)", "is-system-running) echo stopping; exit 1 ;;\n-q)");
+    let systemctl = node
+        .read("bin/systemctl")
+        .replace("-q)", "is-system-running) echo stopping; exit 1 ;;\n-q)");
     node.write("bin/systemctl", &systemctl);
     assert_exit_status(&node, &["master-exited"], 0);
     simulate_mfsmaster_crash(&node);
     wait_for_file_content(&node, "run/why", "mfsmaster does not listen");
     wait_for_file_content(&node, "run/health", "1");
-    assert_eq!((count_calls(&node, "systemctl start"), node.status_value("fault").as_str()), (0, ""));
+    assert_eq!(
+        (count_calls(&node, "systemctl start"), node.status_value("fault").as_str()),
+        (0, "")
+    );
 }
 
 /// Each attempt would double the duration of the fault.
@@ -126,18 +150,25 @@ fn failed_demotion_is_retried_if_self_fence_is_off() {
     let (node, _service) = start_elected_master("SELF_FENCE=no");
     node.write("secondary-fails", "");
     node.notify_and_reconcile("fault");
-    wait_for_log(&node, "SELF-FENCE: cannot release the volume: drbdadm secondary: Device is held open");
+    wait_for_log(
+        &node,
+        "SELF-FENCE: cannot release the volume: drbdadm secondary: Device is held open",
+    );
     std::fs::remove_file(node.path("secondary-fails")).unwrap();
     node.wait_until("it steps down", |n| drbd_role(n) == "Secondary");
     assert!(!node.exists("proc/sysrq-trigger"));
 }
 
-/// A suspended master resumes in its old state, and keepalived gives way to it if its address is the higher one.
+/// A suspended master resumes in its old state, and keepalived gives way to it if its address is
+/// the higher one.
 #[test]
 fn vote_holder_keeps_serving_until_it_is_elected_again() {
     let (witnesses, node1, _service) = active_master_with_votes();
     // The second case is a cable that is unplugged for a moment.
-    for (requested_role, reason) in [("backup", "which the witnesses do not name"), ("fault", "this node is healthy and node2 is away")] {
+    for (requested_role, reason) in [
+        ("backup", "which the witnesses do not name"),
+        ("fault", "this node is healthy and node2 is away"),
+    ] {
         node1.notify(requested_role);
         wait_for_log(&node1, &format!("{reason}: serving on for 15 s at most"));
         node1.notify_and_reconcile("master");
@@ -146,26 +177,35 @@ fn vote_holder_keeps_serving_until_it_is_elected_again() {
     // It does step down if it was the suspended master and its peer has the votes.
     assert_exit_status(&standby_with_lost_peer(&witnesses), &SEIZE, 0);
     node1.notify_and_reconcile("backup");
-    assert_eq!((drbd_role(&node1).as_str(), node1.read("log").matches("serving on for").count()), ("Secondary", 2));
+    assert_eq!(
+        (drbd_role(&node1).as_str(), node1.read("log").matches("serving on for").count()),
+        ("Secondary", 2)
+    );
 }
 
 /// This is the state during an adoption, before its switchover.
 #[test]
 fn vote_holder_with_a_manually_started_mfsmaster_keeps_serving() {
-    let (_witnesses, node1, _service) =
-        active_master_with_votes_after(|node| node.write("proc/5000000/cgroup", "0::/system.slice/ssh.service\n"));
+    let (_witnesses, node1, _service) = active_master_with_votes_after(|node| {
+        node.write("proc/5000000/cgroup", "0::/system.slice/ssh.service\n")
+    });
     node1.notify("fault");
     wait_for_log(&node1, "this node is healthy and node2 is away: serving on for 15 s at most");
 }
 
-/// During a long partition, the standby is faulty for minutes at a time. The active master may die as soon as the two are connected again.
+/// During a long partition, the standby is faulty for minutes at a time. The active master may die
+/// as soon as the two are connected again.
 #[test]
 fn fault_from_a_refused_promotion_is_cleared_when_its_cause_ends() {
     let node = MasterSandbox::without_witnesses("node2");
     let _service = start_agent(&node);
     let in_sync = "Connected ro:Secondary/Primary ds:UpToDate/UpToDate";
     for (reason, state, stays) in [
-        ("the peer is lost: drbdadm primary: Refusing", "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate", true),
+        (
+            "the peer is lost: drbdadm primary: Refusing",
+            "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate",
+            true,
+        ),
         ("the peer is lost: drbdadm primary: Refusing", in_sync, false),
         ("the witnesses name node1, which may serve already", in_sync, false),
         ("the disk is Diskless", in_sync, false),
@@ -186,7 +226,10 @@ fn a_fault_ends_early_by_its_code_and_not_by_its_message() {
     let node = MasterSandbox::without_witnesses("node2");
     node.set_in_sync("Secondary/Primary");
     let _service = start_agent(&node);
-    for (token, message, stays) in [("other", "promotion failed: the disk is Diskless", true), ("peer-lost", "any wording", false)] {
+    for (token, message, stays) in [
+        ("other", "promotion failed: the disk is Diskless", true),
+        ("peer-lost", "any wording", false),
+    ] {
         node.write("run/fault.codes", &format!("{token} {message}\n"));
         node.write("run/fault", &format!("99999999 {message}\n"));
         wait_for_ticks(&node, 2);
@@ -207,7 +250,9 @@ fn a_promotion_that_drbd_refuses_without_the_peer_is_recorded_as_a_lost_peer() {
     node.set_in_sync("Secondary/Primary");
     node.notify("backup");
     wait_for_log(&node, "fault is over: in sync with node2 again");
-    node.wait_until("the code goes with its message", |n| n.read("run/health") == "0\n" && !n.exists("run/why.codes"));
+    node.wait_until("the code goes with its message", |n| {
+        n.read("run/health") == "0\n" && !n.exists("run/why.codes")
+    });
 }
 
 #[test]
@@ -216,16 +261,29 @@ fn check_reports_the_health_for_each_drbd_state() {
     with_and_without_agent(|start| {
         for (witness, state, reason) in [
             ("", "Connected ro:Secondary/Primary ds:UpToDate/UpToDate", ""),
-            ("", "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate", "the disk is Inconsistent"),
-            ("", "StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown", "replication is StandAlone"),
+            (
+                "",
+                "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate",
+                "the disk is Inconsistent",
+            ),
+            (
+                "",
+                "StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown",
+                "replication is StandAlone",
+            ),
             ("", "Connected ro:Secondary/Primary ds:Outdated/UpToDate", "the disk is Outdated"),
             // mfsctl recognises this reason and advises keeping the other disk.
-            ("", "WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown", "the disk of node2 has newer data than this one"),
+            (
+                "",
+                "WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown",
+                "the disk of node2 has newer data than this one",
+            ),
             ("", "WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown", cut_off),
             ("", "Connected ro:Primary/Secondary ds:Diskless/UpToDate", "the disk is Diskless"),
             ("", "Connected ro:Primary/Secondary ds:UpToDate/UpToDate", ""),
             ("", "Unconfigured", "resource mfs is not up"),
-            // No witness responds. A peer that was shut down cleanly cannot take over, but one that was lost may have done so.
+            // No witness responds. A peer that was shut down cleanly cannot take over, but one that
+            // was lost may have done so.
             ("127.0.0.1", "WFConnection ro:Primary/Unknown ds:UpToDate/Outdated", ""),
             ("127.0.0.1", "WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown", cut_off),
         ] {
@@ -239,8 +297,16 @@ fn check_reports_the_health_for_each_drbd_state() {
             }
             let _service = start(&node);
             let out = node.run_ha(&["check"]);
-            let expected = if reason.is_empty() { (0, String::new()) } else { (1, format!("not healthy: {reason}\n")) };
-            assert_eq!((out.status.code().unwrap(), crate::ha::sandbox::lossy_text(&out.stdout)), expected, "{state}");
+            let expected = if reason.is_empty() {
+                (0, String::new())
+            } else {
+                (1, format!("not healthy: {reason}\n"))
+            };
+            assert_eq!(
+                (out.status.code().unwrap(), crate::ha::sandbox::lossy_text(&out.stdout)),
+                expected,
+                "{state}"
+            );
         }
     });
 }

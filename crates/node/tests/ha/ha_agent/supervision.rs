@@ -16,7 +16,13 @@ const LEASE_AND_MORE: Duration = Duration::from_secs(12);
 
 /// Sends a signal, such as `-STOP`, to a process of the test.
 fn send_signal(process: &ChildGuard, signal: &str) {
-    assert!(Command::new("kill").args([signal, &process.0.id().to_string()]).status().unwrap().success());
+    assert!(
+        Command::new("kill")
+            .args([signal, &process.0.id().to_string()])
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// Returns an elected, serving master with these additional settings.
@@ -88,7 +94,11 @@ fn systemd_is_pinged_during_a_self_fence() {
 fn the_health_of_a_frozen_agent_expires_and_returns_with_it() {
     let (node, agent, _guard) = guarded_master();
     sleep(LEASE_AND_MORE);
-    assert!(!node.read("log").contains("health 1") && node.read("run/health") == "0\n", "{}", node.read("log"));
+    assert!(
+        !node.read("log").contains("health 1") && node.read("run/health") == "0\n",
+        "{}",
+        node.read("log")
+    );
     send_signal(&agent, "-STOP");
     wait_for_file_content(&node, "run/health", "1");
     wait_for_file_content(&node, "run/serving", "0");
@@ -106,7 +116,10 @@ fn a_hold_keeps_the_health_but_the_status_shows_the_frozen_agent() {
     send_signal(&agent, "-STOP");
     sleep(LEASE_AND_MORE);
     assert_eq!(node.read("run/health"), "0\n");
-    assert_eq!((node.status_value("health").as_str(), node.status_value("why").as_str()), ("1", LEASE_EXPIRED_MESSAGE));
+    assert_eq!(
+        (node.status_value("health").as_str(), node.status_value("why").as_str()),
+        ("1", LEASE_EXPIRED_MESSAGE)
+    );
     assert_exit_status(&node, &["unhold"], 0);
     wait_for_file_content(&node, "run/health", "1");
 }
@@ -124,11 +137,15 @@ fn health_does_not_expire_without_a_lease_or_after_another_version_was_installed
     drop(agent);
     sleep(LEASE_AND_MORE);
     for node in [without_lease, downgraded] {
-        assert_eq!((node.read("run/health").as_str(), node.status_value("health").as_str()), ("0\n", "0"));
+        assert_eq!(
+            (node.read("run/health").as_str(), node.status_value("health").as_str()),
+            ("0\n", "0")
+        );
     }
 }
 
-/// Returns an active master whose watchdog device is the file `device`, and its agent, which has fed that device.
+/// Returns an active master whose watchdog device is the file `device`, and its agent, which has
+/// fed that device.
 fn master_with_armed_device() -> (MasterSandbox, ChildGuard) {
     let node = elected_master("");
     node.write("device", "");
@@ -184,7 +201,12 @@ fn an_unusable_watchdog_device_is_reported_once_and_the_master_serves() {
         let _agent = start_agent(&node);
         wait_for_file_content(&node, "run/health", "0");
         wait_for_ticks(&node, 2);
-        assert_eq!((node.read("log").matches(cause).count(), node.read("device").as_str()), (1, ""), "{}", node.read("log"));
+        assert_eq!(
+            (node.read("log").matches(cause).count(), node.read("device").as_str()),
+            (1, ""),
+            "{}",
+            node.read("log")
+        );
         assert_eq!(node.exists("device"), has_device);
     }
 }
@@ -197,7 +219,11 @@ fn a_journal_that_accepts_nothing_does_not_stop_the_loop() {
     while stderr.write(b"x").is_ok() {}
     stderr.set_nonblocking(false).unwrap();
     let mut worker = node.command("sh");
-    worker.arg(node.path("mfs-ha")).arg("worker").stdout(Stdio::null()).stderr(std::os::fd::OwnedFd::from(stderr));
+    worker
+        .arg(node.path("mfs-ha"))
+        .arg("worker")
+        .stdout(Stdio::null())
+        .stderr(std::os::fd::OwnedFd::from(stderr));
     let _agent = ChildGuard(worker.spawn().unwrap());
     wait_for_file_content(&node, "run/health", "0");
     node.notify_and_reconcile("master");
@@ -224,11 +250,21 @@ fn a_state_file_that_hangs_counts_as_unreadable_and_does_not_stop_the_loop() {
     let _agent = start_agent(&node);
     wait_for_file_content(&node, "run/health", "0");
     node.write("leased", "no\n");
-    let hold_file = "$SIG{IO} = 'IGNORE'; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) && rename($ARGV[0], $ARGV[1]) or die $!; sleep 60";
-    let holder =
-        ChildGuard(Command::new("perl").args(["-e", hold_file]).args([node.path("leased"), node.path("var/older")]).spawn().unwrap());
+    let hold_file = "$SIG{IO} = 'IGNORE'; open(F, '+<', $ARGV[0]) && fcntl(F, 1024, 1) && \
+                     rename($ARGV[0], $ARGV[1]) or die $!; sleep 60";
+    let holder = ChildGuard(
+        Command::new("perl")
+            .args(["-e", hold_file])
+            .args([node.path("leased"), node.path("var/older")])
+            .spawn()
+            .unwrap(),
+    );
     wait_for_file_content(&node, "run/health", "1");
-    assert!(node.read("run/why").contains("older: the disk does not answer"), "{}", node.read("run/why"));
+    assert!(
+        node.read("run/why").contains("older: the disk does not answer"),
+        "{}",
+        node.read("run/why")
+    );
     wait_for_ticks(&node, 2);
     drop(holder);
     wait_for_file_content(&node, "run/health", "0");

@@ -54,9 +54,16 @@ fn the_active_master_keeps_serving_and_reports_the_cause() {
     wait_for_log(&node, &cause);
     wait_for_ticks(&node, 5);
     assert!(node.read("run/state-error").starts_with(&cause));
-    assert!(node.status_value("state_error").starts_with(&cause) && node.ha_stdout(&["explain"]).contains(&cause));
+    assert!(
+        node.status_value("state_error").starts_with(&cause)
+            && node.ha_stdout(&["explain"]).contains(&cause)
+    );
     assert_eq!(
-        (drbd_role(&node).as_str(), node.status_value("health").as_str(), node.status_value("listening").as_str()),
+        (
+            drbd_role(&node).as_str(),
+            node.status_value("health").as_str(),
+            node.status_value("listening").as_str()
+        ),
         ("Primary", "0", "yes")
     );
     assert!(has_vip(&node), "{}", node.read("log"));

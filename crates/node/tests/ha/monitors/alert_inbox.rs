@@ -1,11 +1,12 @@
-//! Reads the alerts that a sandboxed master raises. No sender runs, so they stay in the inbox. Start with [`with_alert_inboxes`] and
-//! [`wait_for_alert`].
+//! Reads the alerts that a sandboxed master raises. No sender runs, so they stay in the inbox.
+//! Start with [`with_alert_inboxes`] and [`wait_for_alert`].
 
 use std::path::PathBuf;
 
 use crate::ha::sandbox::MasterSandbox;
 
-/// Creates the node's two inboxes: `alerts`, and `last-words` for alerts that must survive a reboot.
+/// Creates the node's two inboxes: `alerts`, and `last-words` for alerts that must survive a
+/// reboot.
 pub fn with_alert_inboxes(node: MasterSandbox) -> MasterSandbox {
     for inbox in ["alerts", "last-words"] {
         std::fs::create_dir_all(node.path(inbox)).unwrap();
@@ -23,9 +24,12 @@ pub fn alerts_in(node: &MasterSandbox, inbox: &str) -> Vec<String> {
     read_inbox(node, inbox).into_iter().map(|(_, alert)| alert).collect()
 }
 
-/// Removes all alerts from the inbox and returns them, one per line. So each call returns only the new ones.
+/// Removes all alerts from the inbox and returns them, one per line. So each call returns only the
+/// new ones.
 pub fn take_alerts(node: &MasterSandbox) -> String {
-    let taken = read_inbox(node, "alerts").into_iter().map(|(file, alert)| std::fs::remove_file(file).map(|()| alert).unwrap());
+    let taken = read_inbox(node, "alerts")
+        .into_iter()
+        .map(|(file, alert)| std::fs::remove_file(file).map(|()| alert).unwrap());
     taken.collect::<Vec<_>>().join("\n")
 }
 
@@ -41,15 +45,19 @@ pub fn alert_kind(alert: &str) -> &str {
 
 /// Waits for the alert at `index`, counted from 0 among those of `kinds`, and returns it.
 pub fn wait_for_alert(node: &MasterSandbox, kinds: &[&str], index: usize) -> String {
-    node.wait_until(&format!("alert {index} of {kinds:?}"), |n| alerts_of_kinds(n, kinds).len() > index);
+    node.wait_until(&format!("alert {index} of {kinds:?}"), |n| {
+        alerts_of_kinds(n, kinds).len() > index
+    });
     alerts_of_kinds(node, kinds).swap_remove(index)
 }
 
-/// Returns the path and the `severity kind: text` of each complete alert in `inbox`, ordered by the uptime and the numbers in its file
-/// name.
+/// Returns the path and the `severity kind: text` of each complete alert in `inbox`, ordered by the
+/// uptime and the numbers in its file name.
 fn read_inbox(node: &MasterSandbox, inbox: &str) -> Vec<(PathBuf, String)> {
     let mut names = node.list_dir(inbox);
-    names.sort_by_key(|name| name.split('.').map(|part| part.parse::<u64>().unwrap()).collect::<Vec<_>>());
+    names.sort_by_key(|name| {
+        name.split('.').map(|part| part.parse::<u64>().unwrap()).collect::<Vec<_>>()
+    });
     let alert = |name: &String| {
         let file = node.path(inbox).join(name);
         let text = std::fs::read_to_string(&file).unwrap();

@@ -1,6 +1,9 @@
 //! Tests which alerts the HA agent raises, and that a failure to raise one does not affect it.
 
-use super::alert_inbox::{alert_kind, alerts_in, alerts_of_kinds, raised_alerts, take_alerts, wait_for_alert, with_alert_inboxes};
+use super::alert_inbox::{
+    alert_kind, alerts_in, alerts_of_kinds, raised_alerts, take_alerts, wait_for_alert,
+    with_alert_inboxes,
+};
 use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 use crate::ha::witnesses::WitnessSandbox;
 
@@ -38,17 +41,27 @@ fn promotion_and_demotion_raise_alerts_with_their_reasons() {
     let active = alert_after("master", 0);
     assert!(active.starts_with("notice active: became the active master in "), "{active}");
     assert!(active.ends_with("s: node2 is connected and does not serve"), "{active}");
-    assert_eq!(alert_after("fault", 1), "notice passive: stepped down: keepalived requests the role fault");
+    assert_eq!(
+        alert_after("fault", 1),
+        "notice passive: stepped down: keepalived requests the role fault"
+    );
     node.notify_and_reconcile("fault");
-    assert!(alert_after("master", 2).starts_with("notice active"), "nothing happened, nothing is told");
+    assert!(
+        alert_after("master", 2).starts_with("notice active"),
+        "nothing happened, nothing is told"
+    );
     node.write("run/switchover", "node2 run-7\n");
     assert_eq!(alert_after("stop", 3), "notice passive: stepped down: planned switchover to node2");
     // mfsctl was disconnected during that switchover, and this node became active again later.
     alert_after("master", 4);
-    assert_eq!(alert_after("fault", 5), "notice passive: stepped down: keepalived requests the role fault");
+    assert_eq!(
+        alert_after("fault", 5),
+        "notice passive: stepped down: keepalived requests the role fault"
+    );
 }
 
-/// keepalived may elect this node before DRBD has noticed that the peer is gone. The alert must not claim that the peer was stepping down.
+/// keepalived may elect this node before DRBD has noticed that the peer is gone. The alert must not
+/// claim that the peer was stepping down.
 #[test]
 fn promotion_alert_names_the_lost_peer() {
     for elected_first in [false, true] {
@@ -65,7 +78,8 @@ fn promotion_alert_names_the_lost_peer() {
         }
         let active = wait_for_alert(&node, ROLE_CHANGE_KINDS, 0);
         assert!(
-            active.starts_with("warning active") && active.contains("node2 cannot be seen (replication WFConnection, for "),
+            active.starts_with("warning active")
+                && active.contains("node2 cannot be seen (replication WFConnection, for "),
             "{active}"
         );
     }
@@ -80,7 +94,8 @@ fn alert_for_a_restored_vip_does_not_claim_that_mfsmaster_had_stopped() {
     node.notify("master");
     let _service = node.spawn_agent();
     assert!(
-        wait_for_alert(&node, ROLE_CHANGE_KINDS, 0).ends_with("s: the address 127.0.0.9 was missing here"),
+        wait_for_alert(&node, ROLE_CHANGE_KINDS, 0)
+            .ends_with("s: the address 127.0.0.9 was missing here"),
         "{:?}",
         raised_alerts(&node)
     );
@@ -93,14 +108,20 @@ fn faults_and_torn_changelog_tails_raise_alerts() {
     let _service = start_healthy_agent(&node);
     node.notify("master");
     let fault = wait_for_alert(&node, &["fault"], 0);
-    let expected = "critical fault: neither serves nor takes over for 20 s: promotion failed: mount /dev/drbd0: wrong fs type";
-    assert!(fault.starts_with(expected) && alerts_of_kinds(&node, &["active"]).is_empty(), "{:?}", raised_alerts(&node));
+    let expected = "critical fault: neither serves nor takes over for 20 s: promotion failed: \
+                    mount /dev/drbd0: wrong fs type";
+    assert!(
+        fault.starts_with(expected) && alerts_of_kinds(&node, &["active"]).is_empty(),
+        "{:?}",
+        raised_alerts(&node)
+    );
     let node = standby_with_inbox();
     node.set_serving();
     node.write("data/mfs/metadata.mfs", "MFSM NEW");
     node.write("data/mfs/changelog.0.mfs", "1: 1700000000|CREATE(1,2)\n2: 17000000");
     assert_eq!(node.ha_exit_status(&["before-master"]), 0);
-    let expected = "warning torn-tail: metadata: an incomplete last line (11 bytes) was cut off from changelog.0.mfs at 26";
+    let expected = "warning torn-tail: metadata: an incomplete last line (11 bytes) was cut off \
+                    from changelog.0.mfs at 26";
     assert!(raised_alerts(&node)[0].starts_with(expected), "{:?}", raised_alerts(&node));
 }
 
@@ -121,7 +142,11 @@ fn changes_of_health_and_replication_raise_one_alert_each() {
     node.wait_until("it has looked for a while", |n| n.exists("run/ready"));
     let alerts = raised_alerts(&node);
     let kinds: Vec<&str> = alerts.iter().map(|alert| alert_kind(alert)).collect();
-    assert_eq!(kinds, ["healthy", "replication-lost", "unhealthy", "replication-synced", "healthy"], "{alerts:?}");
+    assert_eq!(
+        kinds,
+        ["healthy", "replication-lost", "unhealthy", "replication-synced", "healthy"],
+        "{alerts:?}"
+    );
     assert!(alerts[2].contains("not healthy: replication is StandAlone"), "{alerts:?}");
 }
 
@@ -136,22 +161,32 @@ fn won_and_lost_votes_raise_alerts() {
     node.set_peer_lost("Secondary");
     assert_eq!([node.ha_exit_status(&["fence"]), node.ha_exit_status(&["fence"])], [1, 1]);
     assert!(
-        wait_for_alert(&node, &kinds, 0).starts_with("critical votes-lost: no majority of the witnesses"),
+        wait_for_alert(&node, &kinds, 0)
+            .starts_with("critical votes-lost: no majority of the witnesses"),
         "{:?}",
         raised_alerts(&node)
     );
-    let set_record = |record: &str| (1..=3).for_each(|n| std::fs::write(witnesses.path(&format!("w{n}/mfs")), record).unwrap());
+    let set_record = |record: &str| {
+        (1..=3).for_each(|n| std::fs::write(witnesses.path(&format!("w{n}/mfs")), record).unwrap())
+    };
     set_record("node2 token\n");
     witnesses.set_all_unreachable(false);
-    node.wait_until("it is refused", |n| n.ha_exit_status(&["fence"]) == 1 && alerts_of_kinds(n, &kinds).len() > 1);
+    node.wait_until("it is refused", |n| {
+        n.ha_exit_status(&["fence"]) == 1 && alerts_of_kinds(n, &kinds).len() > 1
+    });
     assert!(
-        wait_for_alert(&node, &kinds, 1).starts_with("critical votes-lost: this standby cannot see node2"),
+        wait_for_alert(&node, &kinds, 1)
+            .starts_with("critical votes-lost: this standby cannot see node2"),
         "{:?}",
         raised_alerts(&node)
     );
     set_record("- -\n");
     node.wait_until("it has the votes", |n| n.ha_exit_status(&["fence"]) == 4);
-    assert!(wait_for_alert(&node, &kinds, 2).starts_with("warning votes-won: "), "each answer is told once: {:?}", raised_alerts(&node));
+    assert!(
+        wait_for_alert(&node, &kinds, 2).starts_with("warning votes-won: "),
+        "each answer is told once: {:?}",
+        raised_alerts(&node)
+    );
 }
 
 /// With damaged metadata, both masters try to start every few minutes, all night.
@@ -164,7 +199,10 @@ fn repeatedly_refused_start_raises_one_alert_per_hour() {
         take_alerts(&node)
     };
     let alert = refused();
-    assert!(alert.starts_with("critical start-refused: mfsmaster not started: no valid metadata in "), "{alert}");
+    assert!(
+        alert.starts_with("critical start-refused: mfsmaster not started: no valid metadata in "),
+        "{alert}"
+    );
     assert_eq!(refused(), "");
     let note = node.read("run/told-start");
     let (at, reason) = note.split_once(' ').unwrap();
@@ -185,19 +223,26 @@ fn setting_releasing_and_expiry_of_a_hold_raise_alerts() {
     let _service = start_healthy_agent(&node);
     assert_eq!(node.ha_exit_status(&["hold", "60", "new disks"]), 0);
     assert_eq!(node.ha_exit_status(&["unhold"]), 0);
-    assert_eq!(wait_for_alert(&node, &kinds, 0), "notice hold: automatic failover paused for 60 s: new disks");
-    assert_eq!(wait_for_alert(&node, &kinds, 1), "notice hold-released: the pause of automatic failover has ended");
+    assert_eq!(
+        wait_for_alert(&node, &kinds, 0),
+        "notice hold: automatic failover paused for 60 s: new disks"
+    );
+    assert_eq!(
+        wait_for_alert(&node, &kinds, 1),
+        "notice hold-released: the pause of automatic failover has ended"
+    );
     node.write("run/hold", "1 long ago\n");
     assert_eq!(
         wait_for_alert(&node, &kinds, 2),
-        "warning hold-expired: the pause of automatic failover has ended, this node acts by itself again (long ago)"
+        "warning hold-expired: the pause of automatic failover has ended, this node acts by itself \
+         again (long ago)"
     );
     assert_eq!(node.ha_exit_status(&["hold", "tomorrow"]), 64);
     assert_eq!(alerts_of_kinds(&node, &kinds).len(), 3, "what was refused is not told");
 }
 
-/// Makes the fake mfsmaster disappear, and reports its death by SIGSEGV with `mfs-ha master-exited` and this `SERVICE_RESULT`, as systemd
-/// does.
+/// Makes the fake mfsmaster disappear, and reports its death by SIGSEGV with `mfs-ha master-exited`
+/// and this `SERVICE_RESULT`, as systemd does.
 fn simulate_mfsmaster_exit(node: &MasterSandbox, service_result: &str) {
     node.write("unit", "failed\n");
     node.write("proc/net/tcp", "  sl\n");
@@ -205,7 +250,15 @@ fn simulate_mfsmaster_exit(node: &MasterSandbox, service_result: &str) {
     let mut exited = node.command("sh");
     exited.arg(node.path("mfs-ha")).arg("master-exited");
     assert!(
-        exited.envs([("SERVICE_RESULT", service_result), ("EXIT_CODE", "killed"), ("EXIT_STATUS", "SEGV")]).status().unwrap().success()
+        exited
+            .envs([
+                ("SERVICE_RESULT", service_result),
+                ("EXIT_CODE", "killed"),
+                ("EXIT_STATUS", "SEGV")
+            ])
+            .status()
+            .unwrap()
+            .success()
     );
 }
 
@@ -213,7 +266,8 @@ fn simulate_mfsmaster_exit(node: &MasterSandbox, service_result: &str) {
 fn alert_for_a_crashed_mfsmaster_names_the_signal() {
     let (node, _service) = start_elected_master();
     simulate_mfsmaster_exit(&node, "signal");
-    let expected = "warning master-ended: mfsmaster stopped unexpectedly (signal killed/SEGV): starting it again on this node";
+    let expected = "warning master-ended: mfsmaster stopped unexpectedly (signal killed/SEGV): \
+                    starting it again on this node";
     assert_eq!(wait_for_alert(&node, &["master-ended"], 0), expected);
 }
 
@@ -225,14 +279,19 @@ fn unit_result_is_queried_in_time_if_systemd_does_not_pass_it() {
     simulate_mfsmaster_exit(&node, "");
     node.write("result", "Result=success\n");
     let expected = "mfsmaster stopped unexpectedly (signal): starting it again";
-    assert_eq!(wait_for_alert(&node, &["master-ended"], 0), format!("warning master-ended: {expected} on this node"));
+    assert_eq!(
+        wait_for_alert(&node, &["master-ended"], 0),
+        format!("warning master-ended: {expected} on this node")
+    );
 }
 
 /// Nothing restarts mfsmaster before the hold ends, and clients hang until then.
 #[test]
 fn crash_of_mfsmaster_during_a_hold_raises_a_critical_alert() {
-    // An operator who stopped it needs no alert, and an exit during a restart is followed by another start.
-    let quiet = [("success", ""), ("timeout", ""), ("exit-code", "99999999 restart of mfsmaster\n")];
+    // An operator who stopped it needs no alert, and an exit during a restart is followed by
+    // another start.
+    let quiet =
+        [("success", ""), ("timeout", ""), ("exit-code", "99999999 restart of mfsmaster\n")];
     let nodes = quiet.into_iter().chain([("signal", "")]).map(|(result, restarting)| {
         let (node, service) = start_elected_master();
         node.write("run/hold", "99999999 new switch\n");
@@ -243,9 +302,24 @@ fn crash_of_mfsmaster_during_a_hold_raises_a_critical_alert() {
     let nodes: Vec<_> = nodes.collect();
     let (node, _) = &nodes[3];
     let alert = wait_for_alert(node, &["master-ended"], 0);
-    assert!(alert.starts_with("critical master-ended: mfsmaster stopped unexpectedly (signal killed/SEGV): nobody serves"), "{alert}");
-    assert!(alert.contains("new switch") && !node.exists("run/fault") && !node.exists("run/restarted"), "{alert}");
-    assert_eq!(nodes.iter().map(|(node, _)| alerts_of_kinds(node, &["master-ended"]).len()).collect::<Vec<_>>(), [0, 0, 0, 1]);
+    assert!(
+        alert.starts_with(
+            "critical master-ended: mfsmaster stopped unexpectedly (signal killed/SEGV): nobody \
+             serves"
+        ),
+        "{alert}"
+    );
+    assert!(
+        alert.contains("new switch") && !node.exists("run/fault") && !node.exists("run/restarted"),
+        "{alert}"
+    );
+    assert_eq!(
+        nodes
+            .iter()
+            .map(|(node, _)| alerts_of_kinds(node, &["master-ended"]).len())
+            .collect::<Vec<_>>(),
+        [0, 0, 0, 1]
+    );
 }
 
 #[test]
@@ -270,13 +344,19 @@ fn self_fence_leaves_an_alert_on_disk() {
     node.wait_until("it reboots", |n| n.read("proc/sysrq-trigger") == "b\n");
     node.wait_until("the words are on the disk", |n| !alerts_in(n, "last-words").is_empty());
     let alerts = alerts_in(&node, "last-words");
-    assert!(alerts[0].starts_with("critical self-fence: fenced itself and reboots: cannot release the volume"), "{alerts:?}");
+    assert!(
+        alerts[0].starts_with(
+            "critical self-fence: fenced itself and reboots: cannot release the volume"
+        ),
+        "{alerts:?}"
+    );
 }
 
 #[test]
 fn alerts_that_cannot_be_written_change_nothing() {
     // The inbox is missing, is a directory in which no file can be created, or is not a directory.
-    for broken in ["", "ALERTS=/proc/self/task LAST_WORDS=/proc/self/task\n", "ALERTS=/dev/null\n"] {
+    for broken in ["", "ALERTS=/proc/self/task LAST_WORDS=/proc/self/task\n", "ALERTS=/dev/null\n"]
+    {
         let node = MasterSandbox::without_witnesses("node1");
         node.add_settings(broken);
         let _service = start_healthy_agent(&node);

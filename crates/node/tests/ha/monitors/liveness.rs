@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
-/// An active master with a fake mfsmaster on loopback, which counts liveness queries and can be made to stop responding.
+/// An active master with a fake mfsmaster on loopback, which counts liveness queries and can be
+/// made to stop responding.
 pub struct LivenessFixture {
     pub node: MasterSandbox,
     is_responding: Arc<AtomicBool>,
     query_count: Arc<AtomicU32>,
 }
 
-/// Starts a responding fake mfsmaster and returns it with its elected master. The HA agent is not started.
+/// Starts a responding fake mfsmaster and returns it with its elected master. The HA agent is not
+/// started.
 pub fn start_liveness_fixture() -> LivenessFixture {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -51,20 +53,28 @@ impl LivenessFixture {
         self.query_count.load(Ordering::Relaxed)
     }
 
-    /// Starts the HA agent and waits until it has queried mfsmaster twice. Then mfsmaster enters `process_state` and stops responding.
-    /// Returns the agent.
+    /// Starts the HA agent and waits until it has queried mfsmaster twice. Then mfsmaster enters
+    /// `process_state` and stops responding. Returns the agent.
     fn start_agent_then_stop_responding(&self, process_state: &str) -> ChildGuard {
         let service = self.node.spawn_agent();
-        self.node.wait_until("it is healthy", |n| n.read("run/health") == "0\n" && self.queries_received() > 1);
+        self.node.wait_until("it is healthy", |n| {
+            n.read("run/health") == "0\n" && self.queries_received() > 1
+        });
         set_process_status(&self.node, process_state, 250);
         self.is_responding.store(false, Ordering::Relaxed);
         service
     }
 }
 
-/// Writes the fake mfsmaster's `/proc/PID/status` with this state and count of voluntary context switches.
+/// Writes the fake mfsmaster's `/proc/PID/status` with this state and count of voluntary context
+/// switches.
 fn set_process_status(node: &MasterSandbox, state: &str, context_switches: u32) {
-    let text = format!("Name:\tmfsmaster\nState:\t{state}\nvoluntary_ctxt_switches:\t{context_switches}\nnonvoluntary_ctxt_switches:\t3\n");
+    let text = format!(
+        "Name:\tmfsmaster\n\
+         State:\t{state}\n\
+         voluntary_ctxt_switches:\t{context_switches}\n\
+         nonvoluntary_ctxt_switches:\t3\n"
+    );
     node.write("proc/5000000/status", &text);
 }
 
@@ -72,19 +82,34 @@ fn set_process_status(node: &MasterSandbox, state: &str, context_switches: u32) 
 fn a_hanging_master_is_killed_long_before_a_busy_one() {
     let fixture = start_liveness_fixture();
     let _service = fixture.start_agent_then_stop_responding("T (stopped)");
-    fixture.node.wait_until("it is killed", |n| n.read("calls").contains("systemctl kill -s KILL moosefs-master"));
-    assert!(!fixture.node.exists("run/fault"), "its end decides, as of any mfsmaster: {}", fixture.node.read("log"));
+    fixture.node.wait_until("it is killed", |n| {
+        n.read("calls").contains("systemctl kill -s KILL moosefs-master")
+    });
+    assert!(
+        !fixture.node.exists("run/fault"),
+        "its end decides, as of any mfsmaster: {}",
+        fixture.node.read("log")
+    );
 }
 
 #[test]
 fn a_master_that_hangs_again_is_a_fault_and_killed() {
     for state in ["T (stopped)", "S (sleeping)"] {
         let fixture = start_liveness_fixture();
-        fixture.node.write("run/restarted", &format!("{}\n", fixture.node.read("proc/uptime").split('.').next().unwrap()));
+        fixture.node.write(
+            "run/restarted",
+            &format!("{}\n", fixture.node.read("proc/uptime").split('.').next().unwrap()),
+        );
         let _service = fixture.start_agent_then_stop_responding(state);
         fixture.node.wait_until("it is unhealthy", |n| n.read("run/health") == "1\n");
-        assert!(fixture.node.read("run/fault").contains("mfsmaster hangs"), "{}", fixture.node.read("run/fault"));
-        fixture.node.wait_until("it is killed, without a word of keepalived", |n| n.read("calls").contains("systemctl kill -s KILL"));
+        assert!(
+            fixture.node.read("run/fault").contains("mfsmaster hangs"),
+            "{}",
+            fixture.node.read("run/fault")
+        );
+        fixture.node.wait_until("it is killed, without a word of keepalived", |n| {
+            n.read("calls").contains("systemctl kill -s KILL")
+        });
         fixture.node.notify_and_reconcile("fault");
         fixture.node.assert_call_order(&["systemctl kill -s KILL", "systemctl stop"]);
         assert!(!fixture.node.exists("run/hung"));
@@ -101,16 +126,28 @@ fn busy_mfsmaster_is_not_killed() {
         let before = fixture.queries_received();
         let switches = AtomicU32::new(300);
         fixture.node.wait_until("it was looked at for a while", |n| {
-            // A busy process that sleeps is woken between two ticks. One that runs or waits for its disk may not be.
+            // A busy process that sleeps is woken between two ticks. One that runs or waits for its
+            // disk may not be.
             if state.starts_with('S') {
                 set_process_status(n, state, switches.fetch_add(1, Ordering::Relaxed));
             }
             fixture.queries_received() > before + 2
         });
-        assert_eq!(fixture.node.read("run/health"), "0\n", "{state}: {}", fixture.node.read("run/fault"));
-        assert!(!fixture.node.read("calls").contains("systemctl kill"), "{state}: {}", fixture.node.read("log"));
+        assert_eq!(
+            fixture.node.read("run/health"),
+            "0\n",
+            "{state}: {}",
+            fixture.node.read("run/fault")
+        );
+        assert!(
+            !fixture.node.read("calls").contains("systemctl kill"),
+            "{state}: {}",
+            fixture.node.read("log")
+        );
     };
-    std::thread::scope(|scope| states.into_iter().for_each(|state| drop(scope.spawn(move || busy(state)))));
+    std::thread::scope(|scope| {
+        states.into_iter().for_each(|state| drop(scope.spawn(move || busy(state))))
+    });
 }
 
 #[test]
@@ -121,12 +158,18 @@ fn mfsmaster_that_hangs_during_a_hold_is_killed_only_after_it() {
     fixture.node.write("run/hold", "99999999 new switch\n");
     fixture.is_responding.store(false, Ordering::Relaxed);
     let before = fixture.queries_received();
-    fixture.node.wait_until("it was looked at for a while", |_| fixture.queries_received() > before + 2);
+    fixture
+        .node
+        .wait_until("it was looked at for a while", |_| fixture.queries_received() > before + 2);
     assert!(
-        !fixture.node.read("calls").contains("systemctl kill") && !fixture.node.exists("run/hung") && !fixture.node.exists("run/fault")
+        !fixture.node.read("calls").contains("systemctl kill")
+            && !fixture.node.exists("run/hung")
+            && !fixture.node.exists("run/fault")
     );
     assert_eq!(fixture.node.ha_exit_status(&["unhold"]), 0);
-    fixture.node.wait_until("it is killed", |n| n.read("calls").contains("systemctl kill -s KILL moosefs-master"));
+    fixture.node.wait_until("it is killed", |n| {
+        n.read("calls").contains("systemctl kill -s KILL moosefs-master")
+    });
 }
 
 #[test]

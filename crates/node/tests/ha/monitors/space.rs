@@ -1,7 +1,8 @@
-//! Tests a metadata volume that fills up: preallocation, the reserve, and the recovery of changes that were not written. Start with
-//! [`TmpfsVolume`].
+//! Tests a metadata volume that fills up: preallocation, the reserve, and the recovery of changes
+//! that were not written. Start with [`TmpfsVolume`].
 //!
-//! The volume is a real file system of 100 MiB. The reserve takes 8 MiB, and less than 2 MiB of free space counts as full.
+//! The volume is a real file system of 100 MiB. The reserve takes 8 MiB, and less than 2 MiB of
+//! free space counts as full.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -19,11 +20,13 @@ use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 const MIB: u64 = 1 << 20;
 const RESERVE: &str = ".mfs-ha/reserve";
 const SAVED_METADATA: &str = "mfs/metadata.mfs.back";
-const QUARANTINE_SETS: [&str; 3] = [".mfs-ha/20260101T000000", ".mfs-ha/20260102T000000", ".mfs-ha/20260103T000000"];
+const QUARANTINE_SETS: [&str; 3] =
+    [".mfs-ha/20260101T000000", ".mfs-ha/20260102T000000", ".mfs-ha/20260103T000000"];
 const SPACE_ALERT_KINDS: &[&str] = &["volume-low", "volume-full", "volume-ok"];
 const GAP_ALERT_KINDS: &[&str] = &["volume-hole", "volume-mended"];
 
-/// An active master whose metadata volume is a tmpfs, mounted only in the mount namespace of its HA agent.
+/// An active master whose metadata volume is a tmpfs, mounted only in the mount namespace of its HA
+/// agent.
 struct TmpfsVolume {
     agent: ChildGuard,
     node: MasterSandbox,
@@ -37,13 +40,19 @@ fn elected_master() -> MasterSandbox {
 }
 
 impl TmpfsVolume {
-    /// Copies the node's data directory to a new tmpfs, fills it until `free_mib` are left, and starts the HA agent on it.
+    /// Copies the node's data directory to a new tmpfs, fills it until `free_mib` are left, and
+    /// starts the HA agent on it.
     fn new(node: MasterSandbox, free_mib: u64) -> Self {
         let script = r#"mkdir "$0/new" && mount -t tmpfs -o size=100m none "$0/new" && cp -a "$0/data/." "$0/new" && mount --move "$0/new" "$0/data" &&
             : >"$0/mounted" && read -r _; exec sh "$0/mfs-ha" worker"#;
         let log = File::options().append(true).create(true).open(node.path("log")).unwrap();
         let mut unshare = node.command("unshare");
-        unshare.args(["--mount", "sh", "-c", script]).arg(node.dir.path()).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
+        unshare
+            .args(["--mount", "sh", "-c", script])
+            .arg(node.dir.path())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(log);
         let mut volume = Self { agent: ChildGuard(unshare.spawn().unwrap()), node };
         volume.node.wait_until("it is mounted", |n| n.exists("mounted"));
         volume.set_free_space(free_mib);
@@ -58,9 +67,15 @@ impl TmpfsVolume {
         volume
     }
 
-    /// Returns the path of a file on the volume, through the root directory of the HA agent's process.
+    /// Returns the path of a file on the volume, through the root directory of the HA agent's
+    /// process.
     fn path(&self, relative_path: &str) -> PathBuf {
-        format!("/proc/{}/root{}/{relative_path}", self.agent.0.id(), self.node.path("data").display()).into()
+        format!(
+            "/proc/{}/root{}/{relative_path}",
+            self.agent.0.id(),
+            self.node.path("data").display()
+        )
+        .into()
     }
 
     /// Returns whether a file exists on the volume.
@@ -85,7 +100,8 @@ impl TmpfsVolume {
         filler.set_len(size).unwrap();
     }
 
-    /// Sets the free space to `free_mib`, and waits until the HA agent reports `state` with a reserve of `reserve_mib`.
+    /// Sets the free space to `free_mib`, and waits until the HA agent reports `state` with a
+    /// reserve of `reserve_mib`.
     fn assert_state_at_free_space(&self, free_mib: u64, state: &str, reserve_mib: u64) {
         self.set_free_space(free_mib);
         let line = format!("{state} {free_mib} 100 {reserve_mib}\n");
@@ -99,14 +115,19 @@ impl TmpfsVolume {
 
     /// Sets the modification time of a file on the volume to `minutes` ago.
     fn set_age(&self, relative_path: &str, minutes: u64) {
-        File::open(self.path(relative_path)).unwrap().set_modified(SystemTime::now() - Duration::from_secs(minutes * 60)).unwrap();
+        File::open(self.path(relative_path))
+            .unwrap()
+            .set_modified(SystemTime::now() - Duration::from_secs(minutes * 60))
+            .unwrap();
     }
 
-    /// Waits for one complete round of housekeeping, while space is low. It detects a round by creating an old quarantine set, which each
-    /// round removes.
+    /// Waits for one complete round of housekeeping, while space is low. It detects a round by
+    /// creating an old quarantine set, which each round removes.
     fn wait_for_housekeeping(&self) {
         for _ in 0..2 {
-            [QUARANTINE_SETS[0], QUARANTINE_SETS[2]].iter().for_each(|set| fs::create_dir_all(self.path(set)).unwrap());
+            [QUARANTINE_SETS[0], QUARANTINE_SETS[2]]
+                .iter()
+                .for_each(|set| fs::create_dir_all(self.path(set)).unwrap());
             self.node.wait_until("it is kept", |_| !self.contains(QUARANTINE_SETS[0]));
         }
     }
@@ -123,19 +144,30 @@ fn reserve_is_created_released_at_once_and_recreated_only_with_ample_space() {
     let volume = TmpfsVolume::with_reserve(elected_master());
     let node = &volume.node;
     let point = volume.node.path("data");
-    assert_eq!((volume.allocated_bytes(RESERVE), node.status_value("space").as_str()), (8 * MIB, "ok 72 100 8"));
+    assert_eq!(
+        (volume.allocated_bytes(RESERVE), node.status_value("space").as_str()),
+        (8 * MIB, "ok 72 100 8")
+    );
     volume.assert_state_at_free_space(7, "low", 8);
-    let expected =
-        format!("warning volume-low: the metadata volume is nearly full: 7 MiB of 100 MiB free on {}, 8 MiB in reserve", point.display());
+    let expected = format!(
+        "warning volume-low: the metadata volume is nearly full: 7 MiB of 100 MiB free on {}, 8 \
+         MiB in reserve",
+        point.display()
+    );
     assert_eq!(wait_for_alert(node, SPACE_ALERT_KINDS, 0), expected);
     volume.set_free_space(1);
     assert!(
-        wait_for_alert(node, SPACE_ALERT_KINDS, 1).starts_with("critical volume-full: the metadata volume is full: 1 MiB of 100 MiB free")
+        wait_for_alert(node, SPACE_ALERT_KINDS, 1).starts_with(
+            "critical volume-full: the metadata volume is full: 1 MiB of 100 MiB free"
+        )
     );
     // The released reserve is free space now, but that is not ample.
     node.wait_until("it is full still", |n| n.read("run/space") == "full 9 100 0\n");
     volume.assert_state_at_free_space(23, "low", 0);
-    assert!(wait_for_alert(node, SPACE_ALERT_KINDS, 2).starts_with("notice volume-ok: the metadata volume has room again: 23 MiB"));
+    assert!(
+        wait_for_alert(node, SPACE_ALERT_KINDS, 2)
+            .starts_with("notice volume-ok: the metadata volume has room again: 23 MiB")
+    );
     volume.wait_for_housekeeping();
     assert!(!volume.contains(RESERVE));
     volume.set_free_space(24);
@@ -149,7 +181,9 @@ fn quarantined_metadata_are_deleted_before_the_reserve_is_released() {
     let volume = TmpfsVolume::with_reserve(node);
     assert!(QUARANTINE_SETS.iter().all(|set| volume.contains(set)));
     volume.set_free_space(6);
-    volume.node.wait_until("the newest stays", |_| QUARANTINE_SETS.map(|set| volume.contains(set)) == [false, false, true]);
+    volume.node.wait_until("the newest stays", |_| {
+        QUARANTINE_SETS.map(|set| volume.contains(set)) == [false, false, true]
+    });
     assert!(volume.contains(RESERVE));
 }
 
@@ -163,19 +197,24 @@ fn too_little_space_for_the_hourly_save_raises_an_alert_in_advance() {
     volume.assert_state_at_free_space(6, "low", 8);
     volume.wait_for_housekeeping();
     assert!(
-        alerts_of_kinds(&volume.node, SPACE_ALERT_KINDS).len() == 1 && !volume.node.exists("run/tight"),
+        alerts_of_kinds(&volume.node, SPACE_ALERT_KINDS).len() == 1
+            && !volume.node.exists("run/tight"),
         "{:?}",
         raised_alerts(&volume.node)
     );
     // The alert is also raised if the volume is already reported as low because of its reserve.
     fs::remove_file(volume.path("mfs/metadata.mfs.back.tmp")).unwrap();
     let warned = wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 1);
-    assert!(warned.starts_with("critical volume-low") && warned.contains("mfsmaster needs 31 MiB"), "{warned}");
+    assert!(
+        warned.starts_with("critical volume-low") && warned.contains("mfsmaster needs 31 MiB"),
+        "{warned}"
+    );
     volume.assert_state_at_free_space(29, "low", 8);
     volume.assert_state_at_free_space(40, "ok", 8);
 }
 
-/// The sets begin as hard links, but two days later they take as much space as all metadata and changelogs.
+/// The sets begin as hard links, but two days later they take as much space as all metadata and
+/// changelogs.
 #[test]
 fn quarantined_metadata_are_deleted_before_the_next_save_runs_out_of_space() {
     let volume = TmpfsVolume::with_reserve(elected_master());
@@ -190,17 +229,20 @@ fn quarantined_metadata_are_deleted_before_the_next_save_runs_out_of_space() {
     volume.node.wait_until("the next goes", |_| !volume.contains(QUARANTINE_SETS[1]));
     assert!(alerts_of_kinds(&volume.node, SPACE_ALERT_KINDS).is_empty());
     // The last set stays, because mfsmaster has not saved since it was created.
-    assert!(wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 0).contains("mfsmaster needs 31 MiB") && volume.contains(QUARANTINE_SETS[2]));
+    assert!(
+        wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 0).contains("mfsmaster needs 31 MiB")
+            && volume.contains(QUARANTINE_SETS[2])
+    );
 }
 
-/// The other master may have released the reserve. The next alert would otherwise be that the volume is full.
+/// The other master may have released the reserve. The next alert would otherwise be that the
+/// volume is full.
 #[test]
 fn low_space_without_a_reserve_raises_an_alert_after_a_failover() {
     let volume = TmpfsVolume::new(elected_master(), 20);
-    assert!(
-        wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 0)
-            .starts_with("warning volume-low: the metadata volume is nearly full: 20 MiB of 100 MiB free")
-    );
+    assert!(wait_for_alert(&volume.node, SPACE_ALERT_KINDS, 0).starts_with(
+        "warning volume-low: the metadata volume is nearly full: 20 MiB of 100 MiB free"
+    ));
     assert_eq!(volume.node.status_value("space"), "low 20 100 0");
 }
 
@@ -208,7 +250,10 @@ fn low_space_without_a_reserve_raises_an_alert_after_a_failover() {
 fn free_space_is_measured_only_when_the_xfs_allocation_counters_change() {
     let counters = |node: &MasterSandbox, allocated: u32| {
         fs::create_dir_all(node.path("sys/fs/xfs/drbd0/stats")).unwrap();
-        node.write("sys/fs/xfs/drbd0/stats/stats", &format!("extent_alloc 10 {allocated} 3 4\nabt 0 0 0 0\nxpc 111 222 333\ndebug 0\n"));
+        node.write(
+            "sys/fs/xfs/drbd0/stats/stats",
+            &format!("extent_alloc 10 {allocated} 3 4\nabt 0 0 0 0\nxpc 111 222 333\ndebug 0\n"),
+        );
     };
     let node = elected_master();
     counters(&node, 100);
@@ -218,7 +263,9 @@ fn free_space_is_measured_only_when_the_xfs_allocation_counters_change() {
     std::thread::sleep(Duration::from_secs(3));
     assert!(volume.contains(RESERVE));
     counters(&volume.node, 700);
-    volume.node.wait_until("it is given up", |n| !volume.contains(RESERVE) && n.read("run/space").starts_with("full"));
+    volume.node.wait_until("it is given up", |n| {
+        !volume.contains(RESERVE) && n.read("run/space").starts_with("full")
+    });
 }
 
 #[test]
@@ -230,7 +277,9 @@ fn reserve_size_follows_the_settings() {
         fs::create_dir(node.path("data/.mfs-ha")).unwrap();
         File::create(node.path("data").join(RESERVE)).unwrap().set_len(10 * MIB).unwrap();
         let volume = TmpfsVolume::new(node, 80);
-        volume.node.wait_until(setting, |_| volume.path(RESERVE).metadata().ok().map(|meta| meta.len() / MIB) == mib);
+        volume.node.wait_until(setting, |_| {
+            volume.path(RESERVE).metadata().ok().map(|meta| meta.len() / MIB) == mib
+        });
         assert!(volume.node.status_value("space").starts_with("ok "));
     }
 }
@@ -261,13 +310,24 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
     let log = "mfs/changelog.0.mfs";
     let old = "mfs/changelog.1.mfs";
     // The HA agent finds an old changelog with space allocated beyond its end.
-    let script = "f=$MOUNT_POINT/mfs/changelog.1.mfs; fallocate -n -l 3MiB \"$f\" && touch -d '10 minutes ago' \"$f\"\n";
-    node.write("mfs-ha", &node.read("mfs-ha").replace("export PATH", &format!("{script}export PATH")));
+    let script = "f=$MOUNT_POINT/mfs/changelog.1.mfs; fallocate -n -l 3MiB \"$f\" && touch -d '10 \
+                  minutes ago' \"$f\"\n";
+    node.write(
+        "mfs-ha",
+        &node.read("mfs-ha").replace("export PATH", &format!("{script}export PATH")),
+    );
     [log, old].iter().for_each(|name| node.write(&format!("data/{name}"), "1: 1|A()\n"));
     let volume = TmpfsVolume::with_reserve(node);
-    volume.node.wait_until("the room moves", |_| volume.allocated_bytes(log) >= 2 * MIB && volume.allocated_bytes(old) < MIB);
-    assert_eq!([log, old].map(|name| fs::read_to_string(volume.path(name)).unwrap()), ["1: 1|A()\n"; 2], "not a byte of them changed");
-    // mfsmaster rotates its changelog. The agent must neither create the new file nor preallocate space for an empty one.
+    volume.node.wait_until("the room moves", |_| {
+        volume.allocated_bytes(log) >= 2 * MIB && volume.allocated_bytes(old) < MIB
+    });
+    assert_eq!(
+        [log, old].map(|name| fs::read_to_string(volume.path(name)).unwrap()),
+        ["1: 1|A()\n"; 2],
+        "not a byte of them changed"
+    );
+    // mfsmaster rotates its changelog. The agent must neither create the new file nor preallocate
+    // space for an empty one.
     fs::rename(volume.path(log), volume.path(old)).unwrap();
     volume.set_free_space(6);
     volume.wait_for_housekeeping();
@@ -277,8 +337,8 @@ fn current_changelog_gets_preallocated_space_and_old_ones_release_it() {
     assert_eq!(volume.allocated_bytes(log), 0);
 }
 
-/// Returns an active master with metadata at version 1 and the changes 1 to `last`, except those in `missing`. Its fake mfsmaster reports
-/// version 21, in the INFO format of 3.0.117.
+/// Returns an active master with metadata at version 1 and the changes 1 to `last`, except those in
+/// `missing`. Its fake mfsmaster reports version 21, in the INFO format of 3.0.117.
 fn master_with_changes(last: u64, missing: std::ops::Range<u64>) -> MasterSandbox {
     let node = elected_master();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -287,12 +347,15 @@ fn master_with_changes(last: u64, missing: std::ops::Range<u64>) -> MasterSandbo
         for mut stream in listener.incoming().flatten() {
             let mut request = [0; 8];
             let _ = stream.read_exact(&mut request);
-            let info = [&[0, 0, 1, 0xff, 0, 0, 0, 149][..], &[0; 121], &21_u64.to_be_bytes(), &[0; 20]].concat();
+            let info =
+                [&[0, 0, 1, 0xff, 0, 0, 0, 149][..], &[0; 121], &21_u64.to_be_bytes(), &[0; 20]]
+                    .concat();
             let _ = stream.write_all(if request[3] == 10 { &[0, 0, 0, 11] } else { &info });
         }
     });
     node.write("data/mfs/metadata.mfs.back", "MFSM NEW");
-    let lines = (1..=last).filter(|n| !missing.contains(n)).map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
+    let lines =
+        (1..=last).filter(|n| !missing.contains(n)).map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
     node.write("data/mfs/changelog.0.mfs", &lines.collect::<String>());
     // A clean stop saves all metadata.
     node.write("listening", &node.read("proc/net/tcp"));
@@ -317,16 +380,18 @@ fn count_mfsmaster_stops(node: &MasterSandbox) -> usize {
 fn a_demotion_interrupts_the_scan_of_a_large_changelog() {
     let volume = TmpfsVolume::with_reserve(master_with_changes(20, 0..0));
     let TmpfsVolume { node, agent: service } = &volume;
-    node.fake_program("umount", r#"! ls -l /proc/$PPID/fd | grep -q changelog || exit 32; : >"$PROC/mounts""#);
+    node.fake_program(
+        "umount",
+        r#"! ls -l /proc/$PPID/fd | grep -q changelog || exit 32; : >"$PROC/mounts""#,
+    );
     // Reading the sparse terabyte before the last change takes many minutes.
     let log = File::options().write(true).open(volume.path("mfs/changelog.0.mfs")).unwrap();
     log.write_all_at(b"\n21: 1795|CREATE(1,f21)\n", 1 << 40).unwrap();
     node.write("run/was-full", "");
     let scans = || {
-        fs::read_dir(format!("/proc/{}/fd", service.0.id()))
-            .unwrap()
-            .flatten()
-            .any(|file| fs::read_link(file.path()).is_ok_and(|name| name.ends_with("changelog.0.mfs")))
+        fs::read_dir(format!("/proc/{}/fd", service.0.id())).unwrap().flatten().any(|file| {
+            fs::read_link(file.path()).is_ok_and(|name| name.ends_with("changelog.0.mfs"))
+        })
     };
     node.wait_until("it scans", |_| {
         scans() && {
@@ -335,20 +400,33 @@ fn a_demotion_interrupts_the_scan_of_a_large_changelog() {
         }
     });
     node.notify("fault");
-    node.wait_until("it is passive", |n| n.read("log").contains("demote: done") || n.read("log").contains("SELF-FENCE"));
-    assert!(!node.read("log").contains("SELF-FENCE") && !node.exists("run/holed"), "{}", node.read("log"));
+    node.wait_until("it is passive", |n| {
+        n.read("log").contains("demote: done") || n.read("log").contains("SELF-FENCE")
+    });
+    assert!(
+        !node.read("log").contains("SELF-FENCE") && !node.exists("run/holed"),
+        "{}",
+        node.read("log")
+    );
 }
 
 #[test]
 fn was_full_marker_is_removed_if_no_change_is_missing() {
     let volume = TmpfsVolume::new(master_with_changes(20, 0..0), 1);
     let node = &volume.node;
-    let uptime = |n: &MasterSandbox| n.read("proc/uptime").split('.').next().unwrap().parse::<u64>().unwrap();
-    node.wait_until("the next look is not at once", |n| n.read("run/was-full").trim().parse().is_ok_and(|at: u64| at > uptime(n) + 30));
+    let uptime = |n: &MasterSandbox| {
+        n.read("proc/uptime").split('.').next().unwrap().parse::<u64>().unwrap()
+    };
+    node.wait_until("the next look is not at once", |n| {
+        n.read("run/was-full").trim().parse().is_ok_and(|at: u64| at > uptime(n) + 30)
+    });
     assert!(!node.read("log").contains("all changes are on it"), "full still");
     volume.assert_state_at_free_space(20, "low", 0);
     volume.wait_for_gap_check();
-    node.wait_until("it is forgotten", |n| !n.exists("run/was-full") && n.read("log").contains("all changes are on it, up to version 21"));
+    node.wait_until("it is forgotten", |n| {
+        !n.exists("run/was-full")
+            && n.read("log").contains("all changes are on it, up to version 21")
+    });
     assert_eq!(count_mfsmaster_stops(node), 0);
 }
 
@@ -358,7 +436,12 @@ fn gap_in_the_changelog_is_repaired_by_one_restart() {
     let node = &volume.node;
     volume.wait_for_gap_check();
     let alert = wait_for_alert(node, GAP_ALERT_KINDS, 0);
-    assert!(alert.starts_with("warning volume-hole: the volume was full and changes 8 to 11 are missing before"), "{alert}");
+    assert!(
+        alert.starts_with(
+            "warning volume-hole: the volume was full and changes 8 to 11 are missing before"
+        ),
+        "{alert}"
+    );
     assert_eq!(
         wait_for_alert(node, GAP_ALERT_KINDS, 1),
         "notice volume-mended: all changes are on the metadata volume again, up to version 21"
@@ -366,7 +449,10 @@ fn gap_in_the_changelog_is_repaired_by_one_restart() {
     assert_eq!((count_mfsmaster_stops(node), node.read("unit").as_str()), (1, "active\n"));
     // The alert is raised by its own thread, possibly before the hold ends.
     node.wait_until("the pause for the restart ends", |n| !n.exists("run/restarting"));
-    assert_eq!(["mend", "was-full", "fault"].map(|name| node.exists(&format!("run/{name}"))), [false; 3]);
+    assert_eq!(
+        ["mend", "was-full", "fault"].map(|name| node.exists(&format!("run/{name}"))),
+        [false; 3]
+    );
 }
 
 #[test]
@@ -375,16 +461,29 @@ fn mfsmaster_is_restarted_for_a_gap_at_most_once_per_hour() {
     let node = &volume.node;
     node.write("stores-nothing", "");
     volume.wait_for_gap_check();
-    assert!(wait_for_alert(node, GAP_ALERT_KINDS, 0).contains("changes 16 to 20 are missing at the end"));
-    assert!(wait_for_alert(node, GAP_ALERT_KINDS, 1).starts_with("critical volume-hole: mfsmaster was restarted, but"));
+    assert!(
+        wait_for_alert(node, GAP_ALERT_KINDS, 0)
+            .contains("changes 16 to 20 are missing at the end")
+    );
+    assert!(
+        wait_for_alert(node, GAP_ALERT_KINDS, 1)
+            .starts_with("critical volume-hole: mfsmaster was restarted, but")
+    );
     volume.wait_for_gap_check();
     volume.wait_for_gap_check();
-    assert_eq!((count_mfsmaster_stops(node), alerts_of_kinds(node, GAP_ALERT_KINDS).len()), (1, 2), "never a loop");
+    assert_eq!(
+        (count_mfsmaster_stops(node), alerts_of_kinds(node, GAP_ALERT_KINDS).len()),
+        (1, 2),
+        "never a loop"
+    );
     // The volume fills up again within the hour.
     fs::remove_file(node.path("run/holed")).unwrap();
     volume.wait_for_gap_check();
     volume.wait_for_gap_check();
-    assert!(wait_for_alert(node, GAP_ALERT_KINDS, 2).contains("is not restarted again") && count_mfsmaster_stops(node) == 1);
+    assert!(
+        wait_for_alert(node, GAP_ALERT_KINDS, 2).contains("is not restarted again")
+            && count_mfsmaster_stops(node) == 1
+    );
 }
 
 /// mfsmaster keeps writing to the deleted file until the next full hour.
@@ -396,9 +495,18 @@ fn deleted_changelog_is_reported_as_a_gap() {
     volume.wait_for_housekeeping();
     assert!(!node.exists("run/was-full"), "mfsmaster has just begun a new one");
     fs::create_dir(node.path("proc/5000000/fd")).unwrap();
-    std::os::unix::fs::symlink("/data/drbd/mfs/changelog.0.mfs (deleted)", node.path("proc/5000000/fd/7")).unwrap();
+    std::os::unix::fs::symlink(
+        "/data/drbd/mfs/changelog.0.mfs (deleted)",
+        node.path("proc/5000000/fd/7"),
+    )
+    .unwrap();
     let alert = wait_for_alert(node, GAP_ALERT_KINDS, 0);
-    assert!(alert.starts_with("warning volume-hole: somebody deleted changelog.0.mfs and changes 1 to 20 are missing"), "{alert}");
+    assert!(
+        alert.starts_with(
+            "warning volume-hole: somebody deleted changelog.0.mfs and changes 1 to 20 are missing"
+        ),
+        "{alert}"
+    );
 }
 
 #[test]
@@ -408,7 +516,12 @@ fn mfsmaster_is_not_restarted_without_space_to_save_or_on_hold() {
     // The space preallocated for the changelog takes 2 of the 5 MiB.
     let volume = TmpfsVolume::new(node, 5);
     let node = &volume.node;
-    assert!(wait_for_alert(node, GAP_ALERT_KINDS, 0).contains("no space to store its metadata (3 MiB free)"), "{:?}", raised_alerts(node));
+    assert!(
+        wait_for_alert(node, GAP_ALERT_KINDS, 0)
+            .contains("no space to store its metadata (3 MiB free)"),
+        "{:?}",
+        raised_alerts(node)
+    );
     assert_eq!(node.ha_exit_status(&["hold", "600", "work"]), 0);
     volume.set_free_space(20);
     volume.wait_for_gap_check();
@@ -443,7 +556,8 @@ fn start_on_a_full_volume_releases_the_reserve() {
     let node = elected_master();
     node.write("data/mfs/metadata.mfs", "MFSM NEW");
     node.write("data/mfs/changelog.0.mfs", "1: 1|A()\n2: 1|B(");
-    let start = "mkdir \"$S/data/.mfs-ha\"; : >\"$S/data/.mfs-ha/reserve\"; $HA before-master 2>&1; ls \"$S/data/.mfs-ha\"; cat \"$S/data/mfs/changelog.0.mfs\"";
+    let start = "mkdir \"$S/data/.mfs-ha\"; : >\"$S/data/.mfs-ha/reserve\"; $HA before-master \
+                 2>&1; ls \"$S/data/.mfs-ha\"; cat \"$S/data/mfs/changelog.0.mfs\"";
     let output = node.run_with_full_dir("data", 64, start);
     assert!(output.ends_with("1: 1|A()\n") && !output.contains("reserve\n"), "{output}");
     assert!(node.exists("run/was-full"), "what stands there is looked at after");

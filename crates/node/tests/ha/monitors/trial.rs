@@ -1,4 +1,5 @@
-//! Tests the trial start, in which the real mfsmaster checks the node's configuration next to the one that is serving.
+//! Tests the trial start, in which the real mfsmaster checks the node's configuration next to the
+//! one that is serving.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,19 +11,22 @@ use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns the path of the mfsmaster that `scripts/setup` unpacks. Panics if it is missing.
 fn real_mfsmaster_path() -> PathBuf {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs/usr/sbin/mfsmaster");
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs/usr/sbin/mfsmaster");
     assert!(path.exists(), "{} is missing: run scripts/setup", path.display());
     path
 }
 
-/// Gives `node` the real mfsmaster and a valid configuration. Its `ip` changes addresses only inside the trial's network namespace.
+/// Gives `node` the real mfsmaster and a valid configuration. Its `ip` changes addresses only
+/// inside the trial's network namespace.
 pub fn with_real_mfsmaster(node: MasterSandbox) -> MasterSandbox {
     let outside = std::fs::read_link("/proc/self/ns/net").unwrap();
     node.add_settings(&format!("MASTER_BIN={}", real_mfsmaster_path().display()));
     node.fake_program(
         "ip",
         &format!(
-            "[ \"$1\" != -o ] || exec cat \"$S/addresses\"\n[ \"$(readlink /proc/self/ns/net)\" = '{}' ] || PATH=/usr/sbin:/sbin exec ip \"$@\"",
+            "[ \"$1\" != -o ] || exec cat \"$S/addresses\"\n\
+             [ \"$(readlink /proc/self/ns/net)\" = '{}' ] || PATH=/usr/sbin:/sbin exec ip \"$@\"",
             outside.display()
         ),
     );
@@ -30,21 +34,31 @@ pub fn with_real_mfsmaster(node: MasterSandbox) -> MasterSandbox {
     node
 }
 
-/// Writes a valid `mfsmaster.cfg` and `mfsexports.cfg`, with the additional lines `setting` and `export`.
+/// Writes a valid `mfsmaster.cfg` and `mfsexports.cfg`, with the additional lines `setting` and
+/// `export`.
 fn write_configuration(node: &MasterSandbox, setting: &str, export: &str) {
     let etc = node.path("etc");
     let exports = etc.join("mfsexports.cfg");
     let topology = etc.join("mfstopology.cfg");
     node.write_master_cfg(&format!(
-        "WORKING_USER = root\nWORKING_GROUP = root\nEXPORTS_FILENAME = {}\nTOPOLOGY_FILENAME = {}\nAUTH_CODE = s3cret\n{setting}\n",
+        "WORKING_USER = root\n\
+         WORKING_GROUP = root\n\
+         EXPORTS_FILENAME = {}\n\
+         TOPOLOGY_FILENAME = {}\n\
+         AUTH_CODE = s3cret\n\
+         {setting}\n",
         exports.display(),
         topology.display()
     ));
     node.write("etc/mfstopology.cfg", "");
-    node.write("etc/mfsexports.cfg", &format!("# who may mount\n* / rw,alldirs,admin,maproot=0:0\n{export}\n"));
+    node.write(
+        "etc/mfsexports.cfg",
+        &format!("# who may mount\n* / rw,alldirs,admin,maproot=0:0\n{export}\n"),
+    );
 }
 
-/// Runs `mfs-ha trial`, asserts that it removes its directory, and returns its exit status and its output.
+/// Runs `mfs-ha trial`, asserts that it removes its directory, and returns its exit status and its
+/// output.
 fn run_trial(node: &MasterSandbox) -> (i32, String) {
     let out = node.run_ha(&["trial"]);
     assert!(!node.exists("run/trial"), "it leaves nothing");
@@ -57,12 +71,21 @@ fn valid_configuration_is_accepted() {
     // These are the addresses that a master has while it serves.
     write_configuration(
         &node,
-        "MATOCL_LISTEN_HOST = 127.0.0.9\nMATOCS_LISTEN_HOST = localhost\nMATOML_LISTEN_HOST = 10.0.0.1",
+        "MATOCL_LISTEN_HOST = 127.0.0.9\n\
+         MATOCS_LISTEN_HOST = localhost\n\
+         MATOML_LISTEN_HOST = 10.0.0.1",
         "10.0.0.0/24 /shop rw,mapall=0",
     );
     let metadata = std::fs::read_dir(node.path("data/mfs")).unwrap().count();
-    assert_eq!(run_trial(&node), (0, "mfsmaster would start with its configuration, and use all of it\n".to_owned()));
-    assert_eq!(std::fs::read_dir(node.path("data/mfs")).unwrap().count(), metadata, "its own directory is left alone");
+    assert_eq!(
+        run_trial(&node),
+        (0, "mfsmaster would start with its configuration, and use all of it\n".to_owned())
+    );
+    assert_eq!(
+        std::fs::read_dir(node.path("data/mfs")).unwrap().count(),
+        metadata,
+        "its own directory is left alone"
+    );
     assert!(node.read("run/tried").trim_end().ends_with(" starts"), "{}", node.read("run/tried"));
 }
 
@@ -73,36 +96,67 @@ fn rejected_setting_or_export_is_reported_with_its_line() {
         (
             "MATOCL_LISTEN_HOST = 10.0.0.1,127.0.0.9",
             "",
-            "mfsmaster would not start: main master server module: can't listen on 10.0.0.1,127.0.0.9:9421",
+            "mfsmaster would not start: main master server module: can't listen on \
+             10.0.0.1,127.0.0.9:9421",
         ),
         ("MATOCL_LISTEN_PORT = 9421,9431", "", "can't listen on *:9421,9431"),
         ("MATOCL_LISTEN_HOST = master.invalid", "", "can't listen on master.invalid:9421"),
         (
             "",
             "10.0.0.11 /shop rw,mapall=shop",
-            "the export of /shop to 10.0.0.11 would be left out: can't find user named 'shop' (line 3 of ",
+            "the export of /shop to 10.0.0.11 would be left out: can't find user named 'shop' \
+             (line 3 of ",
         ),
         ("", "10.0.0.11 /shop rw,mapall=498", "can't find user with uid 498 (line 3 of "),
         ("", "10.0.0.11 /shop rw,umask=022", "incorrect umask definition (umask=022) (line 3 of "),
-        ("", "10.0.0.11 /shop rw,mintrashtime=2weeks", "incorrect mintrashtime definition (mintrashtime=2WEEKS) (line 3 of "),
-        ("", "10.0.0.11 /shop rw,minversion=v3.0", "incorrect minversion definition (minversion=v3.0) (line 3 of "),
-        ("", "10.0.0.11 /shop rw,mingoal=3,maxgoal=2", "maxgoal<mingoal in definition (maxgoal=2) (line 3 of "),
-        ("CHUNKS_WRITE_REP_LIMIT = 2,1", "", "mfsmaster would not start: write replication limit parse error !!!"),
-        ("WORKING_USER = nobody-of-that-name", "", "mfsmaster would not start: nobody-of-that-name: no such user"),
+        (
+            "",
+            "10.0.0.11 /shop rw,mintrashtime=2weeks",
+            "incorrect mintrashtime definition (mintrashtime=2WEEKS) (line 3 of ",
+        ),
+        (
+            "",
+            "10.0.0.11 /shop rw,minversion=v3.0",
+            "incorrect minversion definition (minversion=v3.0) (line 3 of ",
+        ),
+        (
+            "",
+            "10.0.0.11 /shop rw,mingoal=3,maxgoal=2",
+            "maxgoal<mingoal in definition (maxgoal=2) (line 3 of ",
+        ),
+        (
+            "CHUNKS_WRITE_REP_LIMIT = 2,1",
+            "",
+            "mfsmaster would not start: write replication limit parse error !!!",
+        ),
+        (
+            "WORKING_USER = nobody-of-that-name",
+            "",
+            "mfsmaster would not start: nobody-of-that-name: no such user",
+        ),
         ("", "10.0.0.11 /shop rw,md5pass=s3cret", "incorrect md5pass (line 3 of "),
     ] {
         write_configuration(&node, setting, export);
         let (status, output) = run_trial(&node);
         assert!(
-            status == 1 && output.contains(expected) && output.lines().count() == 1 && !output.contains("s3cret"),
+            status == 1
+                && output.contains(expected)
+                && output.lines().count() == 1
+                && !output.contains("s3cret"),
             "{status}: {expected}\n{output}"
         );
     }
     let lacking = lossy_text(&node.run_ha(&["prove"]).stdout);
-    assert!(lacking.starts_with("settings the export of /shop to 10.0.0.11 would be left out"), "{lacking}");
+    assert!(
+        lacking.starts_with("settings the export of /shop to 10.0.0.11 would be left out"),
+        "{lacking}"
+    );
     node.expect_code("run/tried", agent_status::ConfigProblem::ExportIgnored);
     node.write("etc/mfsexports.cfg", "");
-    assert_eq!(run_trial(&node), (1, "mfsmaster would not start: no exports defined !!!\n".to_owned()));
+    assert_eq!(
+        run_trial(&node),
+        (1, "mfsmaster would not start: no exports defined !!!\n".to_owned())
+    );
     node.expect_code("run/tried", agent_status::ConfigProblem::StartFails);
 }
 
@@ -114,8 +168,15 @@ fn trial_is_skipped_when_memory_is_short() {
     assert_eq!(run_trial(&node).0, 1);
     node.write("proc/meminfo", "MemTotal: 900000 kB\nMemAvailable: 200000 kB\n");
     let earlier_result = node.read("run/tried");
-    assert_eq!(run_trial(&node), (3, "not tried: 200000 KiB of memory are available, a trial needs 430000\n".to_owned()));
-    assert!(node.exists("run/untried") && node.read("run/tried") == earlier_result, "{}", node.read("run/tried"));
+    assert_eq!(
+        run_trial(&node),
+        (3, "not tried: 200000 KiB of memory are available, a trial needs 430000\n".to_owned())
+    );
+    assert!(
+        node.exists("run/untried") && node.read("run/tried") == earlier_result,
+        "{}",
+        node.read("run/tried")
+    );
     assert_ne!(node.ha_exit_status(&["restart-master"]), 0, "it would cut clients off");
     assert!(!node.read("calls").contains("systemctl stop"), "{}", node.read("calls"));
     std::thread::sleep(std::time::Duration::from_millis(20));
@@ -126,7 +187,8 @@ fn trial_is_skipped_when_memory_is_short() {
 
 /// Waits for the HA agent's next trial, and removes and returns its result.
 ///
-/// The trial must begin soon. At the lowest priority, it may then take its full two minutes on a busy machine.
+/// The trial must begin soon. At the lowest priority, it may then take its full two minutes on a
+/// busy machine.
 fn wait_for_next_trial(node: &MasterSandbox) -> String {
     node.wait_until("a trial begins", |n| n.exists("run/trial") || n.exists("run/tried"));
     let lock = File::open(node.path("run/trial.lock")).unwrap();
@@ -150,10 +212,17 @@ fn agent_repeats_the_trial_when_the_configuration_changes() {
 #[test]
 fn trial_has_the_lowest_priority_is_the_first_oom_victim_and_has_private_files() {
     let node = MasterSandbox::active_master();
-    let script =
-        "until [ \"$(cat /proc/$$/oom_score_adj)\" = 1000 ]; do sleep 0.1; done; echo \"error: $(nice) $(stat -c %a cfg said | xargs)\"";
+    let script = "until [ \"$(cat /proc/$$/oom_score_adj)\" = 1000 ]; do sleep 0.1; done; echo \
+                  \"error: $(nice) $(stat -c %a cfg said | xargs)\"";
     node.write("bin/mfsmaster", &format!("#!/bin/sh\n{script}; exit 1\n"));
     assert_eq!(run_trial(&node), (1, "mfsmaster would not start: error: 19 600 600\n".to_owned()));
     node.fake_program("ip", "echo 'Operation not permitted'; exit 2");
-    assert_eq!(run_trial(&node), (3, "not tried: a network of its own is not possible here: Operation not permitted\n".to_owned()));
+    assert_eq!(
+        run_trial(&node),
+        (
+            3,
+            "not tried: a network of its own is not possible here: Operation not permitted\n"
+                .to_owned()
+        )
+    );
 }

@@ -11,9 +11,14 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
     let versions = RealMfsmaster::find_all();
     for mfsmaster in versions {
         let pair = WarmPair::new(&mfsmaster);
-        let task = JobTask::Snapshot { path: "/项 目".to_owned(), keep: Retention { daily: 2, ..Retention::default() } };
+        let task = JobTask::Snapshot {
+            path: "/项 目".to_owned(),
+            keep: Retention { daily: 2, ..Retention::default() },
+        };
         configure_jobs(&pair.node, &[("snapshot", task)], |_| {});
-        let run_job = |status, message| assert_jobs_command(&pair.node, pair.command("env"), "run snapshot", status, message);
+        let run_job = |status, message| {
+            assert_jobs_command(&pair.node, pair.command("env"), "run snapshot", status, message)
+        };
         run_job(1, "/项 目");
         pair.sh("mkdir 'mnt/项 目' && touch 'mnt/项 目/file'");
         run_job(0, "/.snapshots/项 目-auto-20");
@@ -23,7 +28,10 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
             done
             touch 'mnt/.snapshots/项 目-auto-2001-01-01-120000/added'; sleep 1"#);
         run_job(1, "auto-2001-01-01-120000: this expired snapshot cannot be removed");
-        let expected = ["2001-01-01", "auto-2001-01-01", "auto-2001-01-05"].map(|day| format!("项 目-{day}-120000\n")).concat() + &current;
+        let expected = ["2001-01-01", "auto-2001-01-01", "auto-2001-01-05"]
+            .map(|day| format!("项 目-{day}-120000\n"))
+            .concat()
+            + &current;
         assert_eq!(pair.sh("ls mnt/.snapshots/*/file | cut -d/ -f3"), expected);
     }
 }
@@ -32,7 +40,10 @@ fn only_expired_and_unchanged_snapshots_of_the_job_are_removed() {
 fn the_newest_snapshots_survive_another_time_zone_a_manual_run_and_a_pause() {
     let mfsmaster = RealMfsmaster::find_all().remove(0);
     let pair = WarmPair::new(&mfsmaster);
-    let task = JobTask::Snapshot { path: "/data".to_owned(), keep: Retention { hourly: 3, ..Retention::default() } };
+    let task = JobTask::Snapshot {
+        path: "/data".to_owned(),
+        keep: Retention { hourly: 3, ..Retention::default() },
+    };
     configure_jobs(&pair.node, &[("snapshot", task)], |_| {});
     let count_after_run = || {
         let mut env = pair.command("env");

@@ -1,4 +1,5 @@
-//! Tests the slices of the scheduled verification, and the timer's decision to start it, with a fake DRBD.
+//! Tests the slices of the scheduled verification, and the timer's decision to start it, with a
+//! fake DRBD.
 
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
@@ -9,13 +10,20 @@ use rustix::fs::{FlockOperation, flock};
 use super::{assert_jobs_command, configure_jobs, saved_state};
 use crate::ha::sandbox::MasterSandbox;
 
-const IN_SYNC: &str = "version: 8.4.11\n 0: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----\n    ns:0 oos:8\n";
+const IN_SYNC: &str = "version: 8.4.11\n 0: cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate \
+                       C r-----\n    ns:0 oos:8\n";
 
 #[test]
 fn a_verification_gives_way_keeps_its_rate_and_repeats_only_the_interrupted_slice() {
     let node = MasterSandbox::without_witnesses("node1");
-    configure_jobs(&node, &[("verify", JobTask::Verify { rate: 1 << 20, resync_rate: 1 << 20 })], |_| {});
-    let run = |args, status, message| assert_jobs_command(&node, node.command("env"), args, status, message);
+    configure_jobs(
+        &node,
+        &[("verify", JobTask::Verify { rate: 1 << 20, resync_rate: 1 << 20 })],
+        |_| {},
+    );
+    let run = |args, status, message| {
+        assert_jobs_command(&node, node.command("env"), args, status, message)
+    };
     fs::create_dir_all(node.path("sys/block/drbd0")).unwrap();
     node.write("sys/block/drbd0/size", "5000\n");
     node.write("proc/drbd", IN_SYNC);
@@ -37,8 +45,16 @@ fn a_verification_gives_way_keeps_its_rate_and_repeats_only_the_interrupted_slic
     node.write("proc/drbd", IN_SYNC);
     run("run verify", 0, "has succeeded");
     assert!(started_at.elapsed() >= Duration::from_secs(3));
-    assert_eq!(node.read("slices"), [0, 2048, 2048, 4096].map(|start| format!("--start={start}s --stop={}s\n", start + 2048)).concat());
-    assert_eq!(saved_state(&node).records["verify"].last_success.as_ref().unwrap().differing_kib, Some(8));
+    assert_eq!(
+        node.read("slices"),
+        [0, 2048, 2048, 4096]
+            .map(|start| format!("--start={start}s --stop={}s\n", start + 2048))
+            .concat()
+    );
+    assert_eq!(
+        saved_state(&node).records["verify"].last_success.as_ref().unwrap().differing_kib,
+        Some(8)
+    );
     run("tick", 0, "");
     assert_eq!(node.read("started").lines().count(), 1);
 }

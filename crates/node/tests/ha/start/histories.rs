@@ -1,7 +1,9 @@
-//! Generates random changelogs as mfsmaster writes them. The entry point is [`HistoryGenerator::next_history`].
+//! Generates random changelogs as mfsmaster writes them. The entry point is
+//! [`HistoryGenerator::next_history`].
 //!
-//! Short histories follow each other on one file system. Each uses its own directories and ends at an arbitrary line, as in a crash. The
-//! effect of each change was taken from mfsmaster's source, and mfsmaster refuses the changelog where the model is wrong.
+//! Short histories follow each other on one file system. Each uses its own directories and ends at
+//! an arbitrary line, as in a crash. The effect of each change was taken from mfsmaster's source,
+//! and mfsmaster refuses the changelog where the model is wrong.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -62,7 +64,8 @@ struct PendingWrite {
     length_logged: bool,
 }
 
-/// A model of a MooseFS file system, as far as chunks depend on it, that logs random operations as changes.
+/// A model of a MooseFS file system, as far as chunks depend on it, that logs random operations as
+/// changes.
 pub struct HistoryGenerator {
     rng: SeededRng,
     /// Whether to write changes in the forms that only MooseFS 4 uses.
@@ -78,7 +81,8 @@ pub struct HistoryGenerator {
     next_inode: u32,
     freed: VecDeque<(u32, u32)>,
     reusable: BTreeSet<u32>,
-    /// The files of the current history. This field and the following ones are reset for each history.
+    /// The files of the current history. This field and the following ones are reset for each
+    /// history.
     history_inodes: Vec<u32>,
     directories: Vec<(u32, u32)>,
     writes: Vec<PendingWrite>,
@@ -107,7 +111,8 @@ impl HistoryGenerator {
         }
     }
 
-    /// Returns the changes that precede the first history. They set the file system's ID and open two sessions.
+    /// Returns the changes that precede the first history. They set the file system's ID and open
+    /// two sessions.
     pub fn initial_changes(&mut self) -> Vec<GeneratedChange> {
         self.log_change("SETMETAID(123456789012)".into());
         for session in 1..=2 {
@@ -148,12 +153,17 @@ impl HistoryGenerator {
         CrashHistory { changes: std::mem::take(&mut self.changes), first_visible }
     }
 
-    /// Performs random operations until `count` more changes are logged. The clock advances by at most `max_pause` seconds before each.
+    /// Performs random operations until `count` more changes are logged. The clock advances by at
+    /// most `max_pause` seconds before each.
     fn generate_changes(&mut self, count: usize, unusual_per_mille: u32, max_pause: u32) {
         let end = self.changes.len() + count;
         while self.changes.len() < end {
             self.now += if self.chance(300) { self.rng.random_range(0..=max_pause) } else { 0 };
-            if self.chance(unusual_per_mille) { self.perform_unusual_operation() } else { self.perform_common_operation() }
+            if self.chance(unusual_per_mille) {
+                self.perform_unusual_operation()
+            } else {
+                self.perform_common_operation()
+            }
         }
     }
 
@@ -203,12 +213,16 @@ impl HistoryGenerator {
         })
     }
 
-    /// Picks a file of the current history, usually one of the three newest. Returns `None` if there is none, or if the chosen one was
-    /// purged.
+    /// Picks a file of the current history, usually one of the three newest. Returns `None` if
+    /// there is none, or if the chosen one was purged.
     fn pick_file(&mut self) -> Option<u32> {
         let newest = if self.chance(700) { 3 } else { self.history_inodes.len() };
         let back = self.rng.random_range(1..=newest.clamp(1, self.history_inodes.len().max(1)));
-        self.history_inodes.len().checked_sub(back).map(|at| self.history_inodes[at]).filter(|inode| self.files.contains_key(inode))
+        self.history_inodes
+            .len()
+            .checked_sub(back)
+            .map(|at| self.history_inodes[at])
+            .filter(|inode| self.files.contains_key(inode))
     }
 
     /// Picks a file and returns its inode and its first name, or `None` if it has no name.
@@ -245,7 +259,10 @@ impl HistoryGenerator {
 
     /// Adds a chunk with one reference and returns its ID.
     fn allocate_chunk(&mut self) -> u64 {
-        self.chunks.insert(self.next_chunk, ModelChunk { reference_count: 1, version: 1, locked_until: 0 });
+        self.chunks.insert(
+            self.next_chunk,
+            ModelChunk { reference_count: 1, version: 1, locked_until: 0 },
+        );
         self.next_chunk += 1;
         self.next_chunk - 1
     }
@@ -257,8 +274,8 @@ impl HistoryGenerator {
         }
     }
 
-    /// Locks and returns the chunk that a change of `chunk` goes to: a new one if `chunk` is a hole or shared, or else `chunk` itself,
-    /// whose version `bump_version` increments.
+    /// Locks and returns the chunk that a change of `chunk` goes to: a new one if `chunk` is a hole
+    /// or shared, or else `chunk` itself, whose version `bump_version` increments.
     fn lock_chunk_for_change(&mut self, chunk: u64, bump_version: bool) -> u64 {
         let shared = chunk != 0 && self.chunks[&chunk].reference_count > 1;
         let target = if shared || chunk == 0 { self.allocate_chunk() } else { chunk };
@@ -296,10 +313,19 @@ impl HistoryGenerator {
         let text = format!("WRITE({inode},{index},{flag},0):{chunk}");
         self.changes.push(GeneratedChange { time: self.now, text, grown_length });
         let end = begin + self.rng.random_range(1..=CHUNK_BYTES);
-        self.writes.push(PendingWrite { inode, index, chunk, before, end, truncates: false, length_logged: false });
+        self.writes.push(PendingWrite {
+            inode,
+            index,
+            chunk,
+            before,
+            end,
+            truncates: false,
+            length_logged: false,
+        });
     }
 
-    /// Advances a random pending write by one step: it is rolled back, logs the file's new length, or unlocks its chunk.
+    /// Advances a random pending write by one step: it is rolled back, logs the file's new length,
+    /// or unlocks its chunk.
     fn advance_write(&mut self) {
         if self.writes.is_empty() {
             return;
@@ -324,7 +350,9 @@ impl HistoryGenerator {
             self.log_change(format!("ROLLBACK({inode},{index},{before},{chunk})"));
             return;
         }
-        if !std::mem::replace(&mut write.length_logged, true) && (write.truncates || write.end > file.length) {
+        if !std::mem::replace(&mut write.length_logged, true)
+            && (write.truncates || write.end > file.length)
+        {
             let inode = write.inode;
             let end = write.end;
             self.set_length(inode, end);
@@ -353,8 +381,8 @@ impl HistoryGenerator {
         self.log_change(format!("LENGTH({inode},{length},1)"));
     }
 
-    /// Removes a name without logging a change. A file that loses its last name goes to the trash, is sustained while it is open, or is
-    /// purged.
+    /// Removes a name without logging a change. A file that loses its last name goes to the trash,
+    /// is sustained while it is open, or is purged.
     fn remove_entry(&mut self, name: DirectoryEntry) {
         let Some(inode) = self.names.remove(&name) else { return };
         let file = self.files.get_mut(&inode).unwrap();
@@ -362,7 +390,9 @@ impl HistoryGenerator {
         if !file.names.is_empty() {
             return;
         }
-        if file.trash_hours > 0 && (!self.is_moosefs_4 || file.length > 0 || !file.open_sessions.is_empty()) {
+        if file.trash_hours > 0
+            && (!self.is_moosefs_4 || file.length > 0 || !file.open_sessions.is_empty())
+        {
             // MooseFS 4 keeps no empty file in the trash.
             self.trash.insert(inode, self.now);
         } else if file.open_sessions.is_empty() {
@@ -385,7 +415,8 @@ impl HistoryGenerator {
         self.log_change(format!("UNLINK({},{}):{inode}", name.0, name.1));
     }
 
-    /// Moves a random file to a random name, replacing any file there. MooseFS 4 sometimes exchanges the two instead.
+    /// Moves a random file to a random name, replacing any file there. MooseFS 4 sometimes
+    /// exchanges the two instead.
     fn rename_file(&mut self) {
         let Some((inode, from)) = self.pick_linked_file() else { return };
         let to = self.pick_entry();
@@ -407,9 +438,16 @@ impl HistoryGenerator {
         let names = &mut self.files.get_mut(&inode).unwrap().names;
         names.remove(&from);
         names.insert(to);
-        let how = if self.is_moosefs_4 { format!(",{}", u8::from(exchanged.is_some())) } else { String::new() };
+        let how = if self.is_moosefs_4 {
+            format!(",{}", u8::from(exchanged.is_some()))
+        } else {
+            String::new()
+        };
         let logged_inode = if exchanged.is_some() { 0 } else { inode };
-        self.log_change(format!("MOVE({},{},{},{}{how}):{logged_inode}", from.0, from.1, to.0, to.1));
+        self.log_change(format!(
+            "MOVE({},{},{},{}{how}):{logged_inode}",
+            from.0, from.1, to.0, to.1
+        ));
     }
 
     fn open_or_close_file(&mut self) {
@@ -426,9 +464,12 @@ impl HistoryGenerator {
 
     /// Purges the files whose trash time is over. Those that are still open become sustained.
     fn empty_trash(&mut self) {
-        let over = |(inode, since): (&u32, &u32)| (since + self.files[inode].trash_hours * 3600 < self.now).then_some(*inode);
+        let over = |(inode, since): (&u32, &u32)| {
+            (since + self.files[inode].trash_hours * 3600 < self.now).then_some(*inode)
+        };
         let over: Vec<u32> = self.trash.iter().filter_map(over).collect();
-        let (open, gone): (Vec<u32>, Vec<u32>) = over.into_iter().partition(|inode| !self.files[inode].open_sessions.is_empty());
+        let (open, gone): (Vec<u32>, Vec<u32>) =
+            over.into_iter().partition(|inode| !self.files[inode].open_sessions.is_empty());
         for inode in open.iter().chain(&gone) {
             self.trash.remove(inode);
         }
@@ -441,7 +482,12 @@ impl HistoryGenerator {
 
     /// Purges the sustained files that no session has open any more.
     fn empty_sustained(&mut self) {
-        let gone: Vec<u32> = self.sustained.iter().filter(|inode| self.files[inode].open_sessions.is_empty()).copied().collect();
+        let gone: Vec<u32> = self
+            .sustained
+            .iter()
+            .filter(|inode| self.files[inode].open_sessions.is_empty())
+            .copied()
+            .collect();
         for inode in &gone {
             self.sustained.remove(inode);
             self.purge_file(*inode);
@@ -455,7 +501,8 @@ impl HistoryGenerator {
     fn log_neutral_change(&mut self) {
         let Some((inode, _)) = self.pick_linked_file() else { return };
         let now = self.now;
-        // The locks belong to a session that never closes a file, because closing a file would end them.
+        // The locks belong to a session that never closes a file, because closing a file would end
+        // them.
         let kinds = [
             format!("ACCESS({inode})"),
             format!("AMTIME({inode},{now},{now},{now})"),
@@ -480,7 +527,10 @@ impl HistoryGenerator {
 
     /// Appends the chunks of one random file to another, so that both share them.
     fn append_file(&mut self) {
-        let (Some((from, _)), Some((to, _))) = (self.pick_linked_file(), self.pick_linked_file()) else { return };
+        let (Some((from, _)), Some((to, _))) = (self.pick_linked_file(), self.pick_linked_file())
+        else {
+            return;
+        };
         let length = self.files[&from].length;
         let chunks = self.files[&from].chunks.clone();
         if from == to || length == 0 {
@@ -511,7 +561,9 @@ impl HistoryGenerator {
         let trash_hours = *trash_hours;
         if let Some(there) = self.names.get(&name) {
             // mfsmaster keeps the existing file if nothing differs.
-            if *there == from || (self.files[there].length == length && self.files[there].chunks == chunks) {
+            if *there == from
+                || (self.files[there].length == length && self.files[there].chunks == chunks)
+            {
                 return;
             }
             self.remove_entry(name);
@@ -523,7 +575,8 @@ impl HistoryGenerator {
         self.log_change(format!("SNAPSHOT({from},{},{},1,0,0,[0],18):0,0,0,0,0,0", name.0, name.1));
     }
 
-    /// Logs the beginning of a truncation within the first chunk of a random file, unless that chunk is locked.
+    /// Logs the beginning of a truncation within the first chunk of a random file, unless that
+    /// chunk is locked.
     fn truncate_chunk(&mut self) {
         let Some((inode, _)) = self.pick_linked_file() else { return };
         let Some(index) = self.files[&inode].chunks.iter().position(|c| *c != 0) else { return };
@@ -535,14 +588,23 @@ impl HistoryGenerator {
         self.files.get_mut(&inode).unwrap().chunks[index] = chunk;
         self.log_change(format!("TRUNC({inode},{index}):{chunk}"));
         let end = index as u64 * CHUNK_BYTES + self.rng.random_range(1..CHUNK_BYTES);
-        self.writes.push(PendingWrite { inode, index, chunk, before, end, truncates: true, length_logged: false });
+        self.writes.push(PendingWrite {
+            inode,
+            index,
+            chunk,
+            before,
+            end,
+            truncates: true,
+            length_logged: false,
+        });
     }
 
     /// Deletes a recent chunk that is neither referenced, locked nor part of a pending write.
     fn delete_chunk(&mut self) {
         let is_in_use = |id: u64| self.writes.iter().any(|w| w.chunk == id || w.before == id);
-        let gone =
-            self.chunks.iter().rev().take(50).find(|(id, c)| c.reference_count == 0 && c.locked_until < self.now && !is_in_use(**id));
+        let gone = self.chunks.iter().rev().take(50).find(|(id, c)| {
+            c.reference_count == 0 && c.locked_until < self.now && !is_in_use(**id)
+        });
         if let Some((id, version)) = gone.map(|(id, c)| (*id, c.version)) {
             self.chunks.remove(&id);
             self.log_change(format!("CHUNKDEL({id},{version})"));

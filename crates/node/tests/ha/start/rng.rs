@@ -15,7 +15,10 @@ impl SeededRng {
     }
 
     /// Returns a random number in `range`. Panics if the range lacks a bound or is empty.
-    pub fn random_range<T: Copy + TryFrom<u64> + TryInto<u64>>(&mut self, range: impl RangeBounds<T>) -> T {
+    pub fn random_range<T: Copy + TryFrom<u64> + TryInto<u64>>(
+        &mut self,
+        range: impl RangeBounds<T>,
+    ) -> T {
         let wide = |number: &T| (*number).try_into().ok().unwrap();
         let (from, end) = match (range.start_bound(), range.end_bound()) {
             (Bound::Included(from), Bound::Included(last)) => (wide(from), wide(last) + 1),

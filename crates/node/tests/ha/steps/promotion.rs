@@ -5,14 +5,19 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{
-    ACTIVE, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, set_serving_outside_unit,
-    timeline_steps, wait_for_log,
+    ACTIVE, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake,
+    remove_sandbox_file, set_serving_outside_unit, timeline_steps, wait_for_log,
 };
 use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 use crate::ha::witnesses::WitnessSandbox;
 
-const PROMOTION_STEPS: [&str; 5] =
-    ["promote: begin", "promote: primary", "promote: 127.0.0.9 on eth0", "promote: /data mounted", "promote: mfsmaster listens"];
+const PROMOTION_STEPS: [&str; 5] = [
+    "promote: begin",
+    "promote: primary",
+    "promote: 127.0.0.9 on eth0",
+    "promote: /data mounted",
+    "promote: mfsmaster listens",
+];
 
 #[test]
 fn promotion_runs_four_steps_and_logs_their_times() {
@@ -24,11 +29,27 @@ fn promotion_runs_four_steps_and_logs_their_times() {
     assert_succeeds(&node, "promote");
     assert_eq!(held_resources(&node), ACTIVE);
     let mount = "mount -t xfs -o noatime,nodev,nosuid,noexec /dev/drbd0";
-    node.assert_call_order(&["drbdadm primary mfs", "ip addr add 127.0.0.9/24 dev eth0", mount, "systemctl start moosefs-master"]);
-    assert_eq!(["drbdadm", "mount", "systemctl"].map(|program| count_calls(&node, program)), [1; 3], "each process makes clients wait");
+    node.assert_call_order(&[
+        "drbdadm primary mfs",
+        "ip addr add 127.0.0.9/24 dev eth0",
+        mount,
+        "systemctl start moosefs-master",
+    ]);
+    assert_eq!(
+        ["drbdadm", "mount", "systemctl"].map(|program| count_calls(&node, program)),
+        [1; 3],
+        "each process makes clients wait"
+    );
     assert_eq!(timeline_steps(&node), PROMOTION_STEPS);
-    assert!(node.read("log").starts_with("promote: begin [+0.") && node.read("log").contains("promote: mfsmaster listens [+"));
-    assert!(["silence", "mute", "hung", "busy"].iter().all(|marker| !node.exists(&format!("run/{marker}"))));
+    assert!(
+        node.read("log").starts_with("promote: begin [+0.")
+            && node.read("log").contains("promote: mfsmaster listens [+")
+    );
+    assert!(
+        ["silence", "mute", "hung", "busy"]
+            .iter()
+            .all(|marker| !node.exists(&format!("run/{marker}")))
+    );
     assert_succeeds(&node, "promote");
     assert_eq!(count_calls(&node, "systemctl start"), 1, "a second one changes nothing");
 }
@@ -39,7 +60,10 @@ fn agent_promotes_the_node_when_keepalived_requests_master() {
     let _service = node.spawn_agent();
     node.notify("master");
     wait_for_log(&node, "promote: mfsmaster listens [+");
-    assert_eq!((held_resources(&node), timeline_steps(&node)), (ACTIVE, PROMOTION_STEPS.map(str::to_owned).to_vec()));
+    assert_eq!(
+        (held_resources(&node), timeline_steps(&node)),
+        (ACTIVE, PROMOTION_STEPS.map(str::to_owned).to_vec())
+    );
 }
 
 #[test]
@@ -55,24 +79,39 @@ fn every_failing_step_ends_as_a_demoted_faulty_node() {
         if fault == "dies-loading" {
             node.write("never-listens", "");
             fs::create_dir_all(node.path("data/.mfs-ha")).unwrap();
-            let journal = "changelog.0.mfs:204: operation (1795342933|UNLOCK(18)\n) error: 13 (No such chunk)";
+            let journal = "changelog.0.mfs:204: operation (1795342933|UNLOCK(18)\n\
+                           ) error: 13 (No such chunk)";
             node.fake_program("journalctl", &format!("cat <<'END'\n{journal}\nEND"));
         }
         let _service = node.spawn_agent();
         node.notify("master");
-        node.wait_until(reason, |n| n.read("run/fault").contains(reason) && held_resources(n) == PASSIVE && n.read("run/health") == "1\n");
+        node.wait_until(reason, |n| {
+            n.read("run/fault").contains(reason)
+                && held_resources(n) == PASSIVE
+                && n.read("run/health") == "1\n"
+        });
         assert!(!node.exists("proc/sysrq-trigger"), "{fault}");
     }
 }
 
-/// Neither master can mount a damaged file system, and no other message tells the operator what to do.
+/// Neither master can mount a damaged file system, and no other message tells the operator what to
+/// do.
 #[test]
 fn promotion_reports_why_the_volume_cannot_be_mounted() {
     let node = MasterSandbox::without_witnesses("node1");
-    for mount_error in ["mount(2) system call failed: Structure needs cleaning.", "wrong fs type, bad option, bad superblock on /dev/drbd0"]
-    {
-        node.fake_program("mount", &format!("echo 'mount: /data/drbd: {mount_error}' >&2; exit 32"));
-        node.assert_refuses(&["promote"], "promote: the file system is damaged, run `mfsctl restore-meta --repair-volume`: mount ");
+    for mount_error in [
+        "mount(2) system call failed: Structure needs cleaning.",
+        "wrong fs type, bad option, bad superblock on /dev/drbd0",
+    ] {
+        node.fake_program(
+            "mount",
+            &format!("echo 'mount: /data/drbd: {mount_error}' >&2; exit 32"),
+        );
+        node.assert_refuses(
+            &["promote"],
+            "promote: the file system is damaged, run `mfsctl restore-meta --repair-volume`: \
+             mount ",
+        );
     }
     node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
     node.assert_refuses(&["promote"], "promote: tmpfs is mounted on ");
@@ -92,7 +131,10 @@ fn promotion_is_aborted_at_once_if_the_request_is_withdrawn_before_mfsmaster_sta
     node.notify("fault");
     remove_sandbox_file(&node, "mount-waits");
     wait_for_log(&node, "demote: done");
-    assert_eq!((held_resources(&node), count_calls(&node, "systemctl start moosefs-master")), (PASSIVE, 0));
+    assert_eq!(
+        (held_resources(&node), count_calls(&node, "systemctl start moosefs-master")),
+        (PASSIVE, 0)
+    );
 }
 
 #[test]
@@ -120,7 +162,13 @@ fn promotion_waits_longer_while_the_peer_saves_metadata() {
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(5) {
         let state = "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----";
-        node.write("proc/drbd", &format!("version: 8.4.11 \n 0: {state}\n    ns:0 nr:{}\n", began.elapsed().as_millis()));
+        node.write(
+            "proc/drbd",
+            &format!(
+                "version: 8.4.11 \n 0: {state}\n    ns:0 nr:{}\n",
+                began.elapsed().as_millis()
+            ),
+        );
         std::thread::sleep(Duration::from_millis(200));
     }
     assert!(promotion.0.try_wait().unwrap().is_none(), "{}", node.read("log"));
@@ -135,7 +183,9 @@ fn manual_promotion_is_refused_if_the_witnesses_name_the_peer() {
     let node2 = witnesses.create_master("node2");
     node2.set_drbd_state(OUTDATED);
     assert_succeeds(&node2, "promote");
-    node2.wait_until("all witnesses name it", |_| witnesses.vote_holders().iter().filter(|holder| *holder == "node2").count() >= 2);
+    node2.wait_until("all witnesses name it", |_| {
+        witnesses.vote_holders().iter().filter(|holder| *holder == "node2").count() >= 2
+    });
     assert!(!node2.read("var/holding").is_empty());
     node1.set_drbd_state(OUTDATED);
     node1.assert_refuses(&["promote"], "the witnesses name node2, which may serve already");
@@ -157,7 +207,10 @@ fn refused_promotion_mentions_the_lost_peer() {
     let node = MasterSandbox::without_witnesses("node1");
     node.set_peer_lost("Secondary");
     node.write("primary-fails", "Need access to UpToDate data\n");
-    node.assert_refuses(&["promote"], "promote: the peer is lost: drbdadm primary: Need access to UpToDate data");
+    node.assert_refuses(
+        &["promote"],
+        "promote: the peer is lost: drbdadm primary: Need access to UpToDate data",
+    );
 }
 
 /// Makes the process `pid` appear in the fake `/proc` as an mfsmaster that listens on its port.
@@ -165,10 +218,15 @@ fn disguise_as_mfsmaster(node: &MasterSandbox, pid: u32) {
     fs::create_dir_all(node.path(&format!("proc/{pid}/fd"))).unwrap();
     std::os::unix::fs::symlink("socket:[4711]", node.path(&format!("proc/{pid}/fd/9"))).unwrap();
     node.write(&format!("proc/{pid}/comm"), "mfsmaster\n");
-    node.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 4711 1\n");
+    node.write(
+        "proc/net/tcp",
+        "  sl\n\
+         0: 00000000:24CD 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 4711 1\n",
+    );
 }
 
-/// Its lock file is elsewhere, so `mfsmaster stop` does not find it. With the virtual IP, clients would take it for the master.
+/// Its lock file is elsewhere, so `mfsmaster stop` does not find it. With the virtual IP, clients
+/// would take it for the master.
 #[test]
 fn mfsmaster_with_other_metadata_is_killed_before_the_vip_is_added() {
     let node = MasterSandbox::without_witnesses("node1");
@@ -183,9 +241,16 @@ fn mfsmaster_with_other_metadata_is_killed_before_the_vip_is_added() {
         });
         assert_succeeds(&node, "promote");
     });
-    assert!(node.read("log").contains(&format!("killing process {pid} ()")), "{}", node.read("log"));
+    assert!(
+        node.read("log").contains(&format!("killing process {pid} ()")),
+        "{}",
+        node.read("log")
+    );
     assert!(!node.read("addresses-then").contains("127.0.0.9"), "{}", node.read("addresses-then"));
-    assert_eq!((held_resources(&node), count_calls(&node, "systemctl start moosefs-master")), (ACTIVE, 1));
+    assert_eq!(
+        (held_resources(&node), count_calls(&node, "systemctl start moosefs-master")),
+        (ACTIVE, 1)
+    );
 }
 
 /// That mfsmaster has the right metadata, and saves them only when it is stopped cleanly.
@@ -212,7 +277,10 @@ fn a_volume_that_somebody_unmounted_under_its_master_is_mounted_again() {
     let _service = node.spawn_agent();
     wait_for_log(&node, "promote: this node is active");
     assert_eq!(
-        (held_resources(&node), count_calls(&node, "systemctl start") + count_calls(&node, "systemctl stop")),
+        (
+            held_resources(&node),
+            count_calls(&node, "systemctl start") + count_calls(&node, "systemctl stop")
+        ),
         (ACTIVE, 0),
         "{}",
         node.read("log")
@@ -237,7 +305,12 @@ fn promotion_and_demotion_succeed_although_logging_fails() {
     let node = MasterSandbox::active_master();
     prepend_to_fake(&node, "logger", "exit 1");
     for (command, expected) in [("demote", PASSIVE), ("promote", ACTIVE)] {
-        let out = node.run_mfsctl_script(&format!("/usr/local/sbin/mfs-ha {command} >/dev/full 2>&1"), &[]);
-        assert!(out.status.success() && held_resources(&node) == expected, "{command}: {}", node.read("calls"));
+        let out = node
+            .run_mfsctl_script(&format!("/usr/local/sbin/mfs-ha {command} >/dev/full 2>&1"), &[]);
+        assert!(
+            out.status.success() && held_resources(&node) == expected,
+            "{command}: {}",
+            node.read("calls")
+        );
     }
 }

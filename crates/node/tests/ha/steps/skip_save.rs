@@ -1,5 +1,5 @@
-//! Tests a switchover in which mfsmaster is killed instead of saving its metadata, because the last save and the changelog together are
-//! complete.
+//! Tests a switchover in which mfsmaster is killed instead of saving its metadata, because the last
+//! save and the changelog together are complete.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -11,12 +11,24 @@ use std::process::Command;
 use super::{MFSMASTER_PROC_DIR, assert_succeeds, prepend_to_fake};
 use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
-/// Starts a server at the node's master port that reports metadata version 21 and a last save that took `last_save_ms`.
+/// Starts a server at the node's master port that reports metadata version 21 and a last save that
+/// took `last_save_ms`.
 fn start_fake_mfsmaster(node: &MasterSandbox, last_save_ms: u32) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    node.add_settings(&format!("VIP=127.0.0.1 MASTER_PORT={}", listener.local_addr().unwrap().port()));
+    node.add_settings(&format!(
+        "VIP=127.0.0.1 MASTER_PORT={}",
+        listener.local_addr().unwrap().port()
+    ));
     let head = [0, 0, 1, 0xff, 0, 0, 0, 149];
-    let answer = [&head[..], &[0; 104], &last_save_ms.to_be_bytes(), &[0; 13], &21_u64.to_be_bytes(), &[0; 20]].concat();
+    let answer = [
+        &head[..],
+        &[0; 104],
+        &last_save_ms.to_be_bytes(),
+        &[0; 13],
+        &21_u64.to_be_bytes(),
+        &[0; 20],
+    ]
+    .concat();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let _ = stream.read_exact(&mut [0; 8]).and_then(|()| stream.write_all(&answer));
@@ -26,21 +38,28 @@ fn start_fake_mfsmaster(node: &MasterSandbox, last_save_ms: u32) {
 
 /// Writes a changelog with the changes 1 to `last`, except those in `missing`.
 fn write_changes(node: &MasterSandbox, last: u64, missing: Range<u64>) {
-    let lines = (1..=last).filter(|n| !missing.contains(n)).map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
+    let lines =
+        (1..=last).filter(|n| !missing.contains(n)).map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
     node.write("data/mfs/changelog.0.mfs", &lines.collect::<String>());
 }
 
 /// Writes a sparse `metadata.mfs.back` of `mib` MiB.
 fn set_metadata_size(node: &MasterSandbox, mib: u64) {
     node.write("data/mfs/metadata.mfs.back", "MFSM NEW");
-    File::options().write(true).open(node.path("data/mfs/metadata.mfs.back")).unwrap().set_len(mib << 20).unwrap();
+    File::options()
+        .write(true)
+        .open(node.path("data/mfs/metadata.mfs.back"))
+        .unwrap()
+        .set_len(mib << 20)
+        .unwrap();
 }
 
-/// Demotes an active master in a switchover, after `prepare` has modified it. Returns whether mfsmaster was killed during its save, and the
-/// log.
+/// Demotes an active master in a switchover, after `prepare` has modified it. Returns whether
+/// mfsmaster was killed during its save, and the log.
 ///
-/// The master has 20 changes since its last save, which took two minutes. When it is asked to stop, mfsmaster appends the changes in the
-/// file `last`, rotates its changelog unless `keeps-none` exists, and begins a save of two seconds with the version in `header`.
+/// The master has 20 changes since its last save, which took two minutes. When it is asked to stop,
+/// mfsmaster appends the changes in the file `last`, rotates its changelog unless `keeps-none`
+/// exists, and begins a save of two seconds with the version in `header`.
 fn demote_for_switchover(prepare: impl Fn(&MasterSandbox)) -> (bool, String) {
     let node = MasterSandbox::active_master();
     let mut master = ChildGuard(Command::new("sleep").arg("60").spawn().unwrap());
@@ -63,24 +82,37 @@ fn demote_for_switchover(prepare: impl Fn(&MasterSandbox)) -> (bool, String) {
     let killed = master.0.try_wait().unwrap().is_some_and(|status| status.signal() == Some(9));
     let log = node.read("log");
     assert_eq!(killed, log.contains("ended without a store"), "{log}");
-    // A metalogger or a warm standby can download only the last two changelogs, which must reach back to the last complete save.
-    assert!(!killed || (node.exists("data/mfs/changelog.0.mfs") && !node.exists("data/mfs/changelog.1.mfs")));
+    // A metalogger or a warm standby can download only the last two changelogs, which must reach
+    // back to the last complete save.
+    assert!(
+        !killed
+            || (node.exists("data/mfs/changelog.0.mfs")
+                && !node.exists("data/mfs/changelog.1.mfs"))
+    );
     (killed, log)
 }
 
 #[test]
 fn mfsmaster_is_killed_as_soon_as_it_begins_to_save() {
     let (killed, log) = demote_for_switchover(|_| {});
-    assert!(killed && log.contains("metadata.mfs.back and the changes up to version 21 are on the volume"), "{log}");
+    assert!(
+        killed
+            && log.contains("metadata.mfs.back and the changes up to version 21 are on the volume"),
+        "{log}"
+    );
 }
 
-/// mfsmaster is left to save if anything is uncertain, or if the next start would lose more time than is gained.
+/// mfsmaster is left to save if anything is uncertain, or if the next start would lose more time
+/// than is gained.
 #[test]
 fn mfsmaster_saves_if_skipping_is_unsafe_or_not_faster() {
     type PrepareMaster = fn(&MasterSandbox);
     let unreadable: PrepareMaster = |n| {
         write_changes(n, 19, 0..0);
-        n.write("data/mfs/changelog.0.mfs", &(n.read("data/mfs/changelog.0.mfs") + "20: 1795|REPAIR(5,0):7\n"));
+        n.write(
+            "data/mfs/changelog.0.mfs",
+            &(n.read("data/mfs/changelog.0.mfs") + "20: 1795|REPAIR(5,0):7\n"),
+        );
     };
     let cases: [(&str, PrepareMaster); 12] = [
         ("no planned move", |n| n.write("run/switchover", "")),
@@ -102,7 +134,8 @@ fn mfsmaster_saves_if_skipping_is_unsafe_or_not_faster() {
     }
 }
 
-/// The change is written between the check and the stop, for example to a disk that fills up just then.
+/// The change is written between the check and the stop, for example to a disk that fills up just
+/// then.
 #[test]
 fn mfsmaster_saves_if_a_last_change_did_not_reach_the_volume() {
     let [first, second] = [21, 22].map(|n| format!("{n}: 1795|CREATE(1,f{n})\n"));
@@ -117,7 +150,11 @@ fn mfsmaster_saves_if_a_last_change_did_not_reach_the_volume() {
             node.write("last", &last);
             node.write("header", "MFSM 2.0\0\0\0\0\0\0\0\u{17}");
         });
-        assert_eq!((killed, log.contains("do not lead to version 23: all metadata are stored")), (whole, !whole), "{last}: {log}");
+        assert_eq!(
+            (killed, log.contains("do not lead to version 23: all metadata are stored")),
+            (whole, !whole),
+            "{last}: {log}"
+        );
     }
 }
 

@@ -1,7 +1,8 @@
-//! An active mfsmaster and a warm standby in a network namespace of their own. The main type is [`WarmPair`].
+//! An active mfsmaster and a warm standby in a network namespace of their own. The main type is
+//! [`WarmPair`].
 //!
-//! Both use the sandbox's data directory as the volume. The standby's view of the machine is the sandbox's fake `/proc`, so it does not see
-//! the active master's address and ports as its own.
+//! Both use the sandbox's data directory as the volume. The standby's view of the machine is the
+//! sandbox's fake `/proc`, so it does not see the active master's address and ports as its own.
 
 use std::fs::{self, File};
 use std::os::unix::net::UnixDatagram;
@@ -34,10 +35,16 @@ impl WarmPair {
     /// Starts an active master on a new file system, and mounts it. The feeder does not run yet.
     pub fn new(mfsmaster: &RealMfsmaster) -> Self {
         let node = MasterSandbox::without_witnesses("node1");
-        for program in ["mfsmaster", "mfsmount", "mfsmakesnapshot", "mfssetquota", "mfssettrashtime"] {
+        for program in
+            ["mfsmaster", "mfsmount", "mfsmakesnapshot", "mfssetquota", "mfssettrashtime"]
+        {
             let command = mfsmaster.command(program);
             let wrapper = format!("bin/{program}");
-            let words: Vec<_> = [command.get_program()].into_iter().chain(command.get_args()).map(|word| word.to_string_lossy()).collect();
+            let words: Vec<_> = [command.get_program()]
+                .into_iter()
+                .chain(command.get_args())
+                .map(|word| word.to_string_lossy())
+                .collect();
             node.write(&wrapper, &format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" ")));
             node.make_executable(&wrapper);
         }
@@ -45,35 +52,50 @@ impl WarmPair {
         node.add_settings(&format!("VIP={VIP} WARM_STANDBY=yes"));
         let etc = node.path("etc").display().to_string();
         node.write_master_cfg(&format!(
-            "WORKING_USER = root\nWORKING_GROUP = root\nEXPORTS_FILENAME = {etc}/mfsexports.cfg\nTOPOLOGY_FILENAME = {etc}/mfstopology.cfg\n\
-             NICE_LEVEL = 0\nCHANGELOG_SAVE_MODE = 2\n"
+            "WORKING_USER = root\n\
+             WORKING_GROUP = root\n\
+             EXPORTS_FILENAME = {etc}/mfsexports.cfg\n\
+             TOPOLOGY_FILENAME = {etc}/mfstopology.cfg\n\
+             NICE_LEVEL = 0\n\
+             CHANGELOG_SAVE_MODE = 2\n"
         ));
         node.write("etc/mfstopology.cfg", "");
         node.write("etc/mfsexports.cfg", "* / rw,alldirs,admin,maproot=0:0\n");
         node.write("data/mfs/metadata.mfs", "MFSM NEW");
-        let own_cgroup =
-            fs::read_to_string("/proc/self/cgroup").unwrap().lines().find_map(|line| Some(line.strip_prefix("0::/")?.to_owned()));
-        for directory in ["mnt", "data/.mfs-ha", &format!("sys/fs/cgroup/{}", own_cgroup.unwrap())] {
+        let own_cgroup = fs::read_to_string("/proc/self/cgroup")
+            .unwrap()
+            .lines()
+            .find_map(|line| Some(line.strip_prefix("0::/")?.to_owned()));
+        for directory in ["mnt", "data/.mfs-ha", &format!("sys/fs/cgroup/{}", own_cgroup.unwrap())]
+        {
             fs::create_dir_all(node.path(directory)).unwrap();
         }
         node.write("sys/fs/cgroup/cgroup.controllers", "");
         node.write("proc/meminfo", "MemTotal: 8000000 kB\nMemAvailable: 6000000 kB\n");
-        let setup =
-            format!("ip link set lo up && ip address add {VIP}/24 dev lo && : >{} && exec sleep 900", node.path("isolated").display());
-        let namespace = ChildGuard(Command::new("unshare").args(["--net", "--mount", "sh", "-c", &setup]).spawn().unwrap());
+        let setup = format!(
+            "ip link set lo up && ip address add {VIP}/24 dev lo && : >{} && exec sleep 900",
+            node.path("isolated").display()
+        );
+        let namespace = ChildGuard(
+            Command::new("unshare").args(["--net", "--mount", "sh", "-c", &setup]).spawn().unwrap(),
+        );
         node.wait_until("the namespaces exist", |node| node.exists("isolated"));
         let notifications = UnixDatagram::bind(node.path("notify")).unwrap();
         notifications.set_nonblocking(true).unwrap();
-        let mut pair = Self { node, namespace, active: None, feeder: None, unit: None, notifications };
+        let mut pair =
+            Self { node, namespace, active: None, feeder: None, unit: None, notifications };
         // The first stop saves metadata with the ID of the file system.
         pair.start_active(&[]);
         pair.stop_active(Signal::TERM);
         pair.start_active(&[]);
-        pair.sh(&format!("bin/mfsmount mnt -H {VIP} -o mfsattrcacheto=0,mfsentrycacheto=0,mfsdirentrycacheto=0"));
+        pair.sh(&format!(
+            "bin/mfsmount mnt -H {VIP} -o mfsattrcacheto=0,mfsentrycacheto=0,mfsdirentrycacheto=0"
+        ));
         pair
     }
 
-    /// Like [`Self::new`] with the oldest available version, and with a file `mnt/first` and a warm standby.
+    /// Like [`Self::new`] with the oldest available version, and with a file `mnt/first` and a warm
+    /// standby.
     pub fn warm() -> (Self, RealMfsmaster) {
         let mfsmaster = RealMfsmaster::find_all().remove(0);
         let mut pair = Self::new(&mfsmaster);
@@ -87,15 +109,24 @@ impl WarmPair {
     pub fn command(&self, program: &str) -> Command {
         let mut command = self.node.command("nsenter");
         let directory = self.node.dir.path();
-        command.args(["--net", "--mount", "--target", &self.namespace.0.id().to_string(), "env", "-C"]).arg(directory).arg(program);
+        command
+            .args(["--net", "--mount", "--target", &self.namespace.0.id().to_string(), "env", "-C"])
+            .arg(directory)
+            .arg(program);
         command.env("MFS_HA_SANDBOX", directory);
         command
     }
 
-    /// Runs a shell script like [`Self::command`], asserts that it succeeds, and returns its output.
+    /// Runs a shell script like [`Self::command`], asserts that it succeeds, and returns its
+    /// output.
     pub fn sh(&self, script: &str) -> String {
         let out = self.command("sh").args(["-ec", script]).output().unwrap();
-        assert!(out.status.success(), "{script}: {}\n{}", lossy_text(&out.stderr), self.node.read("log"));
+        assert!(
+            out.status.success(),
+            "{script}: {}\n{}",
+            lossy_text(&out.stderr),
+            self.node.read("log")
+        );
         lossy_text(&out.stdout)
     }
 
@@ -109,21 +140,33 @@ impl WarmPair {
     }
 
     fn wait_until_listening(&self) {
-        self.wait_until("mfsmaster listens", || fs::read_to_string(self.tcp_table()).unwrap().contains(LISTENING));
+        self.wait_until("mfsmaster listens", || {
+            fs::read_to_string(self.tcp_table()).unwrap().contains(LISTENING)
+        });
     }
 
     /// Polls `condition` for as long as several mfsmasters may need to start on a busy machine.
     pub fn wait_until(&self, description: &str, condition: impl Fn() -> bool) {
         let end = Instant::now() + Duration::from_secs(180);
         while !condition() {
-            assert!(Instant::now() < end, "{description} did not happen; log:\n{}", self.node.read("log"));
+            assert!(
+                Instant::now() < end,
+                "{description} did not happen; log:\n{}",
+                self.node.read("log")
+            );
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
     pub fn start_active(&mut self, options: &[&str]) {
-        self.active =
-            Some(self.spawn_logged(self.command("bin/mfsmaster").args(["-c", "etc/mfsmaster.cfg", "-f"]).args(options).arg("start")));
+        self.active = Some(
+            self.spawn_logged(
+                self.command("bin/mfsmaster")
+                    .args(["-c", "etc/mfsmaster.cfg", "-f"])
+                    .args(options)
+                    .arg("start"),
+            ),
+        );
         self.wait_until_listening();
     }
 
@@ -147,8 +190,12 @@ impl WarmPair {
         active.0.wait().unwrap();
         // Its background writer has a lock of its own.
         self.wait_until("its writer exits", || {
-            let lock = File::options().write(true).open(self.node.path("data/mfs/.bgwriter.lock")).unwrap();
-            rustix::fs::fcntl_lock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_ok()
+            let lock = File::options()
+                .write(true)
+                .open(self.node.path("data/mfs/.bgwriter.lock"))
+                .unwrap();
+            rustix::fs::fcntl_lock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive)
+                .is_ok()
         });
     }
 
@@ -164,9 +211,11 @@ impl WarmPair {
         WarmStandbyStatus::parse(&self.node.read("run/warm-standby"))
     }
 
-    /// Waits until the standby has `state` for a reason that contains `reason`, and returns its status.
+    /// Waits until the standby has `state` for a reason that contains `reason`, and returns its
+    /// status.
     pub fn wait_for_state(&self, state: WarmStandbyState, reason: &str) -> WarmStandbyStatus {
-        let matches = |status: &WarmStandbyStatus| status.state == state && status.reason.contains(reason);
+        let matches =
+            |status: &WarmStandbyStatus| status.state == state && status.reason.contains(reason);
         let found = std::cell::RefCell::new(None);
         self.wait_until(&format!("{state:?} {reason}"), || {
             found.replace(self.status().filter(matches));
@@ -175,26 +224,53 @@ impl WarmPair {
         found.into_inner().unwrap()
     }
 
-    /// Waits until the standby is warm and has every change of the active master, and returns the pid of the warm process.
+    /// Waits until the standby is warm and has every change of the active master, and returns the
+    /// pid of the warm process.
     pub fn wait_until_caught_up(&self) -> u32 {
-        let next_change = || Some(self.node.read("data/mfs/changelog.0.mfs").lines().last()?.split(':').next()?.parse::<u64>().ok()? + 1);
-        let is_caught_up = |status: WarmStandbyStatus| status.state == WarmStandbyState::Warm && status.next_change == next_change();
+        let next_change = || {
+            Some(
+                self.node
+                    .read("data/mfs/changelog.0.mfs")
+                    .lines()
+                    .last()?
+                    .split(':')
+                    .next()?
+                    .parse::<u64>()
+                    .ok()?
+                    + 1,
+            )
+        };
+        let is_caught_up = |status: WarmStandbyStatus| {
+            status.state == WarmStandbyState::Warm && status.next_change == next_change()
+        };
         self.wait_until("the standby catches up", || self.status().is_some_and(is_caught_up));
         self.status().unwrap().pid.unwrap()
     }
 
-    /// Makes the standby the Primary and runs the commands of mfsmaster's unit. Returns the pid of the warm process if that serves, and
-    /// `None` after a cold start.
+    /// Makes the standby the Primary and runs the commands of mfsmaster's unit. Returns the pid of
+    /// the warm process if that serves, and `None` after a cold start.
     pub fn promote(&mut self) -> Option<u32> {
         self.node.set_in_sync("Primary/Secondary");
-        self.node.write("proc/mounts", &format!("/dev/drbd0 {} xfs rw 0 0\n", self.node.path("data").display()));
+        self.node.write(
+            "proc/mounts",
+            &format!("/dev/drbd0 {} xfs rw 0 0\n", self.node.path("data").display()),
+        );
         self.node.write("addresses", &format!("2: eth0 inet {VIP}/24 scope global eth0\n"));
         std::os::unix::fs::symlink(self.tcp_table(), self.node.path("tcp")).unwrap();
         fs::rename(self.node.path("tcp"), self.node.path("proc/net/tcp")).unwrap();
         self.sh("./mfs-ha before-master 2>>log");
-        let unit = self.spawn_logged(self.command("./mfs-ha").arg("exec-master").env("NOTIFY_SOCKET", self.node.path("notify")));
-        let is_cold = || fs::read(format!("/proc/{}/cmdline", unit.0.id())).is_ok_and(|line| lossy_text(&line).contains("mfsmaster.cfg"));
-        self.wait_until("the start is decided", || is_cold() || self.node.read("log").contains("warm standby: promoted"));
+        let unit = self.spawn_logged(
+            self.command("./mfs-ha")
+                .arg("exec-master")
+                .env("NOTIFY_SOCKET", self.node.path("notify")),
+        );
+        let is_cold = || {
+            fs::read(format!("/proc/{}/cmdline", unit.0.id()))
+                .is_ok_and(|line| lossy_text(&line).contains("mfsmaster.cfg"))
+        };
+        self.wait_until("the start is decided", || {
+            is_cold() || self.node.read("log").contains("warm standby: promoted")
+        });
         self.unit = Some(unit);
         self.wait_until_listening();
         let mut buffer = [0; 64];
@@ -204,9 +280,12 @@ impl WarmPair {
 }
 
 impl Drop for WarmPair {
-    /// Kills every process in the pair's network namespace. mfsmount overwrites its environment, by which the sandbox finds processes.
+    /// Kills every process in the pair's network namespace. mfsmount overwrites its environment, by
+    /// which the sandbox finds processes.
     fn drop(&mut self) {
-        let _ = Command::new("pkill").args(["-KILL", "--nslist", "net", "--ns", &self.namespace.0.id().to_string()]).status();
+        let _ = Command::new("pkill")
+            .args(["-KILL", "--nslist", "net", "--ns", &self.namespace.0.id().to_string()])
+            .status();
     }
 }
 
@@ -216,5 +295,6 @@ pub fn send_signal(pid: u32, signal: Signal) {
 
 /// Returns whether process `pid` exists and has not exited.
 pub fn is_running(pid: u32) -> bool {
-    fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|status| !status.contains("State:\tZ"))
+    fs::read_to_string(format!("/proc/{pid}/status"))
+        .is_ok_and(|status| !status.contains("State:\tZ"))
 }

@@ -1,6 +1,8 @@
 //! Tests when a standby stays cold, and what it reports.
 
-use agent_status::WarmStandbyState::{Disabled, LacksResources, NotNeeded, NotStandby, Unsupported};
+use agent_status::WarmStandbyState::{
+    Disabled, LacksResources, NotNeeded, NotStandby, Unsupported,
+};
 
 use super::pair::{WarmPair, is_running};
 use crate::ha::real_mfsmaster::RealMfsmaster;
@@ -19,7 +21,10 @@ fn each_missing_requirement_is_reported() {
             &|node| {
                 node.write(
                     "bin/mfsmaster",
-                    &real_master.replace("exec", "[ \"$3\" != -a ] || { : >metadata.mfs; set -- -c \"$2\" -f start; }; exec"),
+                    &real_master.replace(
+                        "exec",
+                        "[ \"$3\" != -a ] || { : >metadata.mfs; set -- -c \"$2\" -f start; }; exec",
+                    ),
                 )
             },
             Unsupported,
@@ -31,8 +36,16 @@ fn each_missing_requirement_is_reported() {
             "585 MiB of memory are available",
         ),
         (&|node| node.fake_program("ip", "exit 1"), Unsupported, "clients cannot be held back"),
-        (&|node| node.fake_program("mfsmaster", "echo 'version: 3.0.105-1'"), Unsupported, "this node has 3.0.105"),
-        (&|node| node.write_master_cfg("CHANGELOG_SAVE_MODE = 0\n"), Unsupported, "CHANGELOG_SAVE_MODE"),
+        (
+            &|node| node.fake_program("mfsmaster", "echo 'version: 3.0.105-1'"),
+            Unsupported,
+            "this node has 3.0.105",
+        ),
+        (
+            &|node| node.write_master_cfg("CHANGELOG_SAVE_MODE = 0\n"),
+            Unsupported,
+            "CHANGELOG_SAVE_MODE",
+        ),
         (&|node| node.add_settings("WARM_STANDBY=auto"), NotNeeded, "small enough"),
         (&|node| node.write("var/down", ""), NotStandby, "the cluster was stopped"),
         (&|node| node.add_settings("WARM_STANDBY=no"), Disabled, "is no"),
@@ -48,7 +61,10 @@ fn each_missing_requirement_is_reported() {
 fn the_warm_process_is_ended_when_memory_runs_short() {
     let (pair, _mfsmaster) = WarmPair::warm();
     let warm_pid = pair.wait_until_caught_up();
-    assert_eq!(std::fs::read_to_string(format!("/proc/{warm_pid}/oom_score_adj")).unwrap(), "1000\n");
+    assert_eq!(
+        std::fs::read_to_string(format!("/proc/{warm_pid}/oom_score_adj")).unwrap(),
+        "1000\n"
+    );
     pair.node.write("proc/meminfo", "MemTotal: 8000000 kB\nMemAvailable: 390000 kB\n");
     pair.wait_for_state(LacksResources, "memory");
     assert!(!is_running(warm_pid));
@@ -66,9 +82,12 @@ fn a_change_of_the_exports_ends_the_feeder_and_its_process() {
 fn emergency_metadata_keep_the_standby_cold_only_if_mfsmaster_would_load_them() {
     let mfsmaster = RealMfsmaster::find_all().remove(0);
     let mut pair = WarmPair::new(&mfsmaster);
-    let copy = "mkdir -p emergency && cp data/mfs/metadata.mfs.back emergency/metadata.mfs.emergency";
+    let copy = "mkdir -p emergency && cp data/mfs/metadata.mfs.back \
+                emergency/metadata.mfs.emergency";
     // The version is in the bytes 8 to 15.
-    pair.sh(&format!("{copy} && printf x | dd of=emergency/metadata.mfs.emergency bs=1 seek=12 conv=notrunc"));
+    pair.sh(&format!(
+        "{copy} && printf x | dd of=emergency/metadata.mfs.emergency bs=1 seek=12 conv=notrunc"
+    ));
     pair.start_feeder();
     assert_eq!(pair.wait_for_state(Unsupported, "would load").pid, None);
     pair.sh(copy);

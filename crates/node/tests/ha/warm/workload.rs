@@ -1,17 +1,27 @@
 //! A random workload with locks, ACLs, quotas, snapshots and trash. The main type is [`Workload`].
 //!
-//! It runs as a shell script. If this process had a file of the mount open, every program that any test starts would have to close it, and
-//! would hang while the master is down.
+//! It runs as a shell script. If this process had a file of the mount open, every program that any
+//! test starts would have to close it, and would hang while the master is down.
 
 use super::pair::WarmPair;
 
 /// The changelog operations that a run of the workload must produce.
-pub const EXPECTED_OPERATIONS: [&str; 10] =
-    ["CREATE", "MOVE", "LINK", "UNLINK", "SETXATTR", "SETACL", "FLOCK", "POSIXLOCK", "QUOTA", "SNAPSHOT"];
+pub const EXPECTED_OPERATIONS: [&str; 10] = [
+    "CREATE",
+    "MOVE",
+    "LINK",
+    "UNLINK",
+    "SETXATTR",
+    "SETACL",
+    "FLOCK",
+    "POSIXLOCK",
+    "QUOTA",
+    "SNAPSHOT",
+];
 
-/// Tries to take a POSIX write lock on the file in its argument, and then sleeps. No shell tool can take one.
-const HOLD_POSIX_LOCK: &str =
-    r#"perl -MFcntl -e 'open(F, "+<", $ARGV[0]); fcntl(F, F_SETLK, $lock = pack("s s x4 q q l x4", F_WRLCK, 0, 0, 0, 0)); sleep 600'"#;
+/// Tries to take a POSIX write lock on the file in its argument, and then sleeps. No shell tool can
+/// take one.
+const HOLD_POSIX_LOCK: &str = r#"perl -MFcntl -e 'open(F, "+<", $ARGV[0]); fcntl(F, F_SETLK, $lock = pack("s s x4 q q l x4", F_WRLCK, 0, 0, 0, 0)); sleep 600'"#;
 
 /// A seeded sequence of operations on a client's mount.
 pub struct Workload {
@@ -28,7 +38,10 @@ impl Workload {
     }
 
     fn random_below(&mut self, limit: usize) -> usize {
-        self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.state = self
+            .state
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.state >> 33) as usize % limit
     }
 
